@@ -1,10 +1,10 @@
-# The reference system by hand, against ordinary published images:
+# Runs the reference system without the harness, using standard published images:
 #
 #   docker/build process && cargo build --bin document-service
 #   docker compose -f docker/compose.yaml up
 #
-# `rehearse` does not use this file. It starts the same programs itself, with taps
-# between them and what they talk to.
+# `rehearse` does not use this file. It starts the same programs itself, with a proxy
+# in front of each dependency.
 version: "2.4"
 
 x-system: &system
@@ -27,8 +27,8 @@ services:
     volumes: ["./elasticmq.conf:/opt/elasticmq.conf:ro"]
     ports: ["127.0.0.1:9324:9324"]
 
-  # Plays the document store and the outside service: any path of the one answers with
-  # a text, a notification to the other is accepted.
+  # Stubs the document store and the external service. It returns the same text for every
+  # document and accepts every notification.
   outside:
     image: nginx:alpine
     volumes: ["./outside.conf:/etc/nginx/conf.d/default.conf:ro"]

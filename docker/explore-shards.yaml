@@ -1,7 +1,7 @@
-# Explores in four shards on Kubernetes: an Indexed Job. Put your own image here: one with
-# `rehearse`, a PostgreSQL server, your built system and its manifest in /project. The results
-# of all shards lie in one volume; `rehearse merge /reports/*/*` puts them together. If a pod
-# was retried, name only its last run: duplicate shards are rejected.
+# Runs `rehearse explore` in four shards as a Kubernetes Indexed Job. Use your own image, with
+# `rehearse`, a PostgreSQL server, and your built system and its manifest in /project.
+# All shards write to one volume. Combine their results with `rehearse merge /reports/*/*`.
+# If a pod was retried, pass only its last run, because duplicate shards are rejected.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -18,7 +18,7 @@ spec:
         - name: shard
           image: registry.example/project-rehearsal:1
           workingDir: /project
-          # The index of a pod is in JOB_COMPLETION_INDEX, from 0; shards count from 1.
+          # JOB_COMPLETION_INDEX counts from 0, and shards count from 1.
           command: [/bin/sh, -c]
           args:
             - |

@@ -1,11 +1,11 @@
-"""aio-pika: a robust consumer that charges for each job."""
+"""aio-pika: a consumer that calls a payment service for each job."""
 import asyncio, json, os, urllib.request
 
 import aio_pika
 
 
 def charge(job):
-    urllib.request.urlopen(os.environ["OUTSIDE"] + "/charges", json.dumps({"job": job}).encode())
+    urllib.request.urlopen(os.environ["SERVICE_URL"] + "/charges", json.dumps({"job": job}).encode())
 
 
 async def handle(message):

@@ -6,17 +6,17 @@ dependencies:
     protocol: amqp
     provide: embedded
     queues: { jobs: { dead_letter: failed }, failed: {} }
-  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
 processes:
   worker:
     command: [python3, app.py]
-    environment: { AMQP_URL: "${broker.url}", OUTSIDE: "${outside.url}" }
+    environment: { AMQP_URL: "${broker.url}", SERVICE_URL: "${service.url}" }
     consumes: broker/jobs
     ready_within: 60s
 messages:
   submit: { queue: broker/jobs, body: { job: "${message.key}" } }
-  correlate: { broker: [{ body: $.job }], outside: [{ body: $.job }] }
-stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
+  correlate: { broker: [{ body: $.job }], service: [{ body: $.job }] }
+stages: { charged: { process: worker, after: { dependency: service, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
 totals: { completed: { observed: { add: [charged], distinct: true } } }
 limits: { step: 90s, scenario: 3m }

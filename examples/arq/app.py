@@ -1,4 +1,4 @@
-"""arq as its documentation shows it: an API that enqueues, a worker that works."""
+"""arq: an API that enqueues jobs, and a task that calls a payment service."""
 import asyncio, json, os, urllib.request
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -10,7 +10,7 @@ SETTINGS = RedisSettings.from_dsn(os.environ["REDIS_URL"])
 
 async def charge(ctx, name):
     body = json.dumps({"job": ctx["job_id"]}).encode()
-    url = os.environ["OUTSIDE"] + "/charges"
+    url = os.environ["SERVICE_URL"] + "/charges"
     await asyncio.to_thread(urllib.request.urlopen, urllib.request.Request(url, body, method="POST"))
 
 
@@ -29,8 +29,8 @@ async def enqueue(name):
 
 class Api(BaseHTTPRequestHandler):
     def do_POST(self):
-        wish = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        body = json.dumps({"job": asyncio.run(enqueue(wish["name"]))}).encode()
+        payload = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        body = json.dumps({"job": asyncio.run(enqueue(payload["name"]))}).encode()
         self.send_response(201)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

@@ -6,22 +6,22 @@ dependencies:
     protocol: redis
     provide: embedded
     queues: { jobs: { sorted_set: "arq:queue", claim: "arq:in-progress:{job}" } }
-  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
 
 processes:
   api:
     command: [python3, app.py]
-    environment: { REDIS_URL: "${redis.url}", OUTSIDE: "${outside.url}", PORT: "${port}" }
+    environment: { REDIS_URL: "${redis.url}", SERVICE_URL: "${service.url}", PORT: "${port}" }
     listens: true
     ready: { http: / }
   worker:
     command: [arq, app.WorkerSettings]
-    environment: { REDIS_URL: "${redis.url}", OUTSIDE: "${outside.url}", PYTHONPATH: "${root}" }
+    environment: { REDIS_URL: "${redis.url}", SERVICE_URL: "${service.url}", PYTHONPATH: "${root}" }
     consumes: redis/jobs
 
 messages:
   submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
-  correlate: { redis: any-value, outside: [{ body: $.job }] }
+  correlate: { redis: any-value, service: [{ body: $.job }] }
 
 stages: { finished: { process: worker, after: { dependency: redis, command: ZREM, key: "arq:queue" } } }
 terminal: { completed: { stage: finished } }

@@ -1,4 +1,4 @@
-"""Celery on RabbitMQ: an API that enqueues a job, and a task that charges for it."""
+"""Celery on RabbitMQ: an API that enqueues jobs, and a task that calls a payment service."""
 import json, os, urllib.request
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -15,7 +15,7 @@ app.conf.update(
 
 @app.task(autoretry_for=[OSError], default_retry_delay=0)
 def charge(job):
-    urllib.request.urlopen(os.environ["OUTSIDE"] + "/charges", json.dumps({"job": job}).encode())
+    urllib.request.urlopen(os.environ["SERVICE_URL"] + "/charges", json.dumps({"job": job}).encode())
 
 
 class Api(BaseHTTPRequestHandler):

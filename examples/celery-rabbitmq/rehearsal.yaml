@@ -6,9 +6,9 @@ dependencies:
     protocol: amqp
     provide: embedded
     queues: { celery: {} }
-  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
 settings:
-  acknowledgement: { default: late, doc: "early, late, or rejecting: late with task_reject_on_worker_lost." }
+  acknowledgement: { default: late, doc: "When to acknowledge: early, late, or rejecting (late with task_reject_on_worker_lost)." }
   countdown: { default: 0, doc: Seconds until a task is due. }
 processes:
   api:
@@ -18,13 +18,13 @@ processes:
     ready_within: 60s
   worker:
     command: celery --app app worker --concurrency 1 --without-mingle --without-heartbeat
-    environment: { AMQP_URL: "${broker.url}", OUTSIDE: "${outside.url}", ACKNOWLEDGEMENT: "${setting.acknowledgement}" }
+    environment: { AMQP_URL: "${broker.url}", SERVICE_URL: "${service.url}", ACKNOWLEDGEMENT: "${setting.acknowledgement}" }
     consumes: broker/celery
     ready_within: 60s
 messages:
   submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  correlate: { broker: [{ attribute: id }], outside: [{ body: $.job }] }
-stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
+  correlate: { broker: [{ attribute: id }], service: [{ body: $.job }] }
+stages: { charged: { process: worker, after: { dependency: service, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
 totals: { completed: { observed: { add: [charged], distinct: true } } }
 limits: { step: 90s, scenario: 3m }

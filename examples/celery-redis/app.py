@@ -1,4 +1,4 @@
-"""Celery on Redis: an API that enqueues a job, and a task that charges for it."""
+"""Celery on Redis: an API that enqueues jobs, and a task that calls a payment service."""
 import json, os, urllib.request
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -12,7 +12,7 @@ app.conf.update(
     worker_enable_remote_control=False,
     broker_transport_options={
         "visibility_timeout": int(os.environ.get("VISIBILITY", 3600)),
-        # Look for overdue messages every second, not every hundred.
+        # Check for timed-out messages every second instead of every 100 seconds.
         "unacked_restore_interval": 1,
         "unacked_restore_throttle": 1,
         "unacked_mutex_expire": 2,
@@ -22,7 +22,7 @@ app.conf.update(
 
 @app.task(autoretry_for=[OSError], default_retry_delay=0)
 def charge(job):
-    urllib.request.urlopen(os.environ["OUTSIDE"] + "/charges", json.dumps({"job": job}).encode())
+    urllib.request.urlopen(os.environ["SERVICE_URL"] + "/charges", json.dumps({"job": job}).encode())
 
 
 class Api(BaseHTTPRequestHandler):

@@ -3,9 +3,9 @@ version: 1
 name: celery-redis
 dependencies:
   redis: { protocol: redis, provide: embedded, queues: { celery: { list: celery, processing: unacked } } }
-  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
 settings:
-  acknowledgement: { default: late, doc: "early, late, or rejecting: late with task_reject_on_worker_lost." }
+  acknowledgement: { default: late, doc: "When to acknowledge: early, late, or rejecting (late with task_reject_on_worker_lost)." }
   visibility: { default: 30, doc: The visibility timeout in seconds. }
   countdown: { default: 0, doc: Seconds until a task is due. }
 processes:
@@ -15,12 +15,12 @@ processes:
     listens: true
   worker:
     command: celery --app app worker --concurrency 1 --without-gossip --without-mingle --without-heartbeat
-    environment: { REDIS_URL: "${redis.url}", OUTSIDE: "${outside.url}", ACKNOWLEDGEMENT: "${setting.acknowledgement}", VISIBILITY: "${setting.visibility}" }
+    environment: { REDIS_URL: "${redis.url}", SERVICE_URL: "${service.url}", ACKNOWLEDGEMENT: "${setting.acknowledgement}", VISIBILITY: "${setting.visibility}" }
     consumes: redis/celery
 messages:
   submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  correlate: { redis: any-value, outside: [{ body: $.job }] }
-stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
+  correlate: { redis: any-value, service: [{ body: $.job }] }
+stages: { charged: { process: worker, after: { dependency: service, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
 totals: { completed: { observed: { add: [charged], distinct: true } } }
 limits: { step: 90s, scenario: 3m }

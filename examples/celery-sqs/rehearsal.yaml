@@ -3,9 +3,9 @@ version: 1
 name: celery-sqs
 dependencies:
   queue: { protocol: sqs, provide: embedded, queues: { celery: { attributes: { VisibilityTimeout: "${setting.visibility}" } } } }
-  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
 settings:
-  acknowledgement: { default: late, doc: "early, late, or rejecting: late with task_reject_on_worker_lost." }
+  acknowledgement: { default: late, doc: "When to acknowledge: early, late, or rejecting (late with task_reject_on_worker_lost)." }
   visibility: { default: 30, doc: The visibility timeout in seconds. }
   countdown: { default: 0, doc: Seconds until a task is due. }
 processes:
@@ -15,12 +15,12 @@ processes:
     listens: true
   worker:
     command: celery --app app worker --concurrency 1 --without-gossip --without-mingle --without-heartbeat
-    environment: { QUEUE: "${queue.url}", OUTSIDE: "${outside.url}", ACKNOWLEDGEMENT: "${setting.acknowledgement}" }
+    environment: { QUEUE: "${queue.url}", SERVICE_URL: "${service.url}", ACKNOWLEDGEMENT: "${setting.acknowledgement}" }
     consumes: queue/celery
 messages:
   submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  correlate: { queue: [{ body: "$ | base64 | json | $.headers.id" }], outside: [{ body: $.job }] }
-stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
+  correlate: { queue: [{ body: "$ | base64 | json | $.headers.id" }], service: [{ body: $.job }] }
+stages: { charged: { process: worker, after: { dependency: service, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
 totals: { completed: { observed: { add: [charged], distinct: true } } }
 limits: { step: 90s, scenario: 3m }

@@ -1,4 +1,4 @@
-"""Dramatiq on RabbitMQ: an API that enqueues a job, and an actor that charges for it."""
+"""Dramatiq on RabbitMQ: an API that enqueues jobs, and an actor that calls a payment service."""
 import json, os, urllib.request
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -10,7 +10,7 @@ dramatiq.set_broker(RabbitmqBroker(url=os.environ["AMQP_URL"], confirm_delivery=
 
 @dramatiq.actor(max_retries=1, min_backoff=100, max_backoff=200)
 def charge(job):
-    urllib.request.urlopen(os.environ["OUTSIDE"] + "/charges", json.dumps({"job": job}).encode())
+    urllib.request.urlopen(os.environ["SERVICE_URL"] + "/charges", json.dumps({"job": job}).encode())
 
 
 class Api(BaseHTTPRequestHandler):

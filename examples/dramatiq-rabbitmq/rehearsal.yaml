@@ -6,7 +6,7 @@ dependencies:
     protocol: amqp
     provide: embedded
     queues: { default: { dead_letter: dead }, delayed: { name: default.DQ }, dead: { name: default.XQ } }
-  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
 processes:
   api:
     command: [python3, app.py]
@@ -15,13 +15,13 @@ processes:
     ready_within: 60s
   worker:
     command: dramatiq app --processes 1 --threads 1
-    environment: { AMQP_URL: "${broker.url}", OUTSIDE: "${outside.url}" }
+    environment: { AMQP_URL: "${broker.url}", SERVICE_URL: "${service.url}" }
     consumes: [broker/default, broker/delayed]
     ready_within: 60s
 messages:
   submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  correlate: { broker: any-value, outside: [{ body: $.job }] }
-stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
+  correlate: { broker: any-value, service: [{ body: $.job }] }
+stages: { charged: { process: worker, after: { dependency: service, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
 totals: { completed: { observed: { add: [charged], distinct: true } } }
 limits: { step: 90s, scenario: 3m }

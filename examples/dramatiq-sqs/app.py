@@ -1,4 +1,4 @@
-"""Dramatiq on SQS: an API that enqueues a job, and a task that charges for it."""
+"""Dramatiq on SQS: an API that enqueues jobs, and a task that calls a payment service."""
 import json, os, urllib.request
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -10,7 +10,7 @@ dramatiq.set_broker(SQSBroker(visibility_timeout=int(os.environ.get("VISIBILITY"
 
 @dramatiq.actor(max_retries=1, min_backoff=100, max_backoff=100)
 def charge(job):
-    urllib.request.urlopen(os.environ["OUTSIDE"] + "/charges", json.dumps({"job": job}).encode())
+    urllib.request.urlopen(os.environ["SERVICE_URL"] + "/charges", json.dumps({"job": job}).encode())
 
 
 class Api(BaseHTTPRequestHandler):

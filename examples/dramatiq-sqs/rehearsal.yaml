@@ -3,8 +3,8 @@ version: 1
 name: dramatiq-sqs
 dependencies:
   queue: { protocol: sqs, provide: embedded, queues: { default: { attributes: { VisibilityTimeout: 30 } } } }
-  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
-settings: { visibility: { default: 30, doc: For how many seconds a receive hides a message. } }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+settings: { visibility: { default: 30, doc: The visibility timeout in seconds. } }
 processes:
   api:
     command: [python3, app.py]
@@ -12,12 +12,12 @@ processes:
     listens: true
   worker:
     command: dramatiq app --processes 1 --threads 2
-    environment: { AWS_ENDPOINT_URL: "${queue.url}", OUTSIDE: "${outside.url}", VISIBILITY: "${setting.visibility}" }
+    environment: { AWS_ENDPOINT_URL: "${queue.url}", SERVICE_URL: "${service.url}", VISIBILITY: "${setting.visibility}" }
     consumes: queue/default
 messages:
   submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  correlate: { queue: [{ body: "$ | base64 | json | $.args[0]" }], outside: [{ body: $.job }] }
-stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
+  correlate: { queue: [{ body: "$ | base64 | json | $.args[0]" }], service: [{ body: $.job }] }
+stages: { charged: { process: worker, after: { dependency: service, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
 totals: { completed: { observed: { add: [charged], distinct: true } } }
 limits: { step: 90s, scenario: 3m }

@@ -1,17 +1,17 @@
-"""Dramatiq on Redis: an API that enqueues a job, and a task that charges for it."""
+"""Dramatiq on Redis: an API that enqueues jobs, and a task that calls a payment service."""
 import json, os, urllib.request
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import dramatiq
 from dramatiq.brokers.redis import RedisBroker
 
-# A worker counts as dead after 8 seconds, not 60, and every fetch looks for the dead.
+# Treat a worker as dead after 8 seconds instead of 60, and check for dead workers on every fetch.
 dramatiq.set_broker(RedisBroker(url=os.environ["REDIS_URL"], heartbeat_timeout=8_000, maintenance_chance=1_000_000))
 
 
 @dramatiq.actor(max_retries=1, min_backoff=100, max_backoff=100)
 def charge(job):
-    urllib.request.urlopen(os.environ["OUTSIDE"] + "/charges", json.dumps({"job": job}).encode())
+    urllib.request.urlopen(os.environ["SERVICE_URL"] + "/charges", json.dumps({"job": job}).encode())
 
 
 class Api(BaseHTTPRequestHandler):

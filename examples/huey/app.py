@@ -1,4 +1,4 @@
-"""huey on Redis: an API that enqueues a job, and a task that charges for it."""
+"""huey on Redis: an API that enqueues jobs, and a task that calls a payment service."""
 import json, os, urllib.request
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -9,7 +9,7 @@ huey = RedisHuey("jobs", url=os.environ["REDIS_URL"])
 
 @huey.task(retries=1)
 def charge(job):
-    urllib.request.urlopen(os.environ["OUTSIDE"] + "/charges", json.dumps({"job": job}).encode())
+    urllib.request.urlopen(os.environ["SERVICE_URL"] + "/charges", json.dumps({"job": job}).encode())
 
 
 class Api(BaseHTTPRequestHandler):
@@ -24,7 +24,7 @@ class Api(BaseHTTPRequestHandler):
 
 
 if __name__ == "__main__":
-    # A task is known by its module, which is `app` to the worker.
+    # huey names a task after its module, and the worker imports this file as `app`.
     from app import charge
 
     HTTPServer(("127.0.0.1", int(os.environ["PORT"])), Api).serve_forever()

@@ -3,7 +3,7 @@ version: 1
 name: huey
 dependencies:
   redis: { protocol: redis, provide: embedded, queues: { jobs: { list: huey.redis.jobs } } }
-  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
 processes:
   api:
     command: [python3, app.py]
@@ -11,12 +11,12 @@ processes:
     listens: true
   worker:
     command: huey_consumer app.huey
-    environment: { REDIS_URL: "${redis.url}", OUTSIDE: "${outside.url}" }
+    environment: { REDIS_URL: "${redis.url}", SERVICE_URL: "${service.url}" }
     consumes: redis/jobs
 messages:
   submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  correlate: { redis: any-value, outside: [{ body: $.job }] }
-stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
+  correlate: { redis: any-value, service: [{ body: $.job }] }
+stages: { charged: { process: worker, after: { dependency: service, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
 totals: { completed: { observed: { add: [charged], distinct: true } } }
 findings: { early_delete: off }

@@ -1,4 +1,4 @@
-"""PgQueuer as its documentation shows it: an API that enqueues, a worker that works."""
+"""PgQueuer: an API that enqueues jobs, and a task that calls a payment service."""
 import asyncio, json, os, sys, urllib.request
 from datetime import timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -18,7 +18,7 @@ async def work():
     @pgq.entrypoint("charge")
     async def charge(job: Job) -> None:
         body = json.dumps({"job": str(job.id)}).encode()
-        request = urllib.request.Request(os.environ["OUTSIDE"] + "/charges", body, method="POST")
+        request = urllib.request.Request(os.environ["SERVICE_URL"] + "/charges", body, method="POST")
         await asyncio.to_thread(urllib.request.urlopen, request)
 
     await pgq.run(dequeue_timeout=timedelta(seconds=1), heartbeat_timeout=timedelta(seconds=2))
@@ -34,8 +34,8 @@ async def enqueue(name):
 
 class Api(BaseHTTPRequestHandler):
     def do_POST(self):
-        wish = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        body = json.dumps({"job": str(asyncio.run(enqueue(wish["name"])))}).encode()
+        payload = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        body = json.dumps({"job": str(asyncio.run(enqueue(payload["name"])))}).encode()
         self.send_response(201)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

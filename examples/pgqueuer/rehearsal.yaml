@@ -3,7 +3,7 @@ version: 1
 name: pgqueuer
 dependencies:
   database: { protocol: postgres, provide: embedded, queues: { jobs: { uses: pgqueuer } } }
-  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
 
 prepare:
   - { command: [pgq, install], environment: { PGDSN: "${database.url}" } }
@@ -15,12 +15,12 @@ processes:
     listens: true
   worker:
     command: [python3, app.py, work]
-    environment: { DATABASE_URL: "${database.url}", OUTSIDE: "${outside.url}" }
+    environment: { DATABASE_URL: "${database.url}", SERVICE_URL: "${service.url}" }
     consumes: database/jobs
 
 messages:
   submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
-  correlate: { outside: [{ body: $.job }] }
+  correlate: { service: [{ body: $.job }] }
 
 stages:
   finished: { process: worker, after: { dependency: database, row: finished } }

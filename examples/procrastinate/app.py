@@ -1,4 +1,4 @@
-"""procrastinate as its documentation shows it: an API that defers, a worker that works."""
+"""procrastinate: an API that enqueues jobs, and a task that calls a payment service."""
 import json, os, urllib.request
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -12,7 +12,7 @@ api = procrastinate.App(connector=procrastinate.SyncPsycopgConnector(conninfo=ur
 @app.task(name="charge", pass_context=True)
 def charge(context, name):
     body = json.dumps({"job": context.job.id}).encode()
-    urllib.request.urlopen(urllib.request.Request(os.environ["OUTSIDE"] + "/charges", body, method="POST"))
+    urllib.request.urlopen(urllib.request.Request(os.environ["SERVICE_URL"] + "/charges", body, method="POST"))
 
 
 if os.environ.get("RETRY_STALLED"):
@@ -26,8 +26,8 @@ if os.environ.get("RETRY_STALLED"):
 
 class Api(BaseHTTPRequestHandler):
     def do_POST(self):
-        wish = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        job = api.configure_task("charge").defer(name=wish["name"])
+        payload = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        job = api.configure_task("charge").defer(name=payload["name"])
         body = json.dumps({"job": job}).encode()
         self.send_response(201)
         self.send_header("Content-Length", str(len(body)))

@@ -3,7 +3,7 @@ version: 1
 name: procrastinate
 dependencies:
   database: { protocol: postgres, provide: embedded, queues: { jobs: { uses: procrastinate } } }
-  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
 
 prepare:
   - { command: [procrastinate, --app=app.app, schema, --apply], environment: { DATABASE_URL: "${database.url}", PYTHONPATH: "${root}" } }
@@ -16,12 +16,12 @@ processes:
     ready: { http: / }
   worker:
     command: [procrastinate, --app=app.app, worker]
-    environment: { DATABASE_URL: "${database.url}", OUTSIDE: "${outside.url}", PYTHONPATH: "${root}" }
+    environment: { DATABASE_URL: "${database.url}", SERVICE_URL: "${service.url}", PYTHONPATH: "${root}" }
     consumes: database/jobs
 
 messages:
   submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
-  correlate: { outside: [{ body: $.job }] }
+  correlate: { service: [{ body: $.job }] }
 
 stages:
   finished: { process: worker, after: { dependency: database, row: finished, becomes: status = succeeded } }

@@ -1,4 +1,4 @@
-"""PyQS: an API that enqueues a job, and a task that charges for it."""
+"""PyQS: an API that enqueues jobs, and a task that calls a payment service."""
 import json, os, urllib.request
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -7,7 +7,7 @@ from pyqs import task
 
 @task(queue="jobs", custom_function_path="app.charge")
 def charge(job):
-    urllib.request.urlopen(os.environ["OUTSIDE"] + "/charges", json.dumps({"job": job}).encode())
+    urllib.request.urlopen(os.environ["SERVICE_URL"] + "/charges", json.dumps({"job": job}).encode())
 
 
 class Api(BaseHTTPRequestHandler):

@@ -3,7 +3,7 @@ version: 1
 name: pyqs
 dependencies:
   queue: { protocol: sqs, provide: embedded, queues: { jobs: { attributes: { VisibilityTimeout: "${setting.visibility}" } } } }
-  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
 settings: { visibility: { default: 30, doc: The visibility timeout in seconds. } }
 processes:
   api:
@@ -12,12 +12,12 @@ processes:
     listens: true
   worker:
     command: pyqs jobs
-    environment: { AWS_ENDPOINT_URL: "${queue.url}", OUTSIDE: "${outside.url}", PYTHONPATH: "${root}" }
+    environment: { AWS_ENDPOINT_URL: "${queue.url}", SERVICE_URL: "${service.url}", PYTHONPATH: "${root}" }
     consumes: queue/jobs
 messages:
   submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  correlate: { queue: [{ body: "$.args[0]" }], outside: [{ body: $.job }] }
-stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
+  correlate: { queue: [{ body: "$.args[0]" }], service: [{ body: $.job }] }
+stages: { charged: { process: worker, after: { dependency: service, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
 totals: { completed: { observed: { add: [charged], distinct: true } } }
 limits: { step: 90s, scenario: 3m }

@@ -1,4 +1,4 @@
-"""RQ as its documentation shows it: an API that enqueues, a worker that works."""
+"""RQ: an API that enqueues jobs, and a task that calls a payment service."""
 import json, os, urllib.request
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -8,13 +8,13 @@ from rq import Queue, get_current_job
 
 def charge(name):
     body = json.dumps({"job": get_current_job().id}).encode()
-    urllib.request.urlopen(urllib.request.Request(os.environ["OUTSIDE"] + "/charges", body, method="POST"))
+    urllib.request.urlopen(urllib.request.Request(os.environ["SERVICE_URL"] + "/charges", body, method="POST"))
 
 
 class Api(BaseHTTPRequestHandler):
     def do_POST(self):
-        wish = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        job = Queue(connection=Redis.from_url(os.environ["REDIS_URL"])).enqueue("app.charge", wish["name"])
+        payload = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        job = Queue(connection=Redis.from_url(os.environ["REDIS_URL"])).enqueue("app.charge", payload["name"])
         body = json.dumps({"job": job.id}).encode()
         self.send_response(201)
         self.send_header("Content-Length", str(len(body)))

@@ -7,20 +7,20 @@ dependencies:
     provide: embedded
     queues:
       jobs: { list: "rq:queue:default", processing: ["rq:queue:default:intermediate", "rq:wip:default"] }
-  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
 processes:
   api:
     command: [python3, app.py]
-    environment: { REDIS_URL: "${redis.url}", OUTSIDE: "${outside.url}", PORT: "${port}" }
+    environment: { REDIS_URL: "${redis.url}", SERVICE_URL: "${service.url}", PORT: "${port}" }
     listens: true
     ready: { http: / }
   worker:
     command: [rq, worker, --url, "${redis.url}"]
-    environment: { OUTSIDE: "${outside.url}", PYTHONPATH: "${root}" }
+    environment: { SERVICE_URL: "${service.url}", PYTHONPATH: "${root}" }
     consumes: redis/jobs
 messages:
   submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
-  correlate: { redis: any-value, outside: [{ body: $.job }] }
+  correlate: { redis: any-value, service: [{ body: $.job }] }
 stages:
   finished: { process: worker, after: { dependency: redis, command: ZADD, key: "rq:finished:default" } }
   failed: { process: worker, after: { dependency: redis, command: ZADD, key: "rq:failed:default" } }

@@ -1,4 +1,4 @@
-"""sqs-workers: an API that enqueues a job, and a task that charges for it."""
+"""sqs-workers: an API that enqueues jobs, and a task that calls a payment service."""
 import json, os, urllib.request
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -9,7 +9,7 @@ queue = SQSEnv().queue("jobs")
 
 @queue.processor("charge")
 def charge(job):
-    urllib.request.urlopen(os.environ["OUTSIDE"] + "/charges", json.dumps({"job": job}).encode())
+    urllib.request.urlopen(os.environ["SERVICE_URL"] + "/charges", json.dumps({"job": job}).encode())
 
 
 class Api(BaseHTTPRequestHandler):

@@ -3,7 +3,7 @@ version: 1
 name: sqs-workers
 dependencies:
   queue: { protocol: sqs, provide: embedded, queues: { jobs: { attributes: { VisibilityTimeout: 30 } } } }
-  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
 processes:
   api:
     command: [python3, app.py]
@@ -11,12 +11,12 @@ processes:
     listens: true
   worker:
     command: [python3, -c, "import app; app.queue.process_queue()"]
-    environment: { AWS_ENDPOINT_URL: "${queue.url}", OUTSIDE: "${outside.url}" }
+    environment: { AWS_ENDPOINT_URL: "${queue.url}", SERVICE_URL: "${service.url}" }
     consumes: queue/jobs
 messages:
   submit: { process: api, request: POST /jobs, body: { job: "${message.uuid}" }, job: { body: $.job } }
-  correlate: { queue: any-value, outside: [{ body: $.job }] }
-stages: { charged: { process: worker, after: { dependency: outside, request: POST /charges } } }
+  correlate: { queue: any-value, service: [{ body: $.job }] }
+stages: { charged: { process: worker, after: { dependency: service, request: POST /charges } } }
 terminal: { completed: { stage: charged } }
 totals: { completed: { observed: { add: [charged], distinct: true } } }
 limits: { step: 90s, scenario: 3m }

@@ -1,4 +1,4 @@
-"""taskiq as its documentation shows it: an API that kicks tasks, a worker that works."""
+"""taskiq: an API that enqueues jobs, and a task that calls a payment service."""
 import asyncio, json, os, urllib.request
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -12,12 +12,12 @@ broker = RedisStreamBroker(url).with_result_backend(RedisAsyncResultBackend(url)
 @broker.task
 async def charge(name: str, context: Context = TaskiqDepends()) -> str:
     body = json.dumps({"job": context.message.task_id}).encode()
-    request = urllib.request.Request(os.environ["OUTSIDE"] + "/charges", body, method="POST")
+    request = urllib.request.Request(os.environ["SERVICE_URL"] + "/charges", body, method="POST")
     await asyncio.to_thread(urllib.request.urlopen, request)
     return name
 
 
-async def kick(name):
+async def enqueue(name):
     await broker.startup()
     task = await charge.kiq(name)
     await broker.shutdown()
@@ -26,8 +26,8 @@ async def kick(name):
 
 class Api(BaseHTTPRequestHandler):
     def do_POST(self):
-        wish = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        body = json.dumps({"job": asyncio.run(kick(wish["name"]))}).encode()
+        payload = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        body = json.dumps({"job": asyncio.run(enqueue(payload["name"]))}).encode()
         self.send_response(201)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

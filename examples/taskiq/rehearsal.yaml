@@ -6,7 +6,7 @@ dependencies:
     protocol: redis
     provide: embedded
     queues: { jobs: { stream: taskiq, group: taskiq } }
-  outside: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
+  service: { protocol: http, provide: stub, routes: [{ on: POST /charges, job: { body: $.job } }] }
 processes:
   api:
     command: [python3, app.py]
@@ -15,14 +15,14 @@ processes:
     ready_within: 60s
   worker:
     command: [taskiq, worker, "app:broker", --workers, "1"]
-    environment: { REDIS_URL: "${redis.url}", OUTSIDE: "${outside.url}", PYTHONPATH: "${root}" }
+    environment: { REDIS_URL: "${redis.url}", SERVICE_URL: "${service.url}", PYTHONPATH: "${root}" }
     consumes: redis/jobs
     ready_within: 60s
 messages:
   submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
-  correlate: { redis: any-value, outside: [{ body: $.job }] }
+  correlate: { redis: any-value, service: [{ body: $.job }] }
 stages:
-  charging: { process: worker, before: { dependency: outside, request: POST /charges } }
+  charging: { process: worker, before: { dependency: service, request: POST /charges } }
   finished: { process: worker, after: { dependency: redis, command: SET, key: "{job}" } }
 terminal: { completed: { stage: finished } }
 totals: { completed: { observed: { add: [finished], distinct: true } } }

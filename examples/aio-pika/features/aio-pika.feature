@@ -1,6 +1,6 @@
 Feature: aio-pika
 
-  Scenario: five jobs, of which one fails
+  Scenario: one of five jobs fails
     Given the messages M1 to M5
     And the worker gets error 500 at "POST /charges" of M2 once
     When all messages are submitted
@@ -9,7 +9,7 @@ Feature: aio-pika
       | left in queue | 0 |
       | dead letters  | 1 |
 
-  Scenario: the worker dies with a job in hand, and then loses its connection
+  Scenario: the worker crashes during a job, then loses its connection
     Given the messages M1 to M3
     And the worker is killed before "POST /charges" of M1 once
     And the worker loses the reply at "basic.deliver" of M2 once

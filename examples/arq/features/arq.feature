@@ -1,6 +1,6 @@
 Feature: arq
 
-  Scenario: five jobs
+  Scenario: five jobs complete
     Given the messages M1 to M5
     When all messages are submitted
     Then the totals are
@@ -8,8 +8,8 @@ Feature: arq
       | left in queue    | 0 |
       | outside requests | 5 |
 
-  # With more jobs in hand arq repeats what it had not finished, writes included: at least once.
-  Scenario: a worker dies with a job in hand, and the job runs again
+  # Use one job only: arq reruns every unfinished job after a crash, which could duplicate writes.
+  Scenario: a job runs again after its worker crashes
     Given the message M1
     And the worker is killed before "POST /charges" of M1 once
     When M1 is submitted

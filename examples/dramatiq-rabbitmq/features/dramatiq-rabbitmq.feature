@@ -1,6 +1,6 @@
 Feature: Dramatiq on RabbitMQ
 
-  Scenario: five jobs, of which one is tried again and one is given up
+  Scenario: one of five jobs is retried and another is dead-lettered
     Given the messages M1 to M5
     And the worker gets error 503 at "POST /charges" of M2 once
     And the worker gets error 503 at "POST /charges" of M3 every time
@@ -10,7 +10,7 @@ Feature: Dramatiq on RabbitMQ
       | left in queue | 0 |
       | dead letters  | 1 |
 
-  Scenario: the worker dies with a job in hand
+  Scenario: the worker crashes during a job
     Given the message M1
     And the worker is killed before "POST /charges" of M1 once
     When all messages are submitted

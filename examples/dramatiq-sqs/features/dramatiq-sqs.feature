@@ -1,6 +1,6 @@
 Feature: Dramatiq on SQS
 
-  Scenario: five jobs, of which one fails and is tried again
+  Scenario: one of five jobs fails and is retried
     Given the messages M1 to M5
     And the worker gets error 503 at "POST /charges" of M2 once
     When all messages are submitted
@@ -10,7 +10,7 @@ Feature: Dramatiq on SQS
       | outside requests | 5 |
     And M2 was sent 2 times
 
-  Scenario: a worker dies with a job in hand
+  Scenario: the worker crashes during a job
     Given the message M1
     And the worker is killed before "POST /charges" of M1 once
     When all messages are submitted

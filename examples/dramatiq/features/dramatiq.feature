@@ -1,6 +1,6 @@
 Feature: Dramatiq on Redis
 
-  Scenario: five jobs, of which one fails and is tried again
+  Scenario: one of five jobs fails and is retried
     Given the messages M1 to M5
     And the worker gets error 503 at "POST /charges" of M2 once
     When all messages are submitted
@@ -10,7 +10,7 @@ Feature: Dramatiq on Redis
       | outside requests | 5 |
     And M2 was sent 3 times
 
-  Scenario: a worker dies with a job in hand
+  Scenario: the worker crashes during a job
     Given the message M1
     And the worker is killed before "POST /charges" of M1 once
     When all messages are submitted
@@ -20,7 +20,7 @@ Feature: Dramatiq on Redis
       | outside requests | 1 |
     And M1 was received 2 times
 
-  Scenario: a job that always fails becomes a dead letter
+  Scenario: a job that always fails is dead-lettered
     Given the messages M1 to M2
     And the worker gets error 503 at "POST /charges" of M2 every time
     When all messages are submitted

@@ -1,6 +1,6 @@
 Feature: huey
 
-  Scenario: five jobs, of which one fails and is tried again
+  Scenario: one of five jobs fails and is retried
     Given the messages M1 to M5
     And the worker gets error 503 at "POST /charges" of M2 once
     When all messages are submitted

@@ -1,6 +1,6 @@
 Feature: PgQueuer
 
-  Scenario: five jobs
+  Scenario: five jobs complete
     Given the messages M1 to M5
     When all messages are submitted
     Then the totals are
@@ -8,8 +8,8 @@ Feature: PgQueuer
       | left in queue    | 0 |
       | outside requests | 5 |
 
-  # Another worker picks it again once no heartbeat has come for `heartbeat_timeout`.
-  Scenario: a worker dies with a job in hand
+  # Another worker claims the job after `heartbeat_timeout`.
+  Scenario: the worker crashes during a job
     Given the message M1
     And the worker is killed before "POST /charges" of M1 once
     When all messages are submitted

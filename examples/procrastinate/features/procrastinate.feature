@@ -1,6 +1,6 @@
 Feature: procrastinate
 
-  Scenario: five jobs
+  Scenario: five jobs complete
     Given the messages M1 to M5
     When all messages are submitted
     Then the totals are
@@ -8,7 +8,7 @@ Feature: procrastinate
       | left in queue    | 0 |
       | outside requests | 5 |
 
-  Scenario: a worker dies as soon as a job is finished
+  Scenario: the worker crashes right after it finishes a job
     Given the messages M1 to M5
     And the worker is killed at finished of M2 once
     When all messages are submitted

@@ -1,8 +1,8 @@
-Feature: what procrastinate does not promise
+Feature: Limitations of procrastinate
 
-  # Nothing takes up the jobs of dead workers unless the application has a task that does:
+  # The jobs of a crashed worker are retried only if you add a task for that:
   # https://procrastinate.readthedocs.io/en/stable/howto/production/retry_stalled_jobs.html
-  Scenario: a worker dies with a job in hand
+  Scenario: the worker crashes during a job
     Given the messages M1 to M3
     And the worker is killed before "POST /charges" of M2 once
     When all messages are submitted

@@ -1,6 +1,6 @@
 Feature: PyQS
 
-  Scenario: five jobs, and a worker dies with one in hand
+  Scenario: the worker crashes during one of five jobs
     Given the messages M1 to M5
     And the worker is killed before "POST /charges" of M2 once
     When all messages are submitted
@@ -9,7 +9,7 @@ Feature: PyQS
       | left in queue    | 0 |
       | outside requests | 5 |
 
-  Scenario: a child dies with a job in hand
+  Scenario: a child process crashes during a job
     Given the message M1
     And the visibility is 8
     And a child of the worker is killed before "POST /charges" of M1 once

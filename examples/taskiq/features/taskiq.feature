@@ -1,6 +1,6 @@
-Feature: taskiq with a stream of Redis
+Feature: taskiq on a Redis stream
 
-  Scenario: five jobs
+  Scenario: five jobs complete
     Given the messages M1 to M5
     When all messages are submitted
     Then the totals are
@@ -8,7 +8,7 @@ Feature: taskiq with a stream of Redis
       | left in queue    | 0 |
       | outside requests | 5 |
 
-  Scenario: a worker dies with a job in hand, and another job comes
+  Scenario: the job of a crashed worker is retried when the next job arrives
     Given the messages M1 to M2
     And the worker is held at charging of M1 once
     When M1 is submitted

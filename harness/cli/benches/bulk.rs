@@ -1,12 +1,12 @@
-//! Statements and answers of a thousand rows, by each route: `cargo bench --bench bulk`.
+//! Measures proxy overhead on 1,000-row inserts and selects: `cargo bench --bench bulk`.
 
 #![allow(unreachable_pub)]
-#![expect(clippy::unwrap_used, reason = "a benchmark fails loudly")]
+#![expect(clippy::unwrap_used, reason = "a benchmark may panic")]
 
-#[expect(dead_code, reason = "other benches need more")]
+#[expect(dead_code, reason = "shared with other benchmarks")]
 mod database;
 #[path = "../tests/it/needs.rs"]
-#[expect(dead_code, reason = "tests need more")]
+#[expect(dead_code, reason = "shared with the tests")]
 mod needs;
 mod round_trip;
 

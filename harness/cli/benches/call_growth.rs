@@ -1,26 +1,26 @@
-//! What a call costs after 1,000, 10,000 and 100,000 others, inside a real rehearsal and as its
-//! caller sees it: `cargo bench --bench call_growth`.
+//! Measures call latency inside a real rehearsal after 1,000, 10,000 and 100,000 calls:
+//! `cargo bench --bench call_growth`.
 //!
-//! This program is the rehearsed worker, too. It makes 40 calls to PostgreSQL for each message,
-//! which name no message. At each mark it times a thousand of them, in turns with the same call
-//! made directly and through Toxiproxy: those show what the machine did meanwhile.
+//! This program is also the worker under test. For each message, it makes 40 PostgreSQL calls that
+//! contain no job ID. At each milestone, it times 1,000 more calls. As a baseline for machine load,
+//! it alternates them with the same call made directly and through Toxiproxy.
 
 #![allow(unreachable_pub)]
 #![expect(
     clippy::unwrap_used,
     clippy::print_stdout,
-    reason = "a benchmark prints or fails"
+    reason = "a benchmark prints its results and may panic"
 )]
 
 mod database;
 #[path = "round_trip/http.rs"]
-#[expect(dead_code, reason = "other benches need more")]
+#[expect(dead_code, reason = "shared with other benchmarks")]
 mod http;
 #[path = "../tests/it/needs.rs"]
-#[expect(dead_code, reason = "tests need more")]
+#[expect(dead_code, reason = "shared with the tests")]
 mod needs;
 #[path = "round_trip/proxies.rs"]
-#[expect(dead_code, reason = "other benches need more")]
+#[expect(dead_code, reason = "shared with other benchmarks")]
 mod proxies;
 
 use std::fs;
@@ -41,18 +41,18 @@ name: growth
 dependencies:
   database: { protocol: postgres, provide: external, url: "DATABASE" }
   queue: { protocol: sqs, provide: embedded, queues: { jobs: {} } }
-  outside: { protocol: http, provide: stub, routes: [{ on: POST /done, job: { body: $.job } }] }
+  external: { protocol: http, provide: stub, routes: [{ on: POST /done, job: { body: $.job } }] }
 processes:
   worker:
-    command: ["PROGRAM", work, "${root}", "${database.url}", "${queue.url}", "${queue.jobs.url}", "${outside.url}"]
+    command: ["PROGRAM", work, "${root}", "${database.url}", "${queue.url}", "${queue.jobs.url}", "${external.url}"]
     consumes: queue/jobs
 messages:
   submit: { queue: queue/jobs, body: { job: "${message.uuid}" } }
-  recognise: { queue: [{ body: $.job }], outside: [{ body: $.job }], database: any-bind }
-stages: { done: { process: worker, after: { dependency: outside, request: POST /done } } }
+  correlate: { queue: [{ body: $.job }], external: [{ body: $.job }], database: any-bind }
+stages: { done: { process: worker, after: { dependency: external, request: POST /done } } }
 terminal: { completed: { stage: done } }
-totals: { completed: { witness: { add: [done], distinct: true } } }
-limits: { step: 20m, scenario: 30m, quiet: 10m }
+totals: { completed: { observed: { add: [done], distinct: true } } }
+limits: { step: 20m, scenario: 30m, idle: 10m }
 "#;
 
 fn main() {
@@ -96,8 +96,8 @@ fn rehearse() {
         .unwrap();
     let said = [run.stdout, run.stderr].concat();
     assert!(run.status.success(), "{}", String::from_utf8_lossy(&said));
-    println!("after calls  route        p50 µs    p99 µs  times direct");
-    let figures = fs::read_to_string(directory.path().join("figures"));
+    println!("after calls  route        p50 µs    p99 µs     vs direct");
+    let figures = fs::read_to_string(directory.path().join("results"));
     print!("{}", figures.unwrap());
 }
 
@@ -115,7 +115,7 @@ fn work(root: &Path, tapped: &str, (endpoint, queue): (&str, &str), outside: &st
         .build()
         .unwrap();
     let client = client(endpoint);
-    let mut figures = fs::File::create(root.join("figures")).unwrap();
+    let mut figures = fs::File::create(root.join("results")).unwrap();
     let mut calls = 0;
     loop {
         let receive = client.receive_message().queue_url(queue);
@@ -130,7 +130,7 @@ fn work(root: &Path, tapped: &str, (endpoint, queue): (&str, &str), outside: &st
             }
             let body = message.body().unwrap();
             let request = format!(
-                "POST /done HTTP/1.1\r\nhost: outside\r\ncontent-length: {}\r\n\r\n{body}",
+                "POST /done HTTP/1.1\r\nhost: external\r\ncontent-length: {}\r\n\r\n{body}",
                 body.len()
             );
             http::connect(outside, request.as_bytes())();
@@ -151,7 +151,7 @@ fn client(endpoint: &str) -> aws_sdk_sqs::Client {
     aws_sdk_sqs::Client::from_conf(configuration.build())
 }
 
-/// Writes a line for each route; the first is the direct one.
+/// Times each route and writes one line per route. The first route must be the direct one.
 fn measure(calls: usize, routes: &mut [(&str, impl FnMut())], figures: &mut fs::File) {
     let mut times = vec![Vec::<Duration>::new(); routes.len()];
     for _ in 0..20 {

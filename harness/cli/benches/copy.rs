@@ -1,19 +1,19 @@
-//! `COPY` both ways by each route, and what it leaves in memory: `cargo bench --bench copy`.
-//! `COPY_MIB` says how much one `COPY` carries; 256 otherwise.
+//! Measures the throughput and memory use of `COPY` in both directions: `cargo bench --bench copy`.
+//! `COPY_MIB` sets the size of each `COPY` (default: 256).
 
 #![allow(unreachable_pub)]
 #![expect(
     clippy::unwrap_used,
     clippy::print_stdout,
-    reason = "a benchmark prints or fails"
+    reason = "a benchmark prints its results and may panic"
 )]
 
-#[expect(dead_code, reason = "other benches need more")]
+#[expect(dead_code, reason = "shared with other benchmarks")]
 mod database;
 #[path = "../tests/it/needs.rs"]
-#[expect(dead_code, reason = "tests need more")]
+#[expect(dead_code, reason = "shared with the tests")]
 mod needs;
-#[expect(dead_code, reason = "other benches need more")]
+#[expect(dead_code, reason = "shared with other benchmarks")]
 mod round_trip;
 
 use std::net::SocketAddr;
@@ -29,13 +29,13 @@ fn main() {
         return;
     };
     let wanted = std::env::var("COPY_MIB");
-    let mib: u32 = wanted.map_or(256, |mib| mib.parse().expect("COPY_MIB is a number"));
+    let mib: u32 = wanted.map_or(256, |mib| mib.parse().expect("COPY_MIB must be a number"));
     let routes = Routes::to(server.address, rehearsal_postgres::proxy::open);
     println!("COPY of {mib} MiB");
-    println!("route      in MiB/s  out MiB/s  the process grew by");
+    println!("route      in MiB/s  out MiB/s        memory growth");
     let all = routes.all();
     let mut figures = vec![Figures::default(); all.len()];
-    // Each route begins one turn: the server is the slowest where its files are new.
+    // Rotate the order of the routes, because the server is slowest when it creates new files.
     for first in 0..all.len() {
         for at in (first..all.len()).chain(0..first) {
             figures[at].add_turn(all[at].1, mib);
@@ -55,7 +55,7 @@ fn main() {
 struct Figures {
     into: Vec<Duration>,
     out: Vec<Duration>,
-    /// In KiB.
+    /// Growth of peak resident memory, in KiB.
     grew: usize,
 }
 
@@ -101,7 +101,7 @@ async fn copy_out(connection: &mut PgConnection, mib: u32) {
     assert_eq!(bytes, u64::from(mib) * 1024 * 1024);
 }
 
-/// The largest resident set of this process so far, in KiB.
+/// Returns the peak resident memory of this process, in KiB.
 fn resident() -> usize {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

@@ -1,10 +1,10 @@
-//! Containers beside host processes: how long a warm deployment takes to be ready, a
-//! whole five-message rehearsal, and a process from its kill to its next answer.
+//! Compares containers with host processes. Measures startup on warm servers, a complete rehearsal
+//! of five messages, and the time to kill and restart a process.
 //!
-//! `cargo bench --bench drivers` at the repository's root, after `cargo build`.
+//! Run `cargo build`, then `cargo bench --bench drivers`, from the repository root.
 
-#![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
-#![allow(clippy::unwrap_used, reason = "a benchmark that cannot go on stops")]
+#![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
+#![allow(clippy::unwrap_used, reason = "a benchmark may panic")]
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,11 +19,11 @@ use rehearsal_process::{DriverKind, Reexecute, Variables};
 const ROUNDS: usize = 10;
 const FIGURES: [(&str, Duration); 3] = [
     (
-        "new database and three processes ready",
+        "create database, start three processes",
         Duration::from_millis(300),
     ),
-    ("whole five-message rehearsal", Duration::from_secs(4)),
-    ("kill, started again, answering", Duration::from_millis(200)),
+    ("rehearse five messages", Duration::from_secs(4)),
+    ("kill, restart, wait until ready", Duration::from_millis(200)),
 ];
 
 fn main() {
@@ -47,7 +47,7 @@ fn main() {
                     host[host.len() - 1]
                 );
             }
-            println!("SKIPPED, containers need an engine: {reason}");
+            println!("SKIPPED containers: {reason}");
             return;
         }
     };
@@ -60,7 +60,7 @@ fn main() {
             "OVER"
         };
         println!(
-            "{name:<40} processes {:>8.1?} ({:>8.1?})  containers {:>8.1?} ({:>8.1?})  {ratio:.1} times, {within} {limit:?}",
+            "{name:<40} processes {:>8.1?} ({:>8.1?})  containers {:>8.1?} ({:>8.1?})  {ratio:.1}x, {within} {limit:?}",
             median(host),
             host[host.len() - 1],
             median(container),
@@ -94,7 +94,7 @@ async fn measure(root: &Path, driver: DriverKind) -> Result<[Vec<Duration>; 3], 
     let opened = Environment::open(manifest, options, Arc::new(|_: &str| {})).await;
     let environment = Arc::new(opened.map_err(|error| error.to_string())?);
     let mut figures: [Vec<Duration>; 3] = Default::default();
-    // The first round makes what the others find.
+    // Round 0 warms the caches and is not measured.
     for round in 0..=ROUNDS {
         let times = rehearse(&environment, &directory.path().join(round.to_string())).await;
         if round > 0 {
@@ -104,7 +104,7 @@ async fn measure(root: &Path, driver: DriverKind) -> Result<[Vec<Duration>; 3], 
         }
     }
     let left = environment.close().await;
-    assert!(left.is_empty(), "left behind: {left:?}");
+    assert!(left.is_empty(), "leaked resources: {left:?}");
     for figure in &mut figures {
         figure.sort();
     }

@@ -1,13 +1,13 @@
-//! How many send + receive + delete cycles a second the embedded queue serves.
+//! Measures the throughput of the embedded SQS server in send, receive and delete cycles per
+//! second: `cargo bench --bench queue`.
 //!
-//! `cargo bench --bench queue` prints one line for each load. The client is a bare
-//! HTTP client on kept-alive connections, on a thread of its own, so that the figures
-//! are the server's and not an SDK's.
+//! The client speaks raw HTTP over persistent connections and has its own thread, so SDK overhead
+//! does not affect the results.
 
 #![expect(
     clippy::print_stdout,
     clippy::unwrap_used,
-    reason = "a program for people, which fails loudly"
+    reason = "a benchmark prints its results and may panic"
 )]
 
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-/// That of the command.
+/// The same allocator as `rehearse`.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -31,7 +31,7 @@ fn main() {
         .build()
         .unwrap();
     let journal = tempfile::tempdir().unwrap();
-    println!("send+receive+delete cycles a second");
+    println!("send+receive+delete cycles per second");
     for (label, data) in [
         ("in memory", None),
         ("with a journal", Some(journal.path().to_owned())),
@@ -60,23 +60,24 @@ fn main() {
     let before = resident();
     let crowded = std::thread::spawn(move || crowd(address)).join().unwrap();
     for (label, micros) in crowded {
-        println!("{label:>40}  {micros:>8.1} us a send");
+        println!("{label:>40}  {micros:>8.1} us per send");
     }
     println!(
         "{:>40}  {:>8} kB",
-        "memory that deleted queues kept",
+        "memory retained after deleting queues",
         resident().saturating_sub(before)
     );
     server_runtime.block_on(server.stop());
 }
 
-/// How many queues there were with a long poll each, and how many are open at once.
+/// The total number of queues that get a long poll.
 const POLLED: usize = 10_000;
+/// The number of long polls that are open at once.
 const OPEN: usize = 500;
 const SENDS: u32 = 2_000;
 
-/// What a send costs: alone, while long polls are open on other queues, and after there
-/// were some on many that are deleted now.
+/// Measures the cost of a send on an idle server, during and after long polls on other queues, and
+/// after those queues are deleted.
 fn crowd(address: SocketAddr) -> Vec<(String, f64)> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -87,7 +88,7 @@ fn crowd(address: SocketAddr) -> Vec<(String, f64)> {
         client.call("CreateQueue", r#"{"QueueName":"own"}"#).await;
         let url = |name: &str| format!("http://{address}/000000000000/{name}");
         let send = format!(r#"{{"QueueUrl":"{}","MessageBody":"x"}}"#, url("own"));
-        let mut figures = vec![("alone".to_owned(), client.sends(&send).await)];
+        let mut figures = vec![("no long polls".to_owned(), client.sends(&send).await)];
         for round in 0..POLLED / OPEN {
             let mut polls = Vec::new();
             for number in 0..OPEN {
@@ -100,16 +101,16 @@ fn crowd(address: SocketAddr) -> Vec<(String, f64)> {
                 polls.push(poll);
             }
             if round == 0 {
-                let label = format!("{OPEN} open");
+                let label = format!("{OPEN} long polls open");
                 figures.push((label, client.sends(&send).await));
             }
         }
-        figures.push((format!("after {POLLED}"), client.sends(&send).await));
+        figures.push((format!("after {POLLED} long polls"), client.sends(&send).await));
         for number in 0..POLLED {
             let delete = format!(r#"{{"QueueUrl":"{}"}}"#, url(&format!("p{number}")));
             client.call("DeleteQueue", &delete).await;
         }
-        figures.push(("after their deletion".to_owned(), client.sends(&send).await));
+        figures.push(("after deleting the polled queues".to_owned(), client.sends(&send).await));
         client
             .call("PurgeQueue", &format!(r#"{{"QueueUrl":"{}"}}"#, url("own")))
             .await;
@@ -117,7 +118,7 @@ fn crowd(address: SocketAddr) -> Vec<(String, f64)> {
     })
 }
 
-/// Of this process, in kB.
+/// Returns the resident memory of this process, in kB.
 fn resident() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
@@ -178,7 +179,8 @@ impl Client {
         }
     }
 
-    /// False when another client took the message that this one sent.
+    /// Sends, receives and deletes one message. Returns `false` if another client received it
+    /// first.
     async fn cycle(&mut self, url: &str, send: &str) -> bool {
         self.call("SendMessage", send).await;
         let receive = format!(r#"{{"QueueUrl":"{url}"}}"#);
@@ -192,7 +194,7 @@ impl Client {
         true
     }
 
-    /// Microseconds that one send takes.
+    /// Returns the mean duration of a send, in microseconds.
     async fn sends(&mut self, send: &str) -> f64 {
         let start = Instant::now();
         for _ in 0..SENDS {

@@ -1,23 +1,24 @@
-//! Rehearsals of 100, 1,000 and 10,000 messages of the document service: how long they take,
-//! until all is counted, how much memory and processor time the harness takes, and how large
-//! their compressed histories are.
-//! Beside them: how long the service takes without the harness, and through Toxiproxy.
-//! `MESSAGES=100,1000 IN_HAND=10 cargo bench --bench scale` says which, and the concurrency.
+//! Rehearses the reference system with 100, 1,000 and 10,000 messages. Measures the time until the
+//! totals are counted, the harness's memory and CPU time, and the size of the compressed history.
+//! As a baseline, it also runs the system without the harness, directly and through Toxiproxy.
 //!
-//! The system is built in the release profile, too.
+//! To choose the message counts and the concurrency, run
+//! `MESSAGES=100,1000 CONCURRENCY=10 cargo bench --bench scale`.
+//!
+//! The reference system is also built in the release profile.
 
 #![allow(unreachable_pub)]
 #![expect(
     clippy::unwrap_used,
     clippy::print_stdout,
-    reason = "a benchmark prints or fails"
+    reason = "a benchmark prints its results and may panic"
 )]
 
 #[path = "round_trip/http.rs"]
-#[expect(dead_code, reason = "other benches need more")]
+#[expect(dead_code, reason = "shared with other benchmarks")]
 mod http;
 #[path = "round_trip/proxies.rs"]
-#[expect(dead_code, reason = "other benches need more")]
+#[expect(dead_code, reason = "shared with other benchmarks")]
 mod proxies;
 mod unrehearsed;
 
@@ -32,28 +33,28 @@ use rehearsal_checker::history::Event;
 fn main() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..");
     let root = root.canonicalize().unwrap();
-    println!("messages  in hand  route          took  harness cpu  resident   history  entries");
+    println!("messages parallel  route          time  harness cpu   peak rss   history  entries");
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let program = root.join("target/release/document-service");
     let loads = numbers("MESSAGES", "100,1000,10000")
         .into_iter()
         .flat_map(|count| {
-            let in_hand = numbers("IN_HAND", "1,10").into_iter();
+            let in_hand = numbers("CONCURRENCY", "1,10").into_iter();
             in_hand.map(move |in_hand| Load { count, in_hand })
         });
     for load in loads {
-        // The rehearsal builds the program.
+        // This runs first because it builds `program`.
         run(&root, load);
         for (route, proxied) in [("direct", false), ("toxiproxy", true)] {
             match runtime.block_on(unrehearsed::took(&program, load, proxied)) {
                 Some(took) => println!("{load}  {route:<9} {:>7.1} s", took.as_secs_f64()),
-                None => println!("SKIPPED Toxiproxy: there is no `toxiproxy-server` in PATH"),
+                None => println!("SKIPPED Toxiproxy: `toxiproxy-server` is not in PATH"),
             }
         }
     }
 }
 
-/// So many messages, for a worker that has so many in hand at once.
+/// A number of messages and the worker's concurrency.
 #[derive(Clone, Copy)]
 struct Load {
     count: usize,
@@ -96,7 +97,7 @@ fn run(root: &Path, load: Load) {
     let (resident, cpu) = watch(&mut child);
     assert!(
         child.wait().unwrap().success(),
-        "{count} messages did not pass"
+        "the rehearsal of {count} messages did not pass"
     );
     let history = history_in(&reports);
     let size = fs::metadata(&history).unwrap().len() / 1024;
@@ -115,7 +116,7 @@ fn run(root: &Path, load: Load) {
     );
 }
 
-/// The manifest of the document service, with the program of the release profile.
+/// Returns the reference system's manifest, changed to use a release build and longer limits.
 fn released(root: &Path) -> String {
     let manifest = fs::read_to_string(root.join("rehearsal.yaml")).unwrap();
     let shown = root.display();
@@ -128,7 +129,7 @@ fn released(root: &Path) -> String {
         .replace("features/content", &format!("{shown}/features/content"));
     let lines = manifest.lines().map(|line| {
         if line.starts_with("limits:") {
-            "limits: { step: 30m, scenario: 45m, quiet: 10m, build: 30m }"
+            "limits: { step: 30m, scenario: 45m, idle: 10m, build: 30m }"
         } else {
             line
         }
@@ -136,7 +137,7 @@ fn released(root: &Path) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// The largest resident set in KiB and the processor time of a process, until it ends.
+/// Polls a process until it exits. Returns its peak resident memory in KiB and its CPU time.
 fn watch(child: &mut Child) -> (u64, Duration) {
     let (mut resident, mut cpu) = (0, Duration::ZERO);
     let begun = Instant::now();
@@ -160,13 +161,13 @@ fn watch(child: &mut Child) -> (u64, Duration) {
                     .and_then(|ticks| ticks.parse::<u64>().ok())
             };
             if let (Some(user), Some(system)) = (ticks(11), ticks(12)) {
-                // A tick is a hundredth of a second on every Linux that is in use.
+                // Linux reports CPU time in ticks of 10 ms (`USER_HZ` is 100).
                 cpu = Duration::from_millis((user + system) * 10).max(cpu);
             }
         }
         assert!(
             begun.elapsed() < Duration::from_hours(1),
-            "it takes too long"
+            "timed out after one hour"
         );
         std::thread::sleep(Duration::from_millis(100));
     }

@@ -1,12 +1,13 @@
-//! Gibibytes up and down through the HTTP tap and without it, and how much memory the process
-//! with the tap, the client and the server in it takes at most. `GIB=5 cargo bench --bench
-//! streams` says how many.
+//! Measures large HTTP uploads and downloads, with and without the proxy. Also reports the peak
+//! memory of this process, which contains the client, the proxy and the server.
+//!
+//! `GIB=5 cargo bench --bench streams` sets the transfer size (default: 1 GiB).
 
 #![allow(unreachable_pub)]
 #![expect(
     clippy::unwrap_used,
     clippy::print_stdout,
-    reason = "a benchmark prints or fails"
+    reason = "a benchmark prints its results and may panic"
 )]
 
 use std::io::{Read, Write};
@@ -71,20 +72,21 @@ fn main() {
         let rate = |address: SocketAddr| {
             let begun = Instant::now();
             run(address, bytes);
-            #[expect(clippy::cast_precision_loss, reason = "a figure for people")]
+            #[expect(clippy::cast_precision_loss, reason = "the rate is only displayed")]
             let mib = (bytes / 1024 / 1024) as f64;
             mib / begun.elapsed().as_secs_f64()
         };
         let (direct, tapped) = (rate(server), rate(tap.address()));
         println!(
-            "{gib} GiB {way:<5} {direct:>7.0} MiB/s direct {tapped:>7.0} MiB/s tapped; at most {} MiB resident",
+            "{gib} GiB {way:<5} {direct:>7.0} MiB/s direct {tapped:>7.0} MiB/s proxied; peak \
+             RSS {} MiB",
             resident() / 1024
         );
     }
     runtime.block_on(tap.close());
 }
 
-/// A server that takes what is posted, and gives as much as a path asks for.
+/// Starts a server that discards the body of a `POST` and responds to `GET /N` with N bytes.
 fn serve() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -138,7 +140,7 @@ fn head(stream: &mut TcpStream) -> String {
     String::from_utf8(head).unwrap()
 }
 
-/// The number that follows a text in a head.
+/// Parses the number that follows `after` in an HTTP head. Returns 0 if there is none.
 fn number(head: &str, after: &str) -> u64 {
     let head = head.to_ascii_lowercase();
     let from = head.find(after).map_or(head.len(), |at| at + after.len());
@@ -161,13 +163,13 @@ fn take(stream: &mut TcpStream, bytes: u64) {
     let mut taken = 0;
     while taken < bytes {
         taken += match stream.read(&mut piece).unwrap() {
-            0 => panic!("ended after {taken} of {bytes}"),
+            0 => panic!("the stream ended after {taken} of {bytes} bytes"),
             count => count as u64,
         };
     }
 }
 
-/// The largest resident set of this process so far, in KiB.
+/// Returns the peak resident memory of this process, in KiB.
 fn resident() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

@@ -21,7 +21,7 @@ use super::{Blob, List, Shared, Text, Transaction, Words};
 
 /// The version of the history format. Increase it for any change that an older reader would
 /// misinterpret.
-pub const SCHEMA: u32 = 2;
+pub const SCHEMA: u32 = 3;
 
 /// One line of a history.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -217,7 +217,7 @@ fn schema_of(line: &str) -> Option<u32> {
 mod tests {
     use super::*;
 
-    const BEGAN: &str = r#"{"seq":1,"at_us":1,"event":"began","schema":2,"system":"s","run":"r","scenario":"s","location":"p","seed":1,"versions":{}}"#;
+    const BEGAN: &str = r#"{"seq":1,"at_us":1,"event":"began","schema":3,"system":"s","run":"r","scenario":"s","location":"p","seed":1,"versions":{}}"#;
     const QUIET: &str = r#"{"seq":2,"at_us":2,"event":"idle"}"#;
 
     fn read_text(text: &str) -> Result<Vec<Entry>, UnreadableHistory> {
@@ -276,7 +276,7 @@ mod tests {
     #[test]
     fn another_schema_is_refused_by_its_number() {
         for began in [
-            BEGAN.replace("\"schema\":2", "\"schema\":9"),
+            BEGAN.replace("\"schema\":3", "\"schema\":9"),
             r#"{"schema":9,"new":"format"}"#.to_owned(),
         ] {
             let read = read_text(&began);

@@ -90,21 +90,22 @@ pub struct Violation {
 mod tests {
     use super::*;
 
-    /// Returns the IDs in the first column of the table under `heading` in the rule reference.
-    fn listed_ids(heading: &str) -> Vec<&'static str> {
-        let page = include_str!("../../../../docs/rule-ids.md");
-        let mut sections = page.split("\n## ");
-        let section = sections.find(|it| it.starts_with(heading)).unwrap();
-        let rows = section.lines().filter_map(|it| it.strip_prefix("| `"));
-        rows.map(|row| row.split_once('`').unwrap().0).collect()
+    #[test]
+    fn rule_index_lists_every_rule() {
+        let page = include_str!("../../../../docs/rules/index.md");
+        let rows = page.lines().filter_map(|it| it.strip_prefix("| [`"));
+        let listed: Vec<_> = rows.map(|row| row.split_once('`').unwrap().0).collect();
+        let rules: Vec<_> = Rule::ALL.iter().map(|it| it.id()).collect();
+        assert_eq!(listed, rules);
     }
 
     #[test]
-    fn the_reference_page_lists_every_id() {
-        let rules: Vec<_> = Rule::ALL.iter().map(|it| it.id()).collect();
-        assert_eq!(listed_ids("Rules"), rules);
+    fn diagnostics_page_lists_every_finding() {
+        let page = include_str!("../../../../docs/rules/diagnostics.md");
+        let headings = page.lines().filter_map(|it| it.strip_prefix("## "));
+        let listed: Vec<_> = headings.map(|it| it.trim_matches('`')).collect();
         let findings: Vec<_> = FindingKind::ALL.iter().map(|it| it.id()).collect();
-        assert_eq!(listed_ids("Errors"), findings);
+        assert_eq!(listed, findings);
     }
 
     #[test]

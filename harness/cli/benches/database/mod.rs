@@ -1,4 +1,4 @@
-//! A real PostgreSQL server, and clients of it that block.
+//! A real PostgreSQL server and blocking clients for it.
 
 #![allow(unreachable_pub)]
 
@@ -13,13 +13,13 @@ use tokio::runtime::{Builder, Runtime};
 
 pub(crate) use self::server::server;
 
-/// Where a client connects to the server, or to a proxy of it.
+/// Returns the connection URL for the server or proxy at `address`.
 pub(crate) fn url(address: SocketAddr) -> String {
     let (user, password) = (server::USER, server::PASSWORD);
     format!("postgres://{user}:{password}@{address}/postgres")
 }
 
-/// A connection, and the runtime that drives it.
+/// Opens a connection and returns it with the runtime that drives it.
 pub(crate) fn connect(url: &str) -> (Runtime, PgConnection) {
     let runtime = Builder::new_current_thread().enable_all().build().unwrap();
     let options: PgConnectOptions = url.parse().unwrap();
@@ -30,7 +30,7 @@ pub(crate) fn connect(url: &str) -> (Runtime, PgConnection) {
     (runtime, connection)
 }
 
-/// Opens a connection; each call of what it returns is one prepared `SELECT`.
+/// Opens a connection and returns a closure that runs one prepared `SELECT` on it.
 pub(crate) fn selecting(url: &str) -> impl FnMut() + Send + use<> {
     let (runtime, mut connection) = connect(url);
     move || {

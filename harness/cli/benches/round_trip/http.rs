@@ -1,15 +1,15 @@
-//! A client that repeats one HTTP request, and a server that repeats one reply.
+//! An HTTP client that repeats one request, and a server that repeats one reply.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 
-/// Starts a server that gives `reply` to every request.
+/// Starts a server that responds to every request with `reply`.
 pub(crate) fn serve(reply: &'static [u8]) -> SocketAddr {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-    let address = listener.local_addr().expect("a bound listener");
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("failed to bind a port");
+    let address = listener.local_addr().expect("failed to get the local address");
     std::thread::spawn(move || {
         for stream in listener.incoming() {
-            let stream = stream.expect("a connection");
+            let stream = stream.expect("failed to accept a connection");
             std::thread::spawn(move || answer(stream, reply));
         }
     });
@@ -17,13 +17,13 @@ pub(crate) fn serve(reply: &'static [u8]) -> SocketAddr {
 }
 
 fn answer(mut stream: TcpStream, reply: &[u8]) {
-    stream.set_nodelay(true).expect("an open socket");
+    stream.set_nodelay(true).expect("failed to set TCP_NODELAY");
     while read_message(&mut stream) {
-        stream.write_all(reply).expect("the client reads");
+        stream.write_all(reply).expect("failed to send the reply");
     }
 }
 
-/// Reads one message; false at the end of the connection.
+/// Reads one HTTP message. Returns `false` if the connection is closed.
 fn read_message(stream: &mut TcpStream) -> bool {
     let mut read = Vec::with_capacity(4096);
     loop {
@@ -46,12 +46,12 @@ fn read_message(stream: &mut TcpStream) -> bool {
     }
 }
 
-/// Opens a connection; each call of what it returns is one round trip.
+/// Opens a connection and returns a closure that makes one round trip on it.
 pub(crate) fn connect(address: SocketAddr, request: &[u8]) -> impl FnMut() + Send {
-    let mut stream = TcpStream::connect(address).expect("a listener");
-    stream.set_nodelay(true).expect("an open socket");
+    let mut stream = TcpStream::connect(address).expect("failed to connect");
+    stream.set_nodelay(true).expect("failed to set TCP_NODELAY");
     move || {
-        stream.write_all(request).expect("the server reads");
-        assert!(read_message(&mut stream), "the server answers");
+        stream.write_all(request).expect("failed to send the request");
+        assert!(read_message(&mut stream), "the server did not respond");
     }
 }

@@ -1,9 +1,9 @@
-//! Round trips to one server by several routes: direct, through a proxy that only copies bytes,
-//! through Toxiproxy where `toxiproxy-server` is installed, and through a tap.
+//! Compares round trips to a server over four routes: direct, through a plain TCP relay, through
+//! Toxiproxy (if `toxiproxy-server` is installed), and through the harness's proxy.
 //!
-//! Clients are threads that block, so that only the proxies run on the runtime.
+//! Clients are blocking threads, so only the proxies use the async runtime.
 
-#![expect(clippy::print_stdout, reason = "figures are what a benchmark is for")]
+#![expect(clippy::print_stdout, reason = "a benchmark prints its results")]
 
 mod proxies;
 
@@ -15,22 +15,22 @@ use tokio::runtime::Runtime;
 
 use self::proxies::Toxiproxy;
 
-/// That of the command.
+/// The same allocator as `rehearse`.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The routes take turns, so that whatever else the machine does meets each of them.
+/// The routes alternate for this many rounds, so that background load affects them equally.
 const TURNS: usize = 20;
 
-/// The ways to one server.
+/// The routes to one server.
 pub(crate) struct Routes {
     direct: SocketAddr,
     copying: SocketAddr,
     toxiproxy: Option<Toxiproxy>,
     tap: Tap,
-    /// Of each connection in one turn.
+    /// The number of round trips per connection in each round.
     round_trips: usize,
-    /// Dropped last: the proxies run on it.
+    /// Dropped last, because the proxies run on it.
     _runtime: Runtime,
 }
 
@@ -39,24 +39,24 @@ impl Routes {
         server: SocketAddr,
         open: impl AsyncFnOnce(TapContext) -> std::io::Result<Tap>,
     ) -> Self {
-        let runtime = Runtime::new().expect("a runtime");
+        let runtime = Runtime::new().expect("failed to start the runtime");
         let tap = runtime.block_on(open(proxies::context(server)));
         let toxiproxy = Toxiproxy::start(server);
         if toxiproxy.is_none() {
-            println!("SKIPPED Toxiproxy: there is no `toxiproxy-server` in PATH");
+            println!("SKIPPED Toxiproxy: `toxiproxy-server` is not in PATH");
         }
         Self {
             direct: server,
             copying: runtime.block_on(proxies::copying(server)),
             toxiproxy,
-            tap: tap.expect("a free port"),
+            tap: tap.expect("failed to open the proxy"),
             round_trips: 500,
             _runtime: runtime,
         }
     }
 
-    /// For round trips that take long.
-    #[allow(dead_code, reason = "most benches have short ones")]
+    /// Sets the number of round trips per round. Lower it for slow requests.
+    #[allow(dead_code, reason = "most benchmarks use the default")]
     pub(crate) fn in_turns_of(self, round_trips: usize) -> Self {
         Self {
             round_trips,
@@ -65,20 +65,21 @@ impl Routes {
     }
 
     pub(crate) fn all(&self) -> Vec<(&'static str, SocketAddr)> {
-        let mut all = vec![("direct", self.direct), ("copying", self.copying)];
+        let mut all = vec![("direct", self.direct), ("relay", self.copying)];
         all.extend(self.toxiproxy.iter().map(|it| ("toxiproxy", it.address)));
-        all.push(("tap", self.tap.address()));
+        all.push(("proxy", self.tap.address()));
         all
     }
 
-    /// Prints a table. `connect` opens a connection and returns what makes one round trip on it.
+    /// Prints the latency and throughput of each route. `connect` must open a connection and return
+    /// a closure that makes one round trip on it.
     pub(crate) fn compare<C: FnMut() + Send>(
         &self,
         title: &str,
         connect: impl Fn(SocketAddr) -> C,
     ) {
         println!("{title}");
-        println!("connections  route        p50 µs    p99 µs  round trips a second");
+        println!("connections  route        p50 µs    p99 µs         round trips/s");
         for connections in [1, 16] {
             let route = |(name, address)| Route {
                 name,
@@ -121,7 +122,7 @@ impl<C: FnMut() + Send> Route<C> {
             let spawn = |client| scope.spawn(move || timed(client, count));
             let threads: Vec<_> = clients.map(spawn).collect();
             for thread in threads {
-                self.times.extend(thread.join().expect("a client"));
+                self.times.extend(thread.join().expect("a client thread panicked"));
             }
         });
         self.took += begun.elapsed();

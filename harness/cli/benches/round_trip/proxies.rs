@@ -1,4 +1,4 @@
-//! What stands between a client and its server.
+//! The proxies that the benchmarks compare.
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -14,7 +14,7 @@ use rehearsal_proxy::tap::{After, Before, Call, Director, Gate, Reply, TapContex
 use rehearsal_proxy::tls::Tls;
 use tokio::io::copy_bidirectional;
 
-/// Lets everything pass.
+/// An interceptor that forwards every call unchanged.
 struct Nobody(AtomicU64);
 
 impl Director for Nobody {
@@ -35,7 +35,7 @@ impl Director for Nobody {
     fn abandoned(&self, _: &Call, _: Side) {}
 }
 
-/// A tap's context that lets everything pass to `upstream`.
+/// Returns a proxy context that forwards every call to `upstream`.
 pub(super) fn context(upstream: SocketAddr) -> TapContext {
     TapContext {
         author: Author::Client,
@@ -48,17 +48,17 @@ pub(super) fn context(upstream: SocketAddr) -> TapContext {
     }
 }
 
-/// A proxy that copies bytes.
+/// Starts a plain TCP relay to `upstream` and returns its address.
 pub(super) async fn copying(upstream: SocketAddr) -> SocketAddr {
     let listener = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
-    let listener = listener.expect("a free port");
-    let address = listener.local_addr().expect("a bound listener");
+    let listener = listener.expect("failed to bind a port");
+    let address = listener.local_addr().expect("failed to get the local address");
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
             let _ = client.set_nodelay(true);
             tokio::spawn(async move {
                 let server = tokio::net::TcpStream::connect(upstream).await;
-                let mut server = server.expect("a listener");
+                let mut server = server.expect("failed to connect");
                 let _ = server.set_nodelay(true);
                 let _ = copy_bidirectional(&mut client, &mut server).await;
             });
@@ -74,13 +74,13 @@ pub(super) struct Toxiproxy {
 }
 
 impl Toxiproxy {
-    /// None where it is not installed.
+    /// Starts Toxiproxy. Returns `None` if it is not installed.
     pub(super) fn start(upstream: SocketAddr) -> Option<Self> {
         let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|it| it.local_addr());
-        let address = free.expect("a free port");
+        let address = free.expect("failed to bind a port");
         let proxy = serde_json::json!([{ "name": "bench", "listen": address, "upstream": upstream, "enabled": true }]);
-        let config = tempfile::NamedTempFile::new().expect("a temporary file");
-        std::fs::write(&config, proxy.to_string()).expect("room for a line");
+        let config = tempfile::NamedTempFile::new().expect("failed to create a temporary file");
+        std::fs::write(&config, proxy.to_string()).expect("failed to write the Toxiproxy config");
         let spawned = Command::new("toxiproxy-server")
             .args(["-host", "127.0.0.1", "-port", "0", "-config"])
             .arg(config.path())
@@ -88,14 +88,14 @@ impl Toxiproxy {
             .spawn();
         let child = match spawned {
             Err(error) if error.kind() == ErrorKind::NotFound => return None,
-            spawned => spawned.expect("toxiproxy-server starts"),
+            spawned => spawned.expect("failed to start toxiproxy-server"),
         };
         let toxiproxy = Self { address, child };
         let deadline = Instant::now() + Duration::from_secs(10);
         while TcpStream::connect(address).is_err() {
             assert!(
                 Instant::now() < deadline,
-                "toxiproxy-server does not listen"
+                "timed out waiting for toxiproxy-server to listen"
             );
             std::thread::sleep(Duration::from_millis(10));
         }

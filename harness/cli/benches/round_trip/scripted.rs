@@ -1,29 +1,29 @@
-//! A client and a server that say the same bytes again and again.
+//! A client and a server that repeat a fixed exchange of bytes.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 
-/// What client and server say.
+/// The bytes that the client and the server exchange.
 #[derive(Clone, Copy)]
 pub(crate) struct Exchanges {
-    /// Once, with its answer.
+    /// The bytes that the client sends once, after it connects.
     pub(crate) opening: &'static [u8],
     pub(crate) opened: &'static [u8],
     pub(crate) command: &'static [u8],
-    /// The answer to the command of this number, from 1.
+    /// Builds the reply to the nth command, counting from 1.
     pub(crate) answer: fn(u64) -> Vec<u8>,
 }
 
-/// A server that answers every command.
+/// Starts a server that replies to every command.
 pub(crate) fn serve(exchanges: Exchanges) -> SocketAddr {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-    let address = listener.local_addr().expect("a bound listener");
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("failed to bind a port");
+    let address = listener.local_addr().expect("failed to get the local address");
     std::thread::spawn(move || {
         for stream in listener.incoming() {
-            let mut stream = stream.expect("a connection");
+            let mut stream = stream.expect("failed to accept a connection");
             std::thread::spawn(move || {
-                stream.set_nodelay(true).expect("an open socket");
-                // Whoever only looks whether a proxy listens says nothing.
+                stream.set_nodelay(true).expect("failed to set TCP_NODELAY");
+                // A readiness probe connects and closes without sending a handshake.
                 if stream
                     .read_exact(&mut vec![0; exchanges.opening.len()])
                     .is_err()
@@ -32,14 +32,14 @@ pub(crate) fn serve(exchanges: Exchanges) -> SocketAddr {
                 }
                 stream
                     .write_all(exchanges.opened)
-                    .expect("the client reads");
+                    .expect("failed to send the reply");
                 let mut command = vec![0; exchanges.command.len()];
                 let mut number = 0;
                 while stream.read_exact(&mut command).is_ok() {
                     number += 1;
                     stream
                         .write_all(&(exchanges.answer)(number))
-                        .expect("the client reads");
+                        .expect("failed to send the reply");
                 }
             });
         }
@@ -47,21 +47,21 @@ pub(crate) fn serve(exchanges: Exchanges) -> SocketAddr {
     address
 }
 
-/// Opens a connection; each call of what it returns is one round trip.
+/// Opens a connection and returns a closure that makes one round trip on it.
 pub(crate) fn connect(address: SocketAddr, exchanges: Exchanges) -> impl FnMut() + Send {
-    let mut stream = TcpStream::connect(address).expect("a listener");
-    stream.set_nodelay(true).expect("an open socket");
+    let mut stream = TcpStream::connect(address).expect("failed to connect");
+    stream.set_nodelay(true).expect("failed to set TCP_NODELAY");
     stream
         .write_all(exchanges.opening)
-        .expect("the server reads");
+        .expect("failed to send the request");
     stream
         .read_exact(&mut vec![0; exchanges.opened.len()])
-        .expect("an answer");
+        .expect("failed to read the reply");
     let mut answer = (exchanges.answer)(0);
     move || {
         stream
             .write_all(exchanges.command)
-            .expect("the server reads");
-        stream.read_exact(&mut answer).expect("an answer");
+            .expect("failed to send the request");
+        stream.read_exact(&mut answer).expect("failed to read the reply");
     }
 }

@@ -1,5 +1,5 @@
-//! The document service without the harness: on the same servers, with nothing or with Toxiproxy
-//! on every wire. It announces no checkpoints, which spares it two calls a message.
+//! Runs the reference system on the same servers without the harness, either directly or with
+//! Toxiproxy on every connection. It announces no checkpoints, which saves two calls per message.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -20,10 +20,11 @@ use crate::{Load, http};
 const DOCUMENT: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\nconnection: close\r\n\
     content-length: 40\r\n\r\nNothing in this document harms a parser.";
 const ACCEPTED: &[u8] = b"HTTP/1.1 202 Accepted\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
-/// As the harness submits long ranges.
+/// Matches the harness's concurrency when it submits a large range of messages.
 const AT_A_TIME: usize = 16;
 
-/// How long the messages take. Nothing if they are to pass Toxiproxy, and there is none.
+/// Returns the time to process `load`, or `None` if `proxied` is set and Toxiproxy is not
+/// installed.
 pub(crate) async fn took(program: &Path, load: Load, proxied: bool) -> Option<Duration> {
     let Load { count, in_hand } = load;
     let mut running = Vec::new();
@@ -107,13 +108,13 @@ async fn until(begun: Instant, mut holds: impl AsyncFnMut() -> bool) {
     while !holds().await {
         assert!(
             begun.elapsed() < Duration::from_hours(1),
-            "it takes too long"
+            "timed out after one hour"
         );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
-/// The embedded database server, with its URL and its address.
+/// Starts the embedded database server and returns it with its URL and address.
 fn database() -> (Running, String, SocketAddr) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_rehearse"));
     let command = command.args(["serve", "database", "--port", "0"]);
@@ -125,7 +126,7 @@ fn database() -> (Running, String, SocketAddr) {
     (server, url, address)
 }
 
-/// A process that is asked to end when this is dropped.
+/// A process that gets `SIGTERM` when dropped.
 struct Running(Child);
 
 impl Drop for Running {

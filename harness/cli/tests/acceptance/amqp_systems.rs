@@ -1,4 +1,4 @@
-//! A worker on `RabbitMQ` (`tests/amqp/`), through every fault and outage.
+//! Runs a `RabbitMQ` worker (`tests/amqp/`) through every fault and outage.
 
 use serde_json::json;
 
@@ -29,7 +29,7 @@ fn each_scenario_gets_its_verdict() {
             json!({ "rule": "message-lost", "mentions": ["M1"], "entries": 2 }),
         ),
         (
-            "a queue that the manifest lacks",
+            "the worker uses an undeclared queue",
             "error",
             json!({ "finding": "harness-error", "mentions": ["`other`", "`queues`"] }),
         ),

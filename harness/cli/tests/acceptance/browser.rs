@@ -1,5 +1,4 @@
-//! The page in a browser: a message is selected, its lane is read, keys go from entry to
-//! entry.
+//! Tests the HTML report in a real browser: message selection, keyboard navigation and search.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -33,7 +32,7 @@ fn record(history: &str) -> Record {
     })
 }
 
-/// A run's folder with one scenario that failed.
+/// Creates a run directory with one failed scenario.
 fn run_folder() -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     let scenario = folder.path().join("parcels-7");
@@ -41,21 +40,21 @@ fn run_folder() -> tempfile::TempDir {
     let record = record("failed.jsonl");
     fs::write(scenario.join(RECORD), record.compressed().unwrap()).unwrap();
     let summary = json!({
-        "version": 1, "run": "20261130-060000-abc123", "system": "parcels", "seed": 7,
-        "state": "ended", "exit": "failed", "code": 1, "took": 1.5, "counts": {"failed": 1},
+        "version": 2, "run": "20261130-060000-abc123", "system": "parcels", "seed": 7,
+        "state": "ended", "exit": "failed", "code": 1, "duration": 1.5, "counts": {"failed": 1},
         "evidence": [],
         "scenarios": [{
-            "place": "features/parcels.feature:7", "repeat": "rehearse features/parcels.feature:7",
+            "location": "features/parcels.feature:7", "rerun": "rehearse features/parcels.feature:7",
             "id": 0, "path": "features/parcels.feature", "feature": "Parcels", "rule": null,
             "name": "a killed packer packs once", "line": 7, "tags": ["slow"], "seed": 7,
-            "verdict": "failed", "ran": true, "figures": [], "took": 1.5,
-            "steps": [{"text": "When M1 and M2 are submitted", "line": 9, "exit": "passed", "took": 0.1}],
+            "verdict": "failed", "ran": true, "totals": [], "duration": 1.5,
+            "steps": [{"text": "When M1 and M2 are submitted", "line": 9, "exit": "passed", "duration": 0.1}],
             "history": "reports/20261130-060000-abc123/parcels-7/history.jsonl",
             "evidence": [{
                 "verdict": "failed",
                 "message": "early-delete: </script><script>alert(1)</script>",
                 "entries": [63],
-                "rows": [{"name": "shipments", "expected": "1", "seen": "0"}],
+                "rows": [{"name": "shipments", "expected": "1", "actual": "0"}],
             }],
         }],
     });
@@ -63,39 +62,39 @@ fn run_folder() -> tempfile::TempDir {
     folder
 }
 
-/// What a person would do, and what is seen then.
+/// A script that interacts with the page like a user and stores its observations in the DOM.
 const VISIT: &str = r##"
 addEventListener("load", async () => {
-  const seen = {};
+  const observed = {};
   document.querySelector("#s0 > summary").click();
   await open(0);
   const shown = (mark) => getComputedStyle(mark).display !== "none";
   const lane = (name) => [...document.querySelectorAll(`#s0 g[data-lane="${name}"] .mark`)].filter(shown).map((mark) => `${mark.dataset.seq} ${mark.dataset.kind}`);
-  seen.all = lane("packer-1#2");
+  observed.all = lane("packer-1#2");
   document.querySelector("#s0 [data-message=M2]").click();
-  seen.of_m2 = lane("packer-1#2");
-  seen.rows = [...document.querySelectorAll("#s0 .entries tbody tr")].filter((row) => row.dataset.lane === "packer-1#2").map((row) => row.dataset.seq);
-  seen.cited = [...document.querySelectorAll("#s0 .mark.cited")].map((mark) => mark.dataset.seq);
-  const course = document.querySelector("#s0 .scroll");
-  course.dispatchEvent(new KeyboardEvent("keydown", { key: "End" }));
-  seen.last = document.querySelector("#s0 .told").textContent;
-  course.dispatchEvent(new KeyboardEvent("keydown", { key: "ArrowLeft" }));
-  seen.before = document.querySelector("#s0 .told").textContent;
+  observed.m2_only = lane("packer-1#2");
+  observed.rows = [...document.querySelectorAll("#s0 .entries tbody tr")].filter((row) => row.dataset.lane === "packer-1#2").map((row) => row.dataset.seq);
+  observed.cited = [...document.querySelectorAll("#s0 .mark.cited")].map((mark) => mark.dataset.seq);
+  const timeline = document.querySelector("#s0 .scroll");
+  timeline.dispatchEvent(new KeyboardEvent("keydown", { key: "End" }));
+  observed.last = document.querySelector("#s0 .entry-detail").textContent;
+  timeline.dispatchEvent(new KeyboardEvent("keydown", { key: "ArrowLeft" }));
+  observed.before = document.querySelector("#s0 .entry-detail").textContent;
   document.querySelector("#s0 [data-message='all messages']").click();
-  seen.places = Object.fromEntries([...document.querySelectorAll("#s0 .parts li")].map((part) => [part.querySelector(".of").textContent, [...part.querySelectorAll(".who")].map((who) => who.textContent)]));
+  observed.locations = Object.fromEntries([...document.querySelectorAll("#s0 .locations li")].map((item) => [item.querySelector(".label").textContent, [...item.querySelectorAll(".message-tag")].map((tag) => tag.textContent)]));
   location.hash = "#s0/e63";
   await new Promise((done) => setTimeout(done, 50));
-  seen.linked = document.querySelector("#s0 .told").textContent;
+  observed.linked = document.querySelector("#s0 .entry-detail").textContent;
   const query = document.getElementById("query");
-  query.value = "nothing like it";
+  query.value = "no such scenario";
   query.dispatchEvent(new Event("input"));
-  seen.hidden = document.getElementById("s0").hidden;
-  seen.shown = document.getElementById("shown").textContent;
+  observed.hidden = document.getElementById("s0").hidden;
+  observed.shown = document.getElementById("shown").textContent;
   query.value = "@slow early-delete";
   query.dispatchEvent(new Event("input"));
-  seen.found = !document.getElementById("s0").hidden;
-  seen.wide = document.documentElement.scrollWidth <= innerWidth;
-  document.documentElement.dataset.seen = btoa(String.fromCharCode(...new TextEncoder().encode(JSON.stringify(seen))));
+  observed.found = !document.getElementById("s0").hidden;
+  observed.fits = document.documentElement.scrollWidth <= innerWidth;
+  document.documentElement.dataset.observed = btoa(String.fromCharCode(...new TextEncoder().encode(JSON.stringify(observed))));
 });
 "##;
 
@@ -104,7 +103,7 @@ fn visit(browser: &str, page: &str, width: u32) -> Value {
     let path = folder.path().join("report.html");
     let visited = page.replace("</body>", &format!("<script>{VISIT}</script></body>"));
     fs::write(&path, visited).unwrap();
-    // It is given two minutes, and then it is stuck.
+    // Kill the browser after two minutes in case it hangs.
     let done = Command::new("timeout")
         .arg("120")
         .arg(browser)
@@ -125,12 +124,12 @@ fn visit(browser: &str, page: &str, width: u32) -> Value {
         .unwrap();
     let dom = String::from_utf8_lossy(&done.stdout);
     let seen = dom
-        .split_once("data-seen=\"")
+        .split_once("data-observed=\"")
         .and_then(|(_, rest)| rest.split_once('"'))
         .unwrap_or_else(|| {
             let said = String::from_utf8_lossy(&done.stderr);
             panic!(
-                "{}: the page did not get that far\n{said}\n{dom}",
+                "{}: the script did not finish\n{said}\n{dom}",
                 done.status
             )
         })
@@ -157,7 +156,7 @@ fn a_message_is_selected_and_its_lane_is_read() {
                 .collect()
         };
         assert!(of("all").contains(&"50 delivered".to_owned()), "{seen}");
-        let of_m2 = of("of_m2");
+        let of_m2 = of("m2_only");
         assert!(of_m2.contains(&"66 delivered".to_owned()), "{seen}");
         assert!(of_m2.contains(&"71 exited".to_owned()), "{seen}");
         assert!(!of_m2.iter().any(|mark| mark == "50 delivered"), "{seen}");
@@ -184,8 +183,8 @@ fn a_message_is_selected_and_its_lane_is_read() {
         );
         assert_eq!(seen["found"], true);
         assert_eq!(
-            seen["wide"], true,
-            "something is wider than the page at {width}"
+            seen["fits"], true,
+            "the page overflows horizontally at width {width}"
         );
     }
 }
@@ -201,8 +200,8 @@ fn where_every_message_ended_is_told_from_facts() {
             .map(|(message, _)| message.to_string())
             .collect()
     };
-    // Its copy was deleted, and no end of it was ever seen.
-    assert_eq!(at("Nowhere "), ["M1"], "{:?}", record.places);
-    assert_eq!(at("Outside carrier"), ["M1"], "{:?}", record.places);
-    assert_eq!(at("Ended put aside"), ["M2"], "{:?}", record.places);
+    // M1's queue message was deleted, but M1 never reached a terminal state.
+    assert_eq!(at("Lost "), ["M1"], "{:?}", record.places);
+    assert_eq!(at("External carrier"), ["M1"], "{:?}", record.places);
+    assert_eq!(at("Finished put aside"), ["M2"], "{:?}", record.places);
 }

@@ -1,6 +1,5 @@
-//! A compose file as it is becomes a manifest, and the system passes its first rehearsal.
-//!
-//! Needs an engine; where there is none the test says so and is skipped.
+//! Generates a manifest from an unmodified compose file and runs a first scenario with it.
+//! Skipped without Docker.
 
 use std::fs;
 use std::path::Path;
@@ -14,7 +13,7 @@ use crate::summary::counts;
 
 const FIVE: &str = "Feature: five messages
 
-  Scenario: each is processed and told once
+  Scenario: each message is processed and reported once
     Given the messages M1 to M5
     When all messages are submitted
     Then everything is quiet

@@ -1,7 +1,6 @@
-//! The reference system with database and queue in containers: frozen, killed and started
-//! again, they keep what they had acknowledged, and nobody hangs on them.
-//!
-//! Needs an engine; where there is none the test says so and is skipped.
+//! Runs the reference system with its database and queue in containers. The servers are suspended,
+//! killed and restarted. They must keep acknowledged data, and no process may hang.
+//! Skipped without Docker.
 
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -12,8 +11,8 @@ use serde_json::json;
 use crate::needs;
 use crate::summary::counts;
 
-/// The repository with another manifest: database and queue in containers, and built
-/// already, because it stands elsewhere.
+/// Creates a project like the repository, but with its dependencies in containers. The manifest has
+/// no build step, because the project is outside the Cargo workspace.
 fn elsewhere(root: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
     for name in ["features", "target"] {

@@ -1,5 +1,5 @@
-//! Very many connections to one tap, all open at once: right answers at bounded memory.
-//! `CROWD` says how many: 1,200, more than the usual limit of open files, or 10,000.
+//! Opens many simultaneous connections to one proxy and checks the replies and the memory use.
+//! Set `CROWD` to change the number. The default of 1,200 exceeds the usual limit on open files.
 
 use std::fs;
 use std::process::Command;

@@ -1,5 +1,5 @@
-//! The order desk writes its invoices in many forms, of which the wire shows more or less:
-//! none that writes is convicted, none that does not passes.
+//! Makes the order desk write its invoices with many forms of SQL, some of which the proxy cannot
+//! fully observe. A form that writes an invoice must not fail, and one that does not must not pass.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -17,7 +17,7 @@ const DESK: Programs = Programs {
     imports: "import boto3, psycopg",
 };
 
-/// Forms that write an invoice, as the wire shows.
+/// Forms that write an invoice in a way that the proxy can observe.
 const SHOWN: [&str; 11] = [
     "plain",
     "quoted",
@@ -32,10 +32,10 @@ const SHOWN: [&str; 11] = [
     "two-phase",
 ];
 
-/// Forms that write one, of which the wire shows nothing.
+/// Forms that write an invoice, but whose reply has no row count for the write.
 const UNTOLD: [&str; 2] = ["cte", "cte-twice"];
 
-/// Forms that write none.
+/// Forms that do not write an invoice.
 const NOTHING: [&str; 11] = [
     "explain",
     "prepare-only",
@@ -50,22 +50,22 @@ const NOTHING: [&str; 11] = [
     "other-database",
 ];
 
-const CLAIM: &str = "    claim: { dependency: books, query: select count(*) from invoices }\n";
+const CLAIM: &str = "    reported: { dependency: db, query: select count(*) from invoices }\n";
 
-/// What stands behind the end of an order, beside what the wire shows.
+/// The evidence that confirms an order's terminal state, in addition to the observed traffic.
 #[derive(Clone, Copy, PartialEq)]
 enum Backing {
     Nothing,
-    /// The invoices are counted.
+    /// A query reports the total number of invoices.
     Claim,
-    /// The invoice of each order is looked for.
+    /// An observation looks up the invoice of each order.
     Observation,
 }
 
 const END: &str = "  invoiced: { stage: invoiced, requires_write: true }\n";
 const OBSERVED: &str =
     "  invoiced: { stage: invoiced, requires_write: true, observation: invoice }\n";
-const INVOICE: &str = "observations:\n  invoice: { dependency: books, query: \"select amount from invoices where order_number = $1::bigint\" }\n";
+const INVOICE: &str = "observations:\n  invoice: { dependency: db, query: \"select amount from invoices where order_number = $1::bigint\" }\n";
 
 /// Runs one scenario for each form. Returns the summary and the output.
 fn run(forms: &[&str], backing: Backing) -> Option<(Value, String)> {
@@ -85,13 +85,13 @@ fn run(forms: &[&str], backing: Backing) -> Option<(Value, String)> {
     };
     let packer = fs::read_to_string(root.path().join("desk/packer.py")).unwrap();
     let start = packer.find(
-        "        with self.database.transaction():\n            self.say(\"INSERT INTO invoices",
+        "        with self.database.transaction():\n            self.execute(\"INSERT INTO invoices",
     );
     let written = &packer[start.unwrap()..packer.find("\n\ndef run()").unwrap()];
     change(
         "desk/packer.py",
         &[
-            (written, "        forms.write(self, this, number, amount)\n"),
+            (written, "        forms.write(self, try_id, number, amount)\n"),
             ("from . import database,", "from . import database, forms,"),
         ],
     );
@@ -174,13 +174,14 @@ fn a_form_of_which_the_wire_tells_nothing_needs_a_claim() {
     expect(&["deleted-later"], Backing::Claim, "failed");
 }
 
-/// As many invoices as orders may be other orders' invoices: looking for each finds it.
+/// The total can be correct even if the invoices belong to the wrong orders. Only an observation
+/// detects that.
 #[test]
 fn an_observation_backs_an_end_and_tells_whose_it_is() {
     let Some(summary) = expect(&["of-another-order"], Backing::Claim, "passed") else {
         return;
     };
-    let remarks = summary["remarks"].as_array().unwrap();
+    let remarks = summary["warnings"].as_array().unwrap();
     let is_advice =
         |remark: &str| mentions(remark, "`invoiced`") && mentions(remark, "`observation`");
     assert!(

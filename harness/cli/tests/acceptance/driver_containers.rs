@@ -1,5 +1,4 @@
-//! What only containers can do. Needs an engine; where there is none the tests say so
-//! and are skipped.
+//! Tests behavior that is specific to the container driver. Skipped without Docker.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
@@ -49,7 +48,7 @@ impl Fixture {
         within(placement.start(start, room)).await.unwrap()
     }
 
-    /// Starts this test executable in the part of a process: see [`role_process`].
+    /// Starts this test executable in a container, where it runs [`role_process`].
     async fn program(&self, placement: &Arc<dyn Placement>, part: &str) -> Child {
         let start = Start {
             program: std::env::current_exe().unwrap(),
@@ -61,7 +60,7 @@ impl Fixture {
             ]
             .map(Into::into)
             .to_vec(),
-            environment: Variables::from([("PART".into(), part.into())]),
+            environment: Variables::from([("HELPER_COMMAND".into(), part.into())]),
             ..shell("", self.directory.path())
         };
         within(placement.start(start, &Room::default()))
@@ -74,12 +73,12 @@ impl Fixture {
     }
 }
 
-/// `echo ADDRESS`: connects and sends back what it gets. `try ADDRESS …`: says which of
-/// these can be connected to.
+/// Runs the command in `HELPER_COMMAND`. `echo ADDRESS` connects and echoes everything it reads.
+/// `try ADDRESS...` prints whether each address accepts a connection.
 #[test]
-#[ignore = "the part of a process; other tests execute it"]
+#[ignore = "helper process for other tests"]
 fn role_process() {
-    let part = std::env::var("PART").unwrap_or_default();
+    let part = std::env::var("HELPER_COMMAND").unwrap_or_default();
     let mut words = part.split(' ');
     match words.next() {
         Some("echo") => {
@@ -102,7 +101,7 @@ fn role_process() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_process_that_is_cut_off_is_silent_and_goes_on_afterwards() {
-    let Some(fixture) = fixture("cut-off").await else {
+    let Some(fixture) = fixture("partition").await else {
         return;
     };
     let placement = within(fixture.driver.placement()).await.unwrap();
@@ -136,10 +135,11 @@ async fn a_process_that_is_cut_off_is_silent_and_goes_on_afterwards() {
     fixture.end().await;
 }
 
-/// Its engine is asked by way of a runtime of its own: this one has a single thread.
+/// The test runtime has one thread, so this would deadlock if Docker calls did not use their own
+/// runtime.
 #[tokio::test]
 async fn a_process_that_is_dead_at_once_blocks_nobody() {
-    let Some(fixture) = fixture("dead-at-once").await else {
+    let Some(fixture) = fixture("immediate-exit").await else {
         return;
     };
     let placement = within(fixture.driver.placement()).await.unwrap();
@@ -152,19 +152,19 @@ async fn a_process_that_is_dead_at_once_blocks_nobody() {
     fixture.end().await;
 }
 
-/// Engines miscount who is in a network when many enter and leave at once, and refuse
-/// to remove it ever after.
+/// Docker can miscount a network's endpoints when many containers join and leave at once. It then
+/// refuses to remove the network.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_network_that_many_enter_and_leave_can_be_removed() {
     const AT_ONCE: usize = 8;
     const EACH: usize = 2;
-    let Some(fixture) = fixture("coming-and-going").await else {
+    let Some(fixture) = fixture("network-churn").await else {
         return;
     };
     let come_and_go = async |_| {
         for _ in 0..EACH {
             let placement = within(fixture.driver.placement()).await.unwrap();
-            // One that was cut off is not used again.
+            // A placement is not reused after a partition, so each iteration creates a new one.
             within(placement.cut_off()).await.unwrap();
             within(placement.join()).await.unwrap();
         }
@@ -243,7 +243,7 @@ async fn a_placement_that_is_kept_is_an_address_and_another_is_another() {
     assert_eq!(first.reached.ip(), second.reached.ip());
     assert_ne!(
         first, second,
-        "a late packet for one start is none for the next"
+        "each start needs a new port, so that it cannot receive late packets for the previous one"
     );
     assert_ne!(first.reached.ip(), other.port().unwrap().reached.ip());
     drop((one, other));
@@ -257,7 +257,7 @@ async fn a_dependency_is_frozen_thawed_killed_and_started_again() {
     };
     let dependency = postgres(&fixture, "database").await;
     let address = dependency.address();
-    // The server's answer to a request for encryption: no.
+    // Send an `SSLRequest`. A running server replies with `N`.
     let asked = move || {
         let mut connection = TcpStream::connect_timeout(&address, LIMIT)?;
         connection.set_read_timeout(Some(Duration::from_millis(500)))?;
@@ -268,7 +268,7 @@ async fn a_dependency_is_frozen_thawed_killed_and_started_again() {
     };
     assert_eq!(asked().unwrap(), b'N');
     within(dependency.pause()).await.unwrap();
-    assert!(asked().is_err(), "a frozen server answered");
+    assert!(asked().is_err(), "a suspended server responded");
     dependency.unpause();
     assert_eq!(asked().unwrap(), b'N');
     within(dependency.kill()).await.unwrap();
@@ -290,7 +290,7 @@ async fn what_a_run_leaves_is_found_by_its_label() {
         .await;
     let dependency = postgres(&fixture, "forgotten").await;
     let run = fixture.run.id().to_string();
-    // The run ends without closing anything.
+    // Finish the run without closing anything.
     let swept = within(fixture.run.finish()).await;
     assert_eq!(swept.problems, [""; 0]);
     for kind in ["container", "network", "volume"] {
@@ -306,10 +306,10 @@ async fn what_a_run_leaves_is_found_by_its_label() {
     assert_eq!((report.swept.len(), report.alive.len()), (0, 0));
 }
 
-/// A harness in mid-run, with a process and a dependency in containers. It panics once its
-/// input ends.
+/// Simulates a running harness with one process and one dependency in containers. Panics when its
+/// standard input closes.
 #[test]
-#[ignore = "the part of a harness; another test executes it"]
+#[ignore = "helper process for another test"]
 fn role_harness() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
@@ -321,14 +321,14 @@ fn role_harness() {
             .shell(&placement, &Room::default(), "exec sleep 1000")
             .await;
         let _dependency = postgres(&fixture, "held").await;
-        println!("in mid-run {}", fixture.run.id());
+        println!("started run {}", fixture.run.id());
         let mut input = Vec::new();
         std::io::stdin().read_to_end(&mut input).unwrap();
-        panic!("a bug of the harness");
+        panic!("simulated harness bug");
     });
 }
 
-/// What the engine has of a run.
+/// Lists the IDs of a run's containers, networks and volumes.
 fn things(run: &str) -> String {
     let label = format!("label=rehearsal.run={run}");
     let kinds: [&[&str]; 3] = [&["ps", "--all"], &["network", "ls"], &["volume", "ls"]];
@@ -344,7 +344,7 @@ fn things(run: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_harness_that_panics_or_is_killed_leaves_nothing_in_the_engine() {
-    let Some(here) = fixture("nobody").await else {
+    let Some(here) = fixture("probe").await else {
         return;
     };
     here.end().await;
@@ -359,7 +359,7 @@ async fn a_harness_that_panics_or_is_killed_leaves_nothing_in_the_engine() {
             .unwrap();
         let mut lines = BufReader::new(harness.stdout.take().unwrap()).lines();
         let run = lines
-            .find_map(|line| line.unwrap().strip_prefix("in mid-run ").map(str::to_owned))
+            .find_map(|line| line.unwrap().strip_prefix("started run ").map(str::to_owned))
             .unwrap();
         assert!(things(&run).lines().count() >= 4, "{}", things(&run));
         match signal {
@@ -373,7 +373,7 @@ async fn a_harness_that_panics_or_is_killed_leaves_nothing_in_the_engine() {
         while !things(&run).is_empty() {
             assert!(
                 begun.elapsed() < LIMIT,
-                "left by {signal:?}: {}",
+                "resources leaked after {signal:?}: {}",
                 things(&run)
             );
             tokio::time::sleep(Duration::from_millis(50)).await;

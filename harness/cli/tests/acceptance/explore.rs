@@ -1,5 +1,5 @@
-//! Exploring small systems by manifests without stages: what is broken is found, named and
-//! shown again; what is right survives at every point.
+//! Runs `rehearse explore` on small systems whose manifests have no stages. It must find and
+//! reproduce each bug, and each fixed system must survive every crash point.
 
 use std::fs;
 use std::path::PathBuf;
@@ -18,14 +18,14 @@ const SYSTEMS: Programs = Programs {
     imports: "import psycopg",
 };
 
-/// A small system in a directory of its own.
+/// A temporary copy of a fixture.
 struct System {
     root: TempDir,
     path: std::ffi::OsString,
 }
 
 impl System {
-    /// Nothing where Python or its packages cannot be had.
+    /// Returns `None` if Python or its packages are unavailable.
     fn new(folder: &str, variant: &str) -> Option<Self> {
         let path = SYSTEMS.path()?;
         let root = TempDir::new().unwrap();
@@ -36,11 +36,11 @@ impl System {
         let text = fs::read_to_string(&manifest).unwrap();
         assert!(
             text.lines().count() <= 30,
-            "{folder} needs more than 30 lines"
+            "the manifest of {folder} has more than 30 lines"
         );
-        assert!(!text.contains("stages:"), "{folder} names stages");
-        assert!(text.contains("VARIANT: mended"), "{text}");
-        let text = text.replace("VARIANT: mended", &format!("VARIANT: {variant}"));
+        assert!(!text.contains("stages:"), "the manifest of {folder} declares stages");
+        assert!(text.contains("VARIANT: fixed"), "{text}");
+        let text = text.replace("VARIANT: fixed", &format!("VARIANT: {variant}"));
         fs::write(manifest, text).unwrap();
         Some(Self { root, path })
     }
@@ -59,12 +59,12 @@ impl System {
     }
 }
 
-/// The points with this mark, as `SIDE CALL`.
+/// Returns the crash points that have the result `mark`, formatted as `SIDE CALL`.
 fn marked(outcomes: &[Value], mark: &str) -> Vec<String> {
     let marked = outcomes.iter().filter(|outcome| outcome["mark"] == mark);
     let mut places: Vec<String> = marked
         .map(|outcome| {
-            let boundary = &outcome["point"]["class"]["boundary"];
+            let boundary = &outcome["point"]["group"]["crash_point"];
             format!(
                 "{} {}",
                 boundary["side"].as_str().unwrap(),
@@ -94,7 +94,7 @@ fn found_broken(folder: &str, mark: &str, place: &str) {
     assert_eq!(confirmed.len(), 1, "{seen}");
     assert!(seen.contains(LEGEND), "{seen}");
     assert!(seen.contains("/report.txt"), "{seen}");
-    let mut classes = outcomes.iter().map(|outcome| &outcome["point"]["class"]);
+    let mut classes = outcomes.iter().map(|outcome| &outcome["point"]["group"]);
     let merged = classes.find(|class| class["is_idle"] == false && class["merged"][0].is_object());
     let boundary = &merged.expect(&seen)["merged"][0];
     let (side, call) = (
@@ -107,7 +107,7 @@ fn found_broken(folder: &str, mark: &str, place: &str) {
 }
 
 fn survives(folder: &str) {
-    let Some(system) = System::new(folder, "mended") else {
+    let Some(system) = System::new(folder, "fixed") else {
         return;
     };
     let done = system.rehearse(&["explore"]);
@@ -135,7 +135,7 @@ fn a_worker_that_acknowledges_last_survives_everywhere() {
 
 #[test]
 fn an_outside_call_that_is_repeated_without_a_key_is_found() {
-    found_broken("calls-without-a-key", "twice", "after POST /labels");
+    found_broken("calls-without-a-key", "duplicated", "after POST /labels");
 }
 
 #[test]
@@ -159,12 +159,12 @@ fn an_outbox_that_is_marked_after_the_send_survives_everywhere() {
 
 #[test]
 fn a_second_debit_of_a_row_that_names_no_message_is_found() {
-    found_broken("debits-twice", "wrong-end", "after update accounts");
+    found_broken("debits-twice", "wrong-state", "after update accounts");
 }
 
 #[test]
 fn a_dead_letter_excuses_no_second_debit() {
-    for (variant, code) in [("broken", 1), ("mended", 0)] {
+    for (variant, code) in [("broken", 1), ("fixed", 0)] {
         let Some(system) = System::new("debits-twice", variant) else {
             return;
         };
@@ -188,7 +188,7 @@ fn a_counterexample_has_only_the_message_that_it_needs() {
     let Some(system) = System::new("calls-without-a-key", "broken") else {
         return;
     };
-    let seen = said(&system.rehearse(&["explore", "--messages", "3", "--of", "M2"]));
+    let seen = said(&system.rehearse(&["explore", "--messages", "3", "--target", "M2"]));
     let confirmed = confirmed_counterexamples(&system.project());
     let feature = confirmed.first().expect(&seen)["feature"].as_str().unwrap();
     let feature = fs::read_to_string(system.project().join(feature)).unwrap();
@@ -197,7 +197,7 @@ fn a_counterexample_has_only_the_message_that_it_needs() {
 
 #[test]
 fn shards_together_are_the_whole_and_a_run_goes_on_where_it_was() {
-    let Some(system) = System::new("acknowledges-first", "mended") else {
+    let Some(system) = System::new("acknowledges-first", "fixed") else {
         return;
     };
     for shard in ["1/2", "2/2"] {
@@ -230,14 +230,14 @@ fn shards_together_are_the_whole_and_a_run_goes_on_where_it_was() {
         let done = system.rehearse(&["merge", &first, &second, gate]);
         assert_eq!(done.status.code(), Some(0), "{}", said(&done));
     }
-    let other = system.rehearse(&["explore", "--resume", &first, "--effect", "refused"]);
+    let other = system.rehearse(&["explore", "--resume", &first, "--fault", "rejected"]);
     assert_eq!(other.status.code(), Some(2), "{}", said(&other));
     let resumed = system.rehearse(&["explore", "--resume", &first]);
     assert!(said(&resumed).contains("seed 7"), "{}", said(&resumed));
     assert_eq!(resumed.status.code(), Some(0), "{}", said(&resumed));
-    // Prose: no report marks the points that a resumed run took over.
+    // Match the wording, because no report marks the results that a resumed run reused.
     assert!(
-        said(&resumed).contains("known from an earlier run"),
+        said(&resumed).contains("reused from the earlier run"),
         "{}",
         said(&resumed)
     );
@@ -266,16 +266,16 @@ fn a_release_gate_passes_what_was_accepted_and_fails_what_is_worse() {
 
 #[test]
 fn what_cannot_be_asked_for_is_refused_with_what_can() {
-    let Some(system) = System::new("acknowledges-first", "mended") else {
+    let Some(system) = System::new("acknowledges-first", "fixed") else {
         return;
     };
     for (arguments, data) in [
-        (&["explore", "--effect", "kil"][..], &["kil", "kill"][..]),
+        (&["explore", "--fault", "kil"][..], &["kil", "kill"][..]),
         (&["explore", "--process", "workr"], &["workr", "worker"]),
-        (&["explore", "--of", "M2"], &["M2", "M1", "--messages"]),
-        (&["explore", "--check", "nowhere.json"], &["nowhere.json"]),
-        (&["explore", "--resume", "nowhere"], &["nowhere"]),
-        (&["merge", "nowhere"], &["nowhere"]),
+        (&["explore", "--target", "M2"], &["M2", "M1", "--messages"]),
+        (&["explore", "--check", "missing.json"], &["missing.json"]),
+        (&["explore", "--resume", "missing"], &["missing"]),
+        (&["merge", "missing"], &["missing"]),
     ] {
         let done = system.rehearse(arguments);
         assert_eq!(done.status.code(), Some(2), "{}", said(&done));

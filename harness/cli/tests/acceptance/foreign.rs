@@ -1,8 +1,8 @@
-//! Small systems rebuilt from public failure reports (`tests/foreign/`): each is judged as
-//! its folder's `expected.json` says, by its own manifest and feature alone.
+//! Runs small systems that reproduce public bug reports (`tests/foreign/`). The harness knows each
+//! one only through its manifest and feature files.
 //!
-//! `expected.json` gives a verdict for each variant, which the scenario's name tells
-//! (`broken`, `mended`, or `other`), and patterns for the `evidence` that must be reported.
+//! Each fixture's `expected.json` gives the verdict and the required `evidence` for each variant of
+//! the system. A scenario's name identifies its variant.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -19,7 +19,7 @@ const FOREIGN: Programs = Programs {
     imports: "import asyncpg, boto3, psycopg, celery",
 };
 
-/// What one variant's scenarios must come to.
+/// The expected result of a variant's scenarios.
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Expected {
@@ -34,48 +34,48 @@ macro_rules! cases {
         $(#[test] fn $test() { judged_as_expected(&FOREIGN, $folder); })*
 
         #[test]
-        fn every_folder_is_a_test() {
+        fn every_fixture_is_tested() {
             every_folder_is_tested(&FOREIGN, &[$($folder),*]);
         }
     };
 }
 
 cases! {
-    a_payload_outlives_its_message "payload-deleted-first"
-    two_copies_in_one_bulk_insert "bulk-insert-forms"
-    a_relay_keeps_each_message_somewhere "relay"
-    a_publisher_that_is_woken_needs_no_timer "notify-publisher"
-    what_nobody_recognises_is_an_error "misspelt-recognise"
-    a_group_is_taken_in_order "fifo-group"
-    queues_found_by_their_names_are_the_scenario_s_own "queues-by-name"
-    a_delay_at_a_receive_comes_before_its_reply "delay-after-receive"
-    a_consumer_is_patient_with_an_ill_queue "receive-without-pause"
-    a_lock_goes_with_its_connection "two-faults-one-stage"
-    a_broker_without_a_tap_is_asked_what_waits "unseen-broker"
-    a_system_is_quicker_than_its_answer "published-before-commit"
-    celery_deletes_early_unless_told_otherwise "celery-early-ack"
-    a_batch_is_called_back_once "batch-callback"
+    payload_deleted_first "payload-deleted-first"
+    bulk_insert_forms "bulk-insert-forms"
+    relay "relay"
+    notify_publisher "notify-publisher"
+    misspelled_selector "misspelled-selector"
+    fifo_group "fifo-group"
+    queues_by_name "queues-by-name"
+    delay_after_receive "delay-after-receive"
+    receive_without_backoff "receive-without-pause"
+    two_faults_at_one_stage "two-faults-one-stage"
+    unproxied_broker "unproxied-broker"
+    published_before_commit "published-before-commit"
+    celery_early_ack "celery-early-ack"
+    batch_callback "batch-callback"
     one_write_for_several_messages "digest"
-    the_parts_of_a_job_are_messages_too "fan-out"
-    a_long_job_keeps_its_message "no-heartbeat"
-    what_is_done_is_no_dead_letter "outlived-receipt"
-    what_is_redriven_may_be_done_already "redriven-and-done-again"
-    an_acknowledgement_in_a_finally_loses_what_failed "ack-in-finally"
-    a_row_is_sent_once_its_broker_says_so "marked-before-published"
-    a_webhook_keeps_its_key "key-for-each-try"
-    what_failed_of_a_batch_is_named_as_the_queue_does "batch-failures-misnamed"
-    a_key_and_its_job_are_durable_together "key-before-the-job"
-    an_event_is_known_by_its_own_id "told-apart-by-delivery"
-    what_a_batch_did_not_delete_is_deleted_again "batch-delete-unchecked"
-    rows_are_published_in_whatever_order_they_are_committed "cursor-outbox"
-    what_a_worker_only_holds_outlives_it "prefetched-and-deleted"
-    what_is_done_already_may_be_done_again "done-again"
-    ids_may_be_uuids_in_binary "uuid-ids"
-    a_copy_that_carries_a_job_on_is_no_second_job "retry-by-republish"
-    a_message_with_several_jobs_is_each_one_s "records-in-one-envelope"
+    fan_out "fan-out"
+    no_heartbeat "no-heartbeat"
+    expired_receipt "outlived-receipt"
+    redrive_repeats_finished_job "redriven-and-done-again"
+    ack_in_finally "ack-in-finally"
+    marked_before_published "marked-before-published"
+    new_idempotency_key_per_retry "key-for-each-try"
+    batch_failures_misnamed "batch-failures-misnamed"
+    key_committed_before_job "key-before-the-job"
+    deduplicated_by_delivery_id "dedup-by-message-id"
+    batch_delete_unchecked "batch-delete-unchecked"
+    cursor_outbox "cursor-outbox"
+    prefetched_and_deleted "prefetched-and-deleted"
+    finished_job_runs_again "done-again"
+    binary_uuid_ids "uuid-ids"
+    retry_by_republish "retry-by-republish"
+    several_jobs_in_one_message "records-in-one-envelope"
 }
 
-/// Who takes messages from a queue is seen; nobody has to say it.
+/// The harness infers consumers and ID selectors from traffic if the manifest omits them.
 #[test]
 fn consumers_and_ids_are_told_by_what_is_seen() {
     let unsaid = [
@@ -96,8 +96,8 @@ fn consumers_and_ids_are_told_by_what_is_seen() {
     }
 }
 
-/// What may be right all the same convicts only where the manifest says so, and is told
-/// unless it says that nobody looks.
+/// A configurable finding is a warning by default. It fails the scenario only with `fail`, and
+/// `off` silences it.
 #[test]
 fn a_finding_is_what_the_manifest_makes_of_it() {
     let fails = "findings: { finished_dead_letter: fail }";
@@ -121,7 +121,7 @@ fn a_finding_is_what_the_manifest_makes_of_it() {
     }
 }
 
-/// A manifest that says that nobody takes messages from a queue is held against who does.
+/// A receive from a queue with `consumed: false` contradicts the manifest.
 #[test]
 fn a_queue_that_nobody_consumes_is_asked_by_nobody() {
     let consumed = "second: { attributes: { VisibilityTimeout: 30 } }";
@@ -139,11 +139,11 @@ fn a_queue_that_nobody_consumes_is_asked_by_nobody() {
 
 #[test]
 fn quiet_is_not_believed_where_nothing_tells_of_the_broker() {
-    let manifest = FOREIGN.source().join("unseen-broker/rehearsal.yaml");
+    let manifest = FOREIGN.source().join("unproxied-broker/rehearsal.yaml");
     let text = fs::read_to_string(manifest).unwrap();
     let background = &text[text.find("background:").unwrap()..text.find("messages:").unwrap()];
-    let altered = [(background, ""), ("quiet: 30s", "quiet: 3s")];
-    for scenario in run(&FOREIGN, "unseen-broker", &altered).unwrap_or_default() {
+    let altered = [(background, ""), ("idle: 30s", "idle: 3s")];
+    for scenario in run(&FOREIGN, "unproxied-broker", &altered).unwrap_or_default() {
         assert_eq!(scenario["verdict"], "error", "{scenario}");
         let keys = ["consumes", "background", "backlog"];
         let doubt = json!({ "finding": "ambiguous-observation", "mentions": keys });
@@ -151,7 +151,7 @@ fn quiet_is_not_believed_where_nothing_tells_of_the_broker() {
     }
 }
 
-/// What no place reads is not judged, and that is told.
+/// If no selector can extract the job ID, the verdict is `error` and the hint suggests a decoder.
 #[test]
 fn what_celery_wraps_is_an_error_where_nobody_unwraps_it() {
     let wrapped = r#"[{ body: "$ | base64 | json | $.body | base64 | json | $[0][0]" }]"#;
@@ -166,7 +166,7 @@ fn what_celery_wraps_is_an_error_where_nobody_unwraps_it() {
     }
 }
 
-/// Whether the cases are all that there are.
+/// Asserts that `cases` lists exactly the fixtures of `programs`.
 pub(crate) fn every_folder_is_tested(programs: &Programs, cases: &[&str]) {
     let tests: BTreeSet<String> = cases.iter().map(|case| (*case).to_owned()).collect();
     let entries = fs::read_dir(programs.source()).unwrap();
@@ -177,7 +177,8 @@ pub(crate) fn every_folder_is_tested(programs: &Programs, cases: &[&str]) {
     assert_eq!(tests, folders.collect());
 }
 
-/// The scenarios of a case as its summary has them, with some texts of its manifest replaced.
+/// Runs a fixture after applying the replacements to its manifest. Returns the scenarios from
+/// `summary.json`, or `None` if the test is skipped.
 pub(crate) fn run(programs: &Programs, case: &str, altered: &[(&str, &str)]) -> Option<Vec<Value>> {
     let path = programs.path()?;
     let root = TempDir::new().unwrap();
@@ -218,7 +219,7 @@ pub(crate) fn judged_as_expected(programs: &Programs, case: &str) {
     let expected: BTreeMap<String, Expected> = serde_json::from_slice(&expected).unwrap();
     for scenario in scenarios {
         let name = scenario["name"].as_str().unwrap();
-        let variant = ["broken", "mended"]
+        let variant = ["broken", "fixed"]
             .into_iter()
             .find(|variant| name.contains(variant))
             .unwrap_or("other");

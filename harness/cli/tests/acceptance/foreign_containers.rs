@@ -1,5 +1,5 @@
-//! What somebody starts from an image of ours is theirs: no sweep touches it, even if it
-//! bears the labels of a run.
+//! Checks that cleanup never removes a container that a user started from one of the harness's
+//! images, even if it has the labels of a run.
 
 use std::path::Path;
 use std::process::Command;
@@ -16,7 +16,7 @@ fn docker(words: &[&str]) -> String {
     String::from_utf8(done.stdout).unwrap().trim().to_owned()
 }
 
-/// A container of somebody else. Removed when it is dropped.
+/// A container that does not belong to the harness. It is removed when dropped.
 struct Foreign(String);
 
 impl Foreign {
@@ -97,7 +97,7 @@ async fn a_container_started_from_an_image_of_ours_survives_every_sweep() {
     assert_eq!(swept.problems, [""; 0]);
     assert!(sweep(&state_root).unwrap().swept.is_empty());
     docker(&create);
-    // While another run is alive, the cached databases of the machine stay.
+    // Keep another run alive, so that `clean` does not delete this machine's cached databases.
     let alive = begin(&state_root, "alive");
     let cleaned = Command::new(program)
         .arg("clean")
@@ -106,8 +106,8 @@ async fn a_container_started_from_an_image_of_ours_survives_every_sweep() {
         .unwrap();
     let said = String::from_utf8_lossy(&cleaned.stdout);
     let expected = format!(
-        "container {own} is left alone, because its run has no record here: \
-         `docker rm --force --volumes {own}` removes it\n"
+        "skipped container {own} because its run has no record on this machine; remove it with \
+         `docker rm --force --volumes {own}`\n"
     );
     docker(&["rm", &own]);
     within(alive.finish()).await;
@@ -129,7 +129,7 @@ fn an_image_that_a_run_builds_bears_no_label_of_the_run() {
         .env("IMAGE", &image)
         .env(
             "LABELS",
-            "--label rehearsal.run=nobody --label rehearsal.records=/nowhere",
+            "--label rehearsal.run=test-run --label rehearsal.records=/test-records",
         )
         .env("REHEARSE_RUN_ID", format!("t{}-built", std::process::id()))
         .output()
@@ -138,7 +138,7 @@ fn an_image_that_a_run_builds_bears_no_label_of_the_run() {
     let labels = labels_of(&image);
     docker(&["rmi", &image]);
     assert!(
-        !labels.contains("nobody") && !labels.contains("nowhere"),
+        !labels.contains("test-run") && !labels.contains("test-records"),
         "{labels}"
     );
     assert!(labels.contains("rehearsal.image"), "{labels}");

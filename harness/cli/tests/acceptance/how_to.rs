@@ -1,5 +1,5 @@
-//! The how-tos of the manifest's reference, with programs for them (`tests/how_to/`): each
-//! manifest as it is printed there passes, without a fault and with a death on the way.
+//! Runs each manifest in `docs/guides/patterns.md` against its programs in `tests/how_to/`. Each
+//! must pass both without faults and with a crash.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,11 +16,11 @@ const HOW_TO: Programs = Programs {
     imports: "import boto3, psycopg",
 };
 
-/// How a how-to's title begins, without its article, with its manifest.
+/// Returns each pattern's manifest, keyed by the first word of its heading.
 fn printed() -> Vec<(String, String)> {
-    let reference = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/manifest.md");
+    let reference = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/patterns.md");
     let reference = fs::read_to_string(reference).unwrap();
-    let sections = reference.split("\n## How to describe a ").skip(1);
+    let sections = reference.split("\n## ").skip(1);
     sections
         .map(|section| {
             let subject = section.split_whitespace().next().unwrap();
@@ -44,14 +44,14 @@ macro_rules! how_tos {
 }
 
 how_tos! {
-    a_relay "relay"
-    a_retry_by_a_new_copy "retry"
-    a_batch_callback "batch"
-    a_fan_out "fan-out"
-    a_system_without_a_queue "system"
-    a_stub_with_a_memory "stub"
-    a_service_of_your_own "service"
-    a_fifo_queue "fifo"
+    relay "relay"
+    retry_by_republishing "retry"
+    batch_callback "batch"
+    fan_out "fan-out"
+    system_without_queue "system"
+    stateful_stub "stub"
+    own_service "service"
+    fifo_queue "fifo"
 }
 
 fn passes_as_printed(subject: &str) {

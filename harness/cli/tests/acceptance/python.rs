@@ -1,7 +1,7 @@
-//! Systems in Python: their packages, installed once below `target/`, and copies of their
-//! folders to run and to break.
+//! Helpers for Python fixtures. Their packages are installed once under `target/`, and each test
+//! runs in a copy of its fixture.
 //!
-//! Where Python or the packages cannot be had, a test lacks `packages` (see `needs`).
+//! If Python or the packages are unavailable, the `packages` requirement is missing (see `needs`).
 
 use std::env;
 use std::ffi::OsString;
@@ -11,11 +11,10 @@ use std::process::{Command, Output};
 
 use crate::needs::Need;
 
-/// A folder of Python programs below `tests/`, with the packages that they need.
+/// A directory of Python programs under `tests/`, with its own `requirements.txt`.
 pub(crate) struct Programs {
-    /// The folder's name.
     pub(crate) folder: &'static str,
-    /// A statement that works only where the packages are there.
+    /// A Python statement that succeeds only if the packages are installed.
     pub(crate) imports: &'static str,
 }
 
@@ -26,7 +25,7 @@ impl Programs {
             .join(self.folder)
     }
 
-    /// A `PATH` on which `python3` has the packages; nothing where they cannot be had.
+    /// Returns a `PATH` whose `python3` has the packages, or `None` if they cannot be installed.
     pub(crate) fn path(&self) -> Option<OsString> {
         let missing = |reason| Need::Packages.is_missing(format!("{}: {reason}", self.folder));
         self.with_packages().map_err(missing).ok()
@@ -35,7 +34,7 @@ impl Programs {
     fn with_packages(&self) -> Result<OsString, String> {
         let home = self.below_target("");
         let bin = home.join("bin");
-        // Each test may be a process of its own.
+        // Use a file lock, because tests may run in separate processes.
         let lock = File::create(self.below_target(".lock")).map_err(|error| error.to_string())?;
         lock.lock().map_err(|error| error.to_string())?;
         let requirements = self.source().join("requirements.txt");
@@ -75,7 +74,7 @@ impl Programs {
     }
 }
 
-/// Copies a folder with all that is in it.
+/// Copies a directory recursively, except for `__pycache__`.
 pub(crate) fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
@@ -91,7 +90,7 @@ pub(crate) fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// All that a program printed.
+/// Returns a program's standard output followed by its standard error.
 pub(crate) fn said(output: &Output) -> String {
     format!(
         "{}{}",
@@ -104,7 +103,7 @@ fn attempt(command: &mut Command) -> Result<(), String> {
     match command.output() {
         Ok(output) if output.status.success() => Ok(()),
         Ok(output) => Err(format!("{command:?} failed: {}", said(&output).trim())),
-        Err(error) => Err(format!("{command:?} cannot be run: {error}")),
+        Err(error) => Err(format!("cannot run {command:?}: {error}")),
     }
 }
 

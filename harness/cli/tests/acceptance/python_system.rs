@@ -1,7 +1,7 @@
-//! A system in another language, with other words, routes and ids, passes through its
-//! manifest alone; and a rule broken in it is seen.
+//! Tests the harness on the order desk, a Python system with its own names, routes and IDs. The
+//! system must pass with only a manifest, and bugs added to it must be caught.
 //!
-//! Without Python and its packages the tests are skipped (see `python`).
+//! Skipped without Python and its packages (see `python`).
 
 use std::ffi::OsString;
 use std::fs;
@@ -21,14 +21,14 @@ const DESK: Programs = Programs {
     imports: "import boto3, psycopg",
 };
 
-/// The desk, its feature included, in a directory of its own.
+/// A temporary copy of the order desk and its features.
 struct Desk {
     root: TempDir,
     path: OsString,
 }
 
 impl Desk {
-    /// Nothing where Python or its packages cannot be had.
+    /// Returns `None` if Python or its packages are unavailable.
     fn new() -> Option<Self> {
         let path = DESK.path()?;
         let root = TempDir::new().unwrap();
@@ -36,7 +36,7 @@ impl Desk {
         Some(Self { root, path })
     }
 
-    /// Replaces text in one of its files; it must be there.
+    /// Replaces text in one of the files. Panics if the text is not found.
     fn break_rule(&self, file: &str, changes: &[(&str, &str)]) {
         let file = self.root.path().join(file);
         let mut text = fs::read_to_string(&file).unwrap();
@@ -47,7 +47,7 @@ impl Desk {
         fs::write(file, text).unwrap();
     }
 
-    /// The first scenario in the summary of the latest run.
+    /// Returns the first scenario in the summary of the latest run.
     fn scenario(&self) -> Value {
         latest_json(self.root.path(), "summary.json")["scenarios"][0].take()
     }
@@ -70,9 +70,8 @@ fn a_system_in_python_passes_through_its_manifest_alone() {
     assert_eq!(done.status.code(), Some(0), "{seen}");
     for (begun, patience) in [(7, 3), (9, 5), (5, 1)] {
         let totals = format!(
-            "dead letters 0 · invoices 4 · left in queue 0 · outside requests 4 · \
-             set aside (too many tries) 1 · tries begun {begun} · \
-             tries held against an order {patience}"
+            "dead letters 0 · failed tries {patience} · invoices 4 · left in queue 0 · outside requests 4 · \
+             set aside (too many tries) 1 · tries started {begun}"
         );
         assert!(seen.contains(&totals), "no `{totals}` in\n{seen}");
     }
@@ -82,22 +81,22 @@ fn a_system_in_python_passes_through_its_manifest_alone() {
 #[test]
 fn every_wire_mutant_that_was_accepted_as_seen_is_seen() {
     let Some(desk) = Desk::new() else { return };
-    let done = desk.rehearse(&["prove", "--only", "wire", "--check"]);
+    let done = desk.rehearse(&["mutate", "--only", "protocol", "--check"]);
     let seen = said(&done);
     assert_eq!(done.status.code(), Some(0), "{seen}");
-    let results = latest_json(desk.root.path(), "prove.json");
-    let mutants = results["variants"].as_array().unwrap();
+    let results = latest_json(desk.root.path(), "mutants.json");
+    let mutants = results["mutants"].as_array().unwrap();
     assert_eq!(mutants.len(), 18, "{seen}");
     for mutant in mutants {
         let mark = mutant["mark"].as_str().unwrap();
-        assert!(matches!(mark, "seen" | "seen-by-rule"), "{mutant}");
+        assert!(matches!(mark, "caught" | "caught-by-rule"), "{mutant}");
     }
 }
 
 #[test]
 fn a_list_that_rests_on_a_changed_scenario_is_not_current() {
     let Some(desk) = Desk::new() else { return };
-    let current = ["prove", "--current"];
+    let current = ["mutate", "--current"];
     assert_eq!(desk.rehearse(&current).status.code(), Some(0));
     desk.break_rule(
         "features/once.feature",
@@ -106,9 +105,9 @@ fn a_list_that_rests_on_a_changed_scenario_is_not_current() {
     let done = desk.rehearse(&current);
     let seen = said(&done);
     assert_eq!(done.status.code(), Some(1), "{seen}");
-    // Prose: the reasons why a list is stale have no IDs.
+    // Match the wording, because the reasons for a stale result have no IDs.
     assert!(seen.contains("its scenario has changed"), "{seen}");
-    assert!(seen.contains("--only wire --stale --accept"), "{seen}");
+    assert!(seen.contains("--only protocol --stale --accept"), "{seen}");
     assert!(!seen.contains("the manifest has changed"), "{seen}");
     desk.break_rule("rehearsal.yaml", &[(", requires_write: true", "")]);
     let seen = said(&desk.rehearse(&current));
@@ -138,51 +137,51 @@ fn exploring_without_stages_names_where_an_order_is_set_aside() {
 #[test]
 fn a_packer_that_counts_after_its_work_is_seen() {
     let Some(desk) = Desk::new() else { return };
-    let begin = "                self.begin(this, number)\n";
-    let pack = "                self.pack(this, number, article, copy[\"MessageId\"])\n";
+    let begin = "                self.begin(try_id, number)\n";
+    let pack = "                self.pack(try_id, number, article, message[\"MessageId\"])\n";
     let after = format!("{pack}{begin}");
     desk.break_rule("desk/packer.py", &[(begin, ""), (pack, &after)]);
-    let done = desk.rehearse(&["--name", "patience: 1"]);
+    let done = desk.rehearse(&["--name", "limit: 1"]);
     let seen = said(&done);
     assert_eq!(done.status.code(), Some(1), "{seen}");
-    assert_evidence(&desk.scenario(), &json!({ "differs": "tries begun" }));
+    assert_evidence(&desk.scenario(), &json!({ "differs": "tries started" }));
     assert_eq!(counts(desk.root.path()), json!({ "failed": 1 }), "{seen}");
 }
 
-/// The rule says so by itself, whatever the feature compares.
+/// The built-in rule catches these bugs, regardless of the feature's own assertions.
 #[test]
 fn a_record_at_the_limit_that_is_cut_or_too_early_is_seen() {
     let changes = [
         (
-            "reached, article, note.encode()",
-            "reached, article[:-1], note.encode()",
+            "reached, article, body.encode()",
+            "reached, article[:-1], body.encode()",
             json!({ "rule": "wrong-exhaustion-record", "mentions": ["SHA-256"] }),
         ),
         (
             "if failed >= LIMIT else",
             "if failed >= LIMIT - 1 else",
-            json!({ "rule": "wrong-exhaustion-record", "prose": "2 counted" }),
+            json!({ "rule": "wrong-exhaustion-record", "prose": "counts 2" }),
         ),
     ];
     for (from, to, evidence) in changes {
         let Some(desk) = Desk::new() else { return };
         desk.break_rule("desk/packer.py", &[(from, to)]);
-        let done = desk.rehearse(&["--name", "patience: 3"]);
+        let done = desk.rehearse(&["--name", "limit: 3"]);
         let seen = said(&done);
         assert_eq!(done.status.code(), Some(1), "{seen}");
         assert_evidence(&desk.scenario(), &evidence);
     }
 }
 
-/// Its own words stand in the report, once, however often it was started.
+/// The report quotes the process's output, but does not repeat it for each restart.
 #[test]
 fn a_process_that_dies_at_once_is_an_error_of_its_start_with_its_last_words() {
     let packer = ("[python3, -m, desk, packer]", "[python3, -m, disk, packer]");
-    let ready = "    ready: { call: { dependency: belt, action: ReceiveMessage } }\n";
+    let ready = "    ready: { call: { dependency: sqs, action: ReceiveMessage } }\n";
     for at_once in ["", "    ready: started\n"] {
         let Some(desk) = Desk::new() else { return };
         desk.break_rule("rehearsal.yaml", &[packer, (ready, at_once)]);
-        let done = desk.rehearse(&["--name", "patience: 1"]);
+        let done = desk.rehearse(&["--name", "limit: 1"]);
         let seen = said(&done);
         assert_eq!(done.status.code(), Some(3), "{seen}");
         assert!(seen.contains("No module named disk"), "{seen}");
@@ -196,7 +195,7 @@ fn a_misspelt_announcement_is_told_with_its_process_and_the_nearest_stage() {
     let Some(desk) = Desk::new() else { return };
     let changes = [("announce(\"pricing\"", "announce(\"prising\"")];
     desk.break_rule("desk/packer.py", &changes);
-    let done = desk.rehearse(&["--name", "patience: 1"]);
+    let done = desk.rehearse(&["--name", "limit: 1"]);
     let seen = said(&done);
     assert_ne!(done.status.code(), Some(0), "{seen}");
     let names = ["packer", "prising", "pricing"];
@@ -215,15 +214,15 @@ fn a_stage_that_nothing_passed_is_told_with_the_calls_that_were_seen_instead() {
                 "transaction: insert into bills }",
             ),
             (
-                "after: { dependency: books, transaction: insert into tries }",
-                "after: { dependency: books, transaction: insert into attempts }",
+                "after: { dependency: db, transaction: insert into tries }",
+                "after: { dependency: db, transaction: insert into attempts }",
             ),
         ],
     );
     let feature = "Feature: F
   Scenario: S
     Given the messages M1 to M2
-    And the packer is killed at noted of M2 once
+    And the packer is killed at recorded of M2 once
     When all messages are submitted
     Then everything is quiet
 ";
@@ -231,7 +230,7 @@ fn a_stage_that_nothing_passed_is_told_with_the_calls_that_were_seen_instead() {
     for entry in fs::read_dir(&features).unwrap() {
         fs::remove_file(entry.unwrap().path()).unwrap();
     }
-    fs::write(features.join("misspelt.feature"), feature).unwrap();
+    fs::write(features.join("misspelled.feature"), feature).unwrap();
     let done = desk.rehearse(&[]);
     let seen = said(&done);
     assert_eq!(done.status.code(), Some(3), "{seen}");
@@ -243,22 +242,22 @@ fn a_stage_that_nothing_passed_is_told_with_the_calls_that_were_seen_instead() {
         ),
         (
             None,
-            ["`noted`", "insert into attempts", "insert into tries"],
+            ["`recorded`", "insert into attempts", "insert into tries"],
         ),
     ] {
         assert_mentions(&seen, &data);
         assert_evidence(&scenario, &json!({ "finding": finding, "mentions": data }));
     }
     let summary = latest_json(desk.root.path(), "summary.json");
-    let remarks = summary["remarks"].as_array().unwrap();
-    let names_both = |remark: &str| mentions(remark, "invoiced") && mentions(remark, "noted");
+    let remarks = summary["warnings"].as_array().unwrap();
+    let names_both = |remark: &str| mentions(remark, "invoiced") && mentions(remark, "recorded");
     assert!(
         remarks.iter().filter_map(Value::as_str).any(names_both),
         "{seen}"
     );
 }
 
-/// Nought calls of what is misspelt are nought calls of nothing.
+/// A misspelled call is never made, so an assertion of zero calls would otherwise pass.
 #[test]
 fn a_misspelt_call_is_not_counted_as_never_made() {
     let Some(desk) = Desk::new() else { return };

@@ -1,4 +1,5 @@
-//! A manifest is learnt from the system: what is missing is put in, what stands there stays.
+//! Tests `rehearse record` and `rehearse init`, which add missing keys to a manifest without
+//! changing its existing text.
 
 use std::fs;
 use std::path::Path;
@@ -15,19 +16,20 @@ const SYSTEMS: Programs = Programs {
     imports: "import psycopg",
 };
 
-/// As a person writes it first: with a comment, in two styles, and without all that can be learnt.
-const SPARSE: &str = r#"# parcels, by hand
+/// A minimal handwritten manifest. It has comments, mixes block and flow style, and omits
+/// everything that `record` can infer.
+const SPARSE: &str = r#"# a handwritten manifest
 version: 1
 name: parcels
 dependencies:
-  database: { protocol: postgres, provide: embedded }   # our books
+  database: { protocol: postgres, provide: embedded }   # an inline comment
   queue: { protocol: sqs, provide: embedded, queues: { orders: {} } }
 prepare:
   - { command: [python3, worker.py, migrate], environment: { DATABASE_URL: "${database.url}" } }
 processes:
   worker:
     command: [python3, worker.py]
-    environment: { DATABASE_URL: "${database.url}", ORDERS: "${queue.orders.url}", VARIANT: mended }
+    environment: { DATABASE_URL: "${database.url}", ORDERS: "${queue.orders.url}", VARIANT: fixed }
     ready_within: 60s
 messages:
   submit: { queue: queue/orders, body: { id: "${message.key}" } }
@@ -39,7 +41,7 @@ struct System {
 }
 
 impl System {
-    /// Nothing where Python or its packages cannot be had.
+    /// Returns `None` if Python or its packages are unavailable.
     fn new(folder: &str) -> Option<Self> {
         let path = SYSTEMS.path()?;
         let root = TempDir::new().unwrap();
@@ -73,7 +75,7 @@ impl System {
     }
 }
 
-/// Whether all lines of a text stand in another one, in their order.
+/// Returns whether `after` contains every line of `before`, in the same order.
 fn keeps(after: &str, before: &str) -> bool {
     let mut lines = after.lines();
     before.lines().all(|line| lines.any(|other| other == line))
@@ -107,8 +109,8 @@ fn what_is_missing_is_put_in_and_nothing_else_is_touched() {
     assert_eq!(system.text(), written);
     let explored = system.ends(0, &["explore"]);
     assert!(has_full_coverage(&explored), "{explored}");
-    // What was learnt from the right one convicts the other without any fault.
-    let broken = written.replace("VARIANT: mended", "VARIANT: broken");
+    // A manifest recorded from the correct variant catches the broken one without any fault.
+    let broken = written.replace("VARIANT: fixed", "VARIANT: broken");
     fs::write(system.manifest(), broken).unwrap();
     let found = system.ends(1, &["explore"]);
     assert!(found.contains("early-delete"), "{found}");
@@ -128,7 +130,7 @@ fn the_routes_of_a_service_and_the_key_that_it_gets_are_learnt() {
         "sqs:orders",
         "--database",
         "postgres",
-        "--outside",
+        "--external",
         "partner",
         "--prepare",
         "python3 worker.py migrate",
@@ -185,7 +187,7 @@ fn what_cannot_be_made_a_manifest_of_says_what_is_missing() {
         ),
         (
             &["init", "--process", "worker=python3 w.py"],
-            &["--queue", "--database", "--outside"],
+            &["--queue", "--database", "--external"],
         ),
         (
             &["init", "--process", "w=x", "--queue", "kafka"],
@@ -195,7 +197,7 @@ fn what_cannot_be_made_a_manifest_of_says_what_is_missing() {
             &["init", "--process", "w=x", "--queue", "sqs:a,b"],
             &["--submit"],
         ),
-        (&["init", "--from", "nowhere.yaml"], &["nowhere.yaml"]),
+        (&["init", "--from", "missing.yaml"], &["missing.yaml"]),
         (&["init", "--from", "kafka.yaml"], &["broker", "Kafka"]),
         (&["init", "--from", "unset.yaml"], &["$IMAGE", "which"]),
         (&["init", "--from", "none.yaml"], &["`services`"]),

@@ -1,5 +1,5 @@
-//! Redis as the harness provides it (embedded, in a container, somebody else's), and its tap
-//! before a published client.
+//! Tests embedded, containerized and external Redis servers, and the Redis proxy with a real client
+//! library.
 
 use std::net::TcpStream;
 use std::path::Path;
@@ -13,10 +13,10 @@ use crate::needs;
 use crate::python::said;
 use crate::redis_systems::REDIS;
 
-/// It has to be escaped in a URL.
+/// A password that must be percent-encoded in a URL.
 const PASSWORD: &str = "s3c/r@t";
 
-/// A server that is not the harness's.
+/// An external Redis server, started by the test instead of the harness.
 struct Server {
     child: Child,
     port: u16,
@@ -76,7 +76,7 @@ fn all_pass(case: &str, altered: &[(&str, &str)]) {
 #[test]
 fn an_embedded_server_freezes_dies_and_keeps_what_it_acknowledged() {
     if needs::redis() {
-        all_pass("ill-server", &[]);
+        all_pass("server-outage", &[]);
     }
 }
 
@@ -95,7 +95,7 @@ fn a_server_in_a_container_freezes_dies_and_keeps_what_it_acknowledged() {
         assert!(built.status.success(), "{}", said(&built));
     }
     let provide = format!("provide: container\n    image: {image}");
-    all_pass("ill-server", &[("provide: embedded", &provide)]);
+    all_pass("server-outage", &[("provide: embedded", &provide)]);
 }
 
 #[test]
@@ -121,6 +121,6 @@ fn of_an_external_server_only_an_empty_database_is_used_and_emptied() {
 fn a_published_client_is_answered_through_a_tap_as_by_a_server() {
     if needs::redis() {
         let server = Server::start();
-        all_pass("conformance", &[("UNTAPPED_URL", &server.url())]);
+        all_pass("conformance", &[("DIRECT_REDIS_URL", &server.url())]);
     }
 }

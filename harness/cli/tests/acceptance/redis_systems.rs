@@ -1,5 +1,5 @@
-//! Small systems whose queue is Redis (`tests/redis/`): each is judged as its folder's
-//! `expected.json` says.
+//! Runs small systems that use Redis as a queue (`tests/redis/`) and compares the verdicts with
+//! each fixture's `expected.json`.
 
 use crate::foreign::{every_folder_is_tested, judged_as_expected, run};
 use crate::python::Programs;
@@ -18,9 +18,9 @@ const CASES: [&str; 11] = [
     "finished-dead-letter",
     "killed-child",
     "two-groups",
-    // In `redis_servers`.
+    // The remaining fixtures run in `redis_servers`.
     "scripted",
-    "ill-server",
+    "server-outage",
     "conformance",
 ];
 
@@ -75,10 +75,10 @@ fn each_group_of_a_stream_has_an_end_of_its_own() {
 
 #[test]
 fn ends_that_are_not_said_to_be_of_a_group_are_an_error() {
-    let unsaid = [(", of: redis/billing", ""), (", of: redis/audit", "")];
+    let unsaid = [(", subscriber: redis/billing", ""), (", subscriber: redis/audit", "")];
     for scenario in run(&REDIS, CASES[7], &unsaid).unwrap_or_default() {
         assert_eq!(scenario["verdict"], "error", "{scenario}");
-        assert!(scenario.to_string().contains("of: redis/"), "{scenario}");
+        assert!(scenario.to_string().contains("subscriber: redis/"), "{scenario}");
     }
 }
 

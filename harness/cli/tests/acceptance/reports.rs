@@ -1,4 +1,4 @@
-//! The reports of a run: what each holds, and that they say the same.
+//! Tests the content of each report format, and that the formats agree.
 
 use std::fs;
 use std::path::Path;
@@ -52,7 +52,7 @@ fn the_summary_is_as_documented() {
     for member in &members {
         assert!(
             table.contains(&format!("`{member}`")),
-            "reports/README.md does not tell of `{member}`"
+            "reports/README.md does not describe `{member}`"
         );
     }
     assert_eq!(summary["version"], 1);
@@ -65,12 +65,12 @@ fn the_summary_is_as_documented() {
     assert_eq!(words, ["passed", "failed", "error"]);
 }
 
-/// The names of all members, with those that they are in.
+/// Collects the dotted path of every key in `value`.
 fn collect(within: &str, value: &Value, members: &mut Vec<String>) {
     match value {
         Value::Object(object) => {
             for (name, value) in object {
-                // Whose names are verdicts.
+                // The keys of `counts` are verdicts, not fields.
                 if within == "counts" {
                     continue;
                 }
@@ -132,7 +132,7 @@ fn the_markdown_page_tells_what_did_not_pass_and_nothing_in_it_is_markup_of_othe
 fn github_gets_annotations_and_its_summary_is_appended_to() {
     let mut workshop = workshop();
     let summary = workshop.path("step-summary.md");
-    fs::write(&summary, "what stood there\n").unwrap();
+    fs::write(&summary, "existing content\n").unwrap();
     workshop.ci = Ci {
         annotations: true,
         summary: Some(summary.clone()),
@@ -152,7 +152,7 @@ fn github_gets_annotations_and_its_summary_is_appended_to() {
     );
     let text = fs::read_to_string(summary).unwrap();
     assert!(
-        text.starts_with("what stood there\n## Rehearsal: failed"),
+        text.starts_with("existing content\n## Rehearsal: failed"),
         "{text}"
     );
 }
@@ -197,7 +197,7 @@ fn the_page_needs_nothing_but_itself() {
         assert!(!page.contains(outside), "{outside}");
     }
     assert!(page.contains("default-src 'none'"));
-    assert!(!page.contains("{{"), "a place of the page was not filled");
+    assert!(!page.contains("{{"), "the page has an unfilled placeholder");
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn reports_are_made_again_from_a_runs_folder() {
     assert_eq!(done.exit, Exit::Passed, "{}", done.err);
     assert_eq!(done.out, "DIR/reports/latest/report.html\n");
     for (name, before) in names.iter().zip(before) {
-        // The folder goes by the name under which it was given.
+        // Reports refer to the directory by the path that was passed in, so normalize it.
         let folder = fs::read_link(&latest).unwrap();
         let told = before.replace(folder.to_str().unwrap(), "RUN");
         let again = read(name)

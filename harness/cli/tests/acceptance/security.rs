@@ -89,7 +89,9 @@ impl Project {
         server
     }
 
-    /// Asserts that neither `output` nor any report contains a secret, and that `output` is inert.
+    /// Asserts that neither `output` nor any report contains a secret, and that `output` has no
+    /// terminal escapes or CI commands.
+    ///
     /// Returns the number of generated passwords that the fixture disclosed as `reversed:...`.
     fn assert_clean(&self, output: &Output) -> usize {
         let text = said(output);
@@ -149,7 +151,7 @@ fn unpack(bytes: &[u8]) -> String {
     }
 }
 
-/// Writes the record of a dead run into `state`.
+/// Writes the record of a crashed run into `state`.
 fn plant(state: &Path, leftovers: &[Value]) {
     let record = state.join("planted");
     fs::create_dir_all(&record).unwrap();
@@ -191,7 +193,7 @@ fn a_state_directory_that_another_user_controls_is_refused() {
             let mut command = project.rehearse(&[command]);
             let output = command.env("TMPDIR", project.path("tmp")).output().unwrap();
             assert_eq!(output.status.code(), Some(3), "{}", said(&output));
-            // Prose: errors outside a scenario have no IDs.
+            // Match the wording, because errors outside a scenario have no IDs.
             assert!(said(&output).contains("refusing"), "{}", said(&output));
             assert!(precious.exists());
             assert_eq!(victim.0.try_wait().unwrap(), None);
@@ -285,7 +287,8 @@ fn assert_no_canary_leaks(project: &Project, path: &OsStr, driver: &str) {
     let rehearse = |arguments: &[&str]| {
         let mut command = project.rehearse(arguments);
         let output = command.env("PATH", path).output().unwrap();
-        // PostgreSQL, RabbitMQ, and a Redis server for each of three scenarios.
+        // There is one password for PostgreSQL, one for RabbitMQ, and one for each of the three
+        // scenarios' Redis servers.
         assert!(project.assert_clean(&output) >= 5, "{}", said(&output));
         output
     };
@@ -305,7 +308,7 @@ fn assert_no_canary_leaks(project: &Project, path: &OsStr, driver: &str) {
     }
     for (scenario, code) in [(0, 0), (2, 1)] {
         let history = scenarios[scenario]["history"].as_str().unwrap();
-        let judged = rehearse(&["judge", history]);
+        let judged = rehearse(&["analyze", history]);
         assert_eq!(judged.status.code(), Some(code), "{}", said(&judged));
         assert!(rehearse(&["show", "--all", history]).status.success());
     }

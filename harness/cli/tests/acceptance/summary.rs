@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::mentions::mentions;
 
-/// Reads a file of the latest run under `project/reports` that has a file of this name.
+/// Reads the file `name` from the latest run under `project/reports` that has it.
 pub(crate) fn latest_report(project: &Path, name: &str) -> String {
     let runs = fs::read_dir(project.join("reports")).unwrap();
     let files = runs.map(|run| run.unwrap().path().join(name));
@@ -22,12 +22,12 @@ pub(crate) fn latest_json(project: &Path, name: &str) -> Value {
     serde_json::from_str(&latest_report(project, name)).unwrap()
 }
 
-/// The number of scenarios per verdict in the latest run.
+/// Returns the number of scenarios per verdict in the latest run.
 pub(crate) fn counts(project: &Path) -> Value {
     latest_json(project, "summary.json")["counts"].take()
 }
 
-/// The result of each crash point in the latest exploration.
+/// Returns the result of each test in the latest exploration.
 pub(crate) fn outcomes(project: &Path) -> Vec<Value> {
     let text = latest_report(project, "points.jsonl");
     let lines = text.lines();
@@ -36,16 +36,16 @@ pub(crate) fn outcomes(project: &Path) -> Vec<Value> {
         .collect()
 }
 
-/// The counterexamples of the latest exploration that failed again when they were rerun.
+/// Returns the counterexamples of the latest exploration that failed again when they were rerun.
 pub(crate) fn confirmed_counterexamples(project: &Path) -> Vec<Value> {
     let all = latest_json(project, "counterexamples.json");
     let all = all.as_object().unwrap().values();
-    all.filter(|one| one["proof"] == "confirmed")
+    all.filter(|one| one["result"] == "confirmed")
         .cloned()
         .collect()
 }
 
-/// Whether the output of an exploration reports that all crash points are covered.
+/// Returns whether the output of an exploration reports that all crash points are covered.
 pub(crate) fn has_full_coverage(output: &str) -> bool {
     output.replace(' ', "").contains("100%")
 }
@@ -56,7 +56,7 @@ pub(crate) fn has_full_coverage(output: &str) -> bool {
 struct Pattern {
     /// The ID of the violated rule.
     rule: Option<String>,
-    /// The ID of the reason for `error` or `unproven`.
+    /// The ID of the reason for `error` or `inconclusive`.
     finding: Option<String>,
     /// Whether the item is a timeout.
     late: Option<bool>,
@@ -78,10 +78,10 @@ impl Pattern {
         let differs = |name: &String| {
             let rows = list("rows");
             rows.iter()
-                .any(|row| row["name"] == *name && row["expected"] != row["seen"])
+                .any(|row| row["name"] == *name && row["expected"] != row["actual"])
         };
         let message = item["message"].as_str().unwrap();
-        let is_late = item["late"] == true;
+        let is_late = item["timed_out"] == true;
         self.rule.as_ref().is_none_or(|id| item["rule"] == *id)
             && self
                 .finding
@@ -98,7 +98,8 @@ impl Pattern {
     }
 }
 
-/// Whether an item of the scenario's `evidence` or `warnings` matches a [`Pattern`], given as JSON.
+/// Returns whether an item of the scenario's `evidence` or `warnings` matches a [`Pattern`], given
+/// as JSON.
 pub(crate) fn has_evidence(scenario: &Value, pattern: &Value) -> bool {
     let pattern = Pattern::deserialize(pattern).unwrap();
     let lists = [&scenario["evidence"], &scenario["warnings"]];

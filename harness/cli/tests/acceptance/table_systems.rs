@@ -1,5 +1,5 @@
-//! Small systems whose queue is a table of PostgreSQL (`tests/tables/`): each is judged as its
-//! folder's `expected.json` says.
+//! Runs small systems that use a PostgreSQL table as a queue (`tests/tables/`) and compares the
+//! verdicts with each fixture's `expected.json`.
 
 use crate::foreign::{every_folder_is_tested, judged_as_expected};
 use crate::python::Programs;

@@ -1,4 +1,4 @@
-//! TLS on both sides of the taps, with real servers and published clients (`tests/tls/`).
+//! Tests TLS on both sides of the proxies, with real servers and client libraries (`tests/tls/`).
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -27,7 +27,7 @@ const CREDENTIALS: [(&str, &str); 3] = [
     ("AWS_SESSION_TOKEN", "token/of+the-test=="),
 ];
 
-/// A copy of the folder.
+/// A temporary copy of the fixture.
 struct Project {
     root: TempDir,
     path: OsString,
@@ -59,7 +59,7 @@ impl Project {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let servers = project.servers.insert(command.spawn().unwrap());
         let mut lines = BufReader::new(servers.stdout.take().unwrap()).lines();
-        let ports = lines.next().expect("the servers start").unwrap();
+        let ports = lines.next().expect("the servers failed to start").unwrap();
         project.ports = serde_json::from_str(&ports).unwrap();
         Some(project)
     }
@@ -73,7 +73,7 @@ impl Project {
         command
     }
 
-    /// The command that rehearses a feature by a manifest in which some texts are replaced.
+    /// Applies the replacements to `manifest` and returns the command that runs `feature` with it.
     fn rehearse(&self, manifest: &str, altered: &[(&str, &str)], feature: &str) -> Command {
         let mut text = fs::read_to_string(self.root.path().join(manifest)).unwrap();
         for (as_it_is, instead) in altered {
@@ -92,7 +92,7 @@ impl Project {
 
 impl Drop for Project {
     fn drop(&mut self) {
-        // Waiting closes its input, which ends it.
+        // `wait` closes the script's standard input, which makes it exit.
         let _ = self.servers.as_mut().map(Child::wait);
     }
 }
@@ -133,12 +133,12 @@ fn kills_are_exact_where_every_wire_is_encrypted() {
         return;
     };
     passes(&mut project.rehearse("template.yaml", &[], "kills"));
-    // The service's own record, which no tap has a part in.
+    // The service writes this file itself, so it is independent of the proxies.
     let charges = fs::read_to_string(project.root.path().join("charges")).unwrap();
     assert_eq!(charges.lines().count(), 3);
     no_file_holds_credentials(project.root.path());
 
-    // The roots of the machine, a certificate under another name, a client in the clear.
+    // Also test the system's root certificates, a mismatched host name and a plaintext client.
     let altered = [
         (", ca: ca.pem", ""),
         ("localhost:POSTGRES_PORT", "127.0.0.1:POSTGRES_PORT"),
@@ -155,7 +155,7 @@ fn what_cannot_be_verified_is_an_error_and_never_a_verdict_on_the_system() {
         return;
     };
     let distrust = "SSL_CERT_FILE: ca.pem\n      BANK: ";
-    // Prose: TLS errors have no IDs, so some are identified by their wording.
+    // TLS errors have no IDs, so match some of them by their wording.
     for (as_it_is, instead, cause) in [
         ("=ca.pem", "=self-signed.pem", "`ca`"),
         (", ca: ca.pem", "", "`ca`"),
@@ -165,14 +165,14 @@ fn what_cannot_be_verified_is_an_error_and_never_a_verdict_on_the_system() {
             "alternative names",
         ),
         ("localhost:BANK", "127.0.0.1:BANK", "alternative names"),
-        ("AWS_PORT", "PLAIN_PORT", "speaks TLS at this port"),
-        ("POSTGRES_PORT", "PLAIN_PORT", "declines TLS"),
-        ("REDIS_PORT", "MUTUAL_PORT", "no client certificate"),
-        ("pg%40secret", "mistaken", "password authentication failed"),
+        ("AWS_PORT", "PLAIN_PORT", "accepts TLS on this port"),
+        ("POSTGRES_PORT", "PLAIN_PORT", "does not support TLS"),
+        ("REDIS_PORT", "MUTUAL_PORT", "client certificates are not supported"),
+        ("pg%40secret", "incorrect", "password authentication failed"),
         ("eu-north-1", "eu-west-1", "token ***"),
         ("BANK: ", distrust, "${bank.ca}"),
     ] {
-        let altered = [(as_it_is, instead), ("quiet: 30s", "quiet: 4s")];
+        let altered = [(as_it_is, instead), ("idle: 30s", "idle: 4s")];
         let seen = ends(&mut project.rehearse("template.yaml", &altered, "one"), 3);
         assert_mentions(&seen, &[cause]);
     }

@@ -1,9 +1,9 @@
-# A system as a team has it in its repository: nothing in here is made for rehearsals.
+# A typical Compose file, with no changes for the harness.
 name: documents
 
 x-system: &system
   image: rehearsal/process:1
-  volumes: ["${PROGRAM:?where the program is}:/program/document-service:ro"]
+  volumes: ["${PROGRAM:?set PROGRAM to the path of document-service}:/program/document-service:ro"]
   restart: unless-stopped
   env_file: [common.env]
 

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Holds an SQS endpoint against the AWS documentation for standard queues.
+"""Checks an SQS endpoint against the AWS documentation.
 
     check.py --endpoint http://127.0.0.1:9324 [--json FILE] [--only NAME] [--slow]
 
-Exit codes: 0 every check passed, 1 some failed, 2 the endpoint does not answer.
+Exit codes: 0 every check passed, 1 some failed, 2 the endpoint did not respond.
 """
 
 import argparse
@@ -31,7 +31,7 @@ def run(entry, endpoint):
         problem = None
     except Failed as failed:
         problem = str(failed)
-    except Exception as error:  # noqa: BLE001 - whatever a server makes an SDK raise is a finding
+    except Exception as error:  # noqa: BLE001 - any SDK exception fails the check
         line = traceback.extract_tb(error.__traceback__)[-1]
         problem = f"{type(error).__name__}: {error} ({line.name})"
     finally:
@@ -39,7 +39,7 @@ def run(entry, endpoint):
     return {
         "area": area,
         "name": function.__name__,
-        "sentence": function.__doc__,
+        "description": function.__doc__,
         "core": core,
         "problem": problem,
         "seconds": round(time.monotonic() - start, 2),
@@ -49,25 +49,25 @@ def run(entry, endpoint):
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--endpoint", required=True)
-    parser.add_argument("--json", help="write the results there")
-    parser.add_argument("--only", help="checks whose name contains this")
-    parser.add_argument("--slow", action="store_true", help="also those that wait a minute")
+    parser.add_argument("--json", help="write the results to this file")
+    parser.add_argument("--only", help="run only checks with this text in their name")
+    parser.add_argument("--slow", action="store_true", help="include checks that wait for a minute")
     parser.add_argument("--threads", type=int, default=6)
-    parser.add_argument("--quiet", action="store_true", help="only the sum")
+    parser.add_argument("--quiet", action="store_true", help="print only the summary")
     options = parser.parse_args()
     try:
         Kit(options.endpoint).sqs.list_queues()
     except Exception as error:  # noqa: BLE001
-        print(f"{options.endpoint} does not answer as SQS: {error}", file=sys.stderr)
+        print(f"cannot list queues at {options.endpoint}: {error}", file=sys.stderr)
         return 2
-    chosen = [
+    selected = [
         entry
         for entry in CHECKS
         if (options.slow or not entry[2])
         and (not options.only or options.only in entry[3].__name__)
     ]
     with concurrent.futures.ThreadPoolExecutor(options.threads) as pool:
-        results = list(pool.map(lambda entry: run(entry, options.endpoint), chosen))
+        results = list(pool.map(lambda entry: run(entry, options.endpoint), selected))
     if options.json:
         with open(options.json, "w", encoding="utf-8") as file:
             json.dump(results, file, indent=1)
@@ -78,7 +78,7 @@ def main():
     core = [result for result in results if result["core"]]
     print(
         f"{len(results) - len(failed)} of {len(results)} checks passed, "
-        f"{sum(not result['problem'] for result in core)} of {len(core)} on the core of delivery"
+        f"{sum(not result['problem'] for result in core)} of {len(core)} core delivery checks"
     )
     return 1 if failed else 0
 

@@ -1,33 +1,33 @@
-"""The wire: bad requests, headers, the older protocol."""
+"""Invalid requests, headers and the legacy query protocol."""
 
 import json
 import xml.etree.ElementTree as xml
 from urllib.parse import urlencode
 
-from kit import check, demand, equal
+from kit import check, expect, expect_equal
 
 NAMESPACE = "{http://queue.amazonaws.com/doc/2012-11-05/}"
 
 
 @check("protocol")
 def unknown_action(k):
-    """An action that does not exist is a client error."""
+    """An unknown action is a client error."""
     status, _, body = k.raw("MakeCoffee", "{}")
-    demand(400 <= status < 500, f"status {status}: {body[:80]}")
+    expect(400 <= status < 500, f"status {status}: {body[:80]}")
 
 
 @check("protocol")
 def malformed_json(k):
-    """What is no JSON is a client error in the shape of AWS."""
+    """Malformed JSON returns a client error in the AWS format."""
     for bad in ("{", "nonsense", '{"QueueName": "\\ud800"}', "[" * 100000):
         status, _, body = k.raw("CreateQueue", bad)
-        equal(status, 400, f"status for {bad[:20]}")
-        demand("__type" in json.loads(body), body[:80])
+        expect_equal(status, 400, f"status for {bad[:20]}")
+        expect("__type" in json.loads(body), body[:80])
 
 
 @check("protocol")
 def wrong_types(k):
-    """A parameter of the wrong type is a client error in the shape of AWS."""
+    """A parameter of the wrong type returns a client error in the AWS format."""
     url = k.queue()
     for action, request in (
         ("CreateQueue", {"QueueName": 5}),
@@ -36,8 +36,8 @@ def wrong_types(k):
         ("SendMessageBatch", {"QueueUrl": url, "Entries": "none"}),
     ):
         status, _, body = k.raw(action, json.dumps(request))
-        equal(status, 400, f"status of {action}")
-        demand("__type" in json.loads(body), body[:80])
+        expect_equal(status, 400, f"status of {action}")
+        expect("__type" in json.loads(body), body[:80])
 
 
 @check("protocol")
@@ -54,16 +54,16 @@ def missing_parameters(k):
         ("TagQueue", {"QueueUrl": url}),
     ):
         status, _, body = k.raw(action, json.dumps(request))
-        equal(status, 400, f"status of {action} {request}")
+        expect_equal(status, 400, f"status of {action} {request}")
 
 
 @check("protocol")
 def errors_carry_both_codes(k):
-    """An error has its shape in __type and the older code in x-amzn-query-error."""
+    """An error has its type in __type and its legacy code in x-amzn-query-error."""
     status, headers, body = k.raw("GetQueueUrl", json.dumps({"QueueName": k.name("missing")}))
-    equal(status, 400, "status")
-    equal(json.loads(body)["__type"].rsplit("#", 1)[-1], "QueueDoesNotExist", "shape")
-    equal(
+    expect_equal(status, 400, "status")
+    expect_equal(json.loads(body)["__type"].rsplit("#", 1)[-1], "QueueDoesNotExist", "error type")
+    expect_equal(
         headers.get("x-amzn-query-error"),
         "AWS.SimpleQueueService.NonExistentQueue;Sender",
         "header",
@@ -72,22 +72,22 @@ def errors_carry_both_codes(k):
 
 @check("protocol")
 def request_ids(k):
-    """Every answer has a request id of its own."""
+    """Every response has a unique request ID."""
     ids = {k.raw("ListQueues", "{}")[1].get("x-amzn-requestid") for _ in range(3)}
-    demand(None not in ids and len(ids) == 3, f"ids {ids}")
+    expect(None not in ids and len(ids) == 3, f"ids {ids}")
 
 
 @check("protocol")
-def modelled_exceptions(k):
+def modeled_exceptions(k):
     """boto3 raises its own exception class for a missing queue."""
     try:
         k.sqs.get_queue_url(QueueName=k.name("missing"))
     except k.sqs.exceptions.QueueDoesNotExist:
         return
-    demand(False, "no error")
+    expect(False, "expected QueueDoesNotExist")
 
 
-def form(k, **parameters):
+def query_request(k, **parameters):
     status, _, body = k.raw(
         None,
         urlencode(parameters),
@@ -97,16 +97,19 @@ def form(k, **parameters):
 
 
 @check("query protocol")
-def a_message_through_the_older_protocol(k):
-    """Create, send with attributes, receive and delete work with forms and XML."""
+def query_protocol_round_trip(k):
+    """Create, send, receive and delete work over the query protocol."""
     name = k.name()
-    status, reply = form(
-        k, Action="CreateQueue", QueueName=name, **{"Attribute.1.Name": "DelaySeconds", "Attribute.1.Value": "0"}
+    status, reply = query_request(
+        k,
+        Action="CreateQueue",
+        QueueName=name,
+        **{"Attribute.1.Name": "DelaySeconds", "Attribute.1.Value": "0"},
     )
-    equal(status, 200, "status")
+    expect_equal(status, 200, "status")
     url = reply.find(f".//{NAMESPACE}QueueUrl").text
-    k.made.append(url)
-    status, reply = form(
+    k.created.append(url)
+    status, reply = query_request(
         k,
         Action="SendMessage",
         QueueUrl=url,
@@ -117,31 +120,33 @@ def a_message_through_the_older_protocol(k):
             "MessageAttribute.1.Value.StringValue": "x",
         },
     )
-    equal(status, 200, "status")
+    expect_equal(status, 200, "status")
     sent = reply.find(f".//{NAMESPACE}MessageId").text
-    status, reply = form(
+    status, reply = query_request(
         k,
         Action="ReceiveMessage",
         QueueUrl=url,
         MaxNumberOfMessages="10",
         **{"AttributeName.1": "All", "MessageAttributeName.1": "All"},
     )
-    equal(status, 200, "status")
+    expect_equal(status, 200, "status")
     message = reply.find(f".//{NAMESPACE}Message")
-    equal(message.find(f"{NAMESPACE}MessageId").text, sent, "id")
-    equal(message.find(f"{NAMESPACE}Body").text, "a<b&ü", "body")
-    equal(message.find(f"{NAMESPACE}MessageAttribute/{NAMESPACE}Name").text, "kind", "attribute")
+    expect_equal(message.find(f"{NAMESPACE}MessageId").text, sent, "id")
+    expect_equal(message.find(f"{NAMESPACE}Body").text, "a<b&ü", "body")
+    expect_equal(
+        message.find(f"{NAMESPACE}MessageAttribute/{NAMESPACE}Name").text, "kind", "attribute"
+    )
     handle = message.find(f"{NAMESPACE}ReceiptHandle").text
-    status, _ = form(k, Action="DeleteMessage", QueueUrl=url, ReceiptHandle=handle)
-    equal(status, 200, "status")
-    equal(k.counts(url), (0, 0, 0), "counts")
+    status, _ = query_request(k, Action="DeleteMessage", QueueUrl=url, ReceiptHandle=handle)
+    expect_equal(status, 200, "status")
+    expect_equal(k.counts(url), (0, 0, 0), "counts")
 
 
 @check("query protocol")
-def batches_through_the_older_protocol(k):
-    """A batch of forms succeeds and fails by entry."""
+def query_protocol_batch(k):
+    """A query protocol batch reports success or failure for each entry."""
     url = k.queue()
-    status, reply = form(
+    status, reply = query_request(
         k,
         Action="SendMessageBatch",
         QueueUrl=url,
@@ -153,17 +158,19 @@ def batches_through_the_older_protocol(k):
             "SendMessageBatchRequestEntry.2.DelaySeconds": "901",
         },
     )
-    equal(status, 200, "status")
-    ids = [e.find(f"{NAMESPACE}Id").text for e in reply.iter(f"{NAMESPACE}SendMessageBatchResultEntry")]
-    equal(ids, ["a"], "successful")
+    expect_equal(status, 200, "status")
+    ids = [
+        e.find(f"{NAMESPACE}Id").text for e in reply.iter(f"{NAMESPACE}SendMessageBatchResultEntry")
+    ]
+    expect_equal(ids, ["a"], "successful")
     ids = [e.find(f"{NAMESPACE}Id").text for e in reply.iter(f"{NAMESPACE}BatchResultErrorEntry")]
-    equal(ids, ["b"], "failed")
+    expect_equal(ids, ["b"], "failed")
 
 
 @check("query protocol")
-def errors_of_the_older_protocol(k):
-    """An error is XML with type, code and message."""
-    status, reply = form(k, Action="GetQueueUrl", QueueName=k.name("missing"))
-    equal(status, 400, "status")
+def query_protocol_errors(k):
+    """An error is XML with a type, a code and a message."""
+    status, reply = query_request(k, Action="GetQueueUrl", QueueName=k.name("missing"))
+    expect_equal(status, 400, "status")
     code = [e.text for e in reply.iter() if e.tag.rsplit("}", 1)[-1] == "Code"]
-    equal(code, ["AWS.SimpleQueueService.NonExistentQueue"], "code")
+    expect_equal(code, ["AWS.SimpleQueueService.NonExistentQueue"], "code")

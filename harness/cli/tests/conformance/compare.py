@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Shows the results of the embedded queue beside those of moto.
+"""Compares the results of the embedded SQS server with those of moto.
 
-What moto is known not to do stands in moto_gaps.txt. A difference from that list is
-worth a look: a check that moto fails and nobody expected may be wrong itself.
+moto_gaps.txt lists the checks that moto is known to fail. If moto fails any other check,
+review that check, because it may be wrong.
 """
 
 import argparse
@@ -43,17 +43,17 @@ def main():
         row[2] += name in moto and not moto[name]["problem"]
     rows = [*areas.items(), ("all", [sum(row[i] for row in areas.values()) for i in range(3)])]
     print(f"\n{'area':<16}{'checks':>8}{'ours':>8}" + (f"{'moto':>8}" if moto else ""))
-    for area, (checks, passed, second) in rows:
-        print(f"{area:<16}{checks:>8}{passed:>8}" + (f"{second:>8}" if moto else ""))
+    for area, (checks, passed, moto_passed) in rows:
+        print(f"{area:<16}{checks:>8}{passed:>8}" + (f"{moto_passed:>8}" if moto else ""))
 
     unexpected = [n for n, r in moto.items() if r["problem"] and n not in gaps]
     closed = [n for n in gaps if n in moto and not moto[n]["problem"]]
     if unexpected:
-        print("\nmoto fails what is not in moto_gaps.txt; is the check right?")
+        print("\nmoto failed these checks, which are not in moto_gaps.txt and may be wrong:")
         for name in unexpected:
             print(f"  {name}: {moto[name]['problem'][:160]}")
     if closed:
-        print("\nmoto passes what moto_gaps.txt says it fails (some gaps come and go):")
+        print("\nmoto passed these checks, which are in moto_gaps.txt (some gaps are intermittent):")
         for name in closed:
             print(f"  {name}")
 

@@ -1,4 +1,4 @@
-"""What every check gets: a client, fresh queues, and ways to demand things."""
+"""Helpers for the checks: an SQS client, temporary queues and assertions."""
 
 import http.client
 import json
@@ -15,7 +15,7 @@ CHECKS = []
 
 
 def check(area, core=False, slow=False):
-    """Registers a check; its docstring is the sentence that must be true."""
+    """Registers a check. Its docstring states the expected behavior."""
 
     def register(function):
         CHECKS.append((area, core, slow, function))
@@ -25,20 +25,20 @@ def check(area, core=False, slow=False):
 
 
 class Failed(Exception):
-    """The server did not do what the documentation says."""
+    """The server's behavior differs from the AWS documentation."""
 
 
-def demand(condition, message):
+def expect(condition, message):
     if not condition:
         raise Failed(message)
 
 
-def equal(actual, expected, what):
-    demand(actual == expected, f"{what}: expected {expected!r}, got {actual!r}")
+def expect_equal(actual, expected, label):
+    expect(actual == expected, f"{label}: expected {expected!r}, got {actual!r}")
 
 
 class Kit:
-    """One check's view of the server."""
+    """An SQS client for one check. It tracks the queues that the check creates."""
 
     def __init__(self, endpoint):
         self.endpoint = endpoint
@@ -55,18 +55,18 @@ class Kit:
                 read_timeout=30,
             ),
         )
-        self.made = []
+        self.created = []
 
     def name(self, prefix="c"):
         return f"{prefix}-{uuid.uuid4().hex[:12]}"
 
     def queue(self, name=None, **attributes):
-        """A new queue's URL."""
+        """Creates a queue and returns its URL."""
         url = self.sqs.create_queue(
             QueueName=name or self.name(),
             Attributes={key: str(value) for key, value in attributes.items()},
         )["QueueUrl"]
-        self.made.append(url)
+        self.created.append(url)
         return url
 
     def arn(self, url):
@@ -88,28 +88,28 @@ class Kit:
         )
 
     def with_dead_letters(self, limit, **attributes):
-        """A queue and its dead-letter queue."""
+        """Creates a queue and its dead-letter queue, and returns both URLs."""
         dead = self.queue(self.name("dead"))
         policy = {"deadLetterTargetArn": self.arn(dead), "maxReceiveCount": limit}
         return self.queue(RedrivePolicy=json.dumps(policy), **attributes), dead
 
-    def send(self, url, body="body", **more):
-        return self.sqs.send_message(QueueUrl=url, MessageBody=body, **more)
+    def send(self, url, body="body", **kwargs):
+        return self.sqs.send_message(QueueUrl=url, MessageBody=body, **kwargs)
 
-    def receive(self, url, **more):
-        more.setdefault("MaxNumberOfMessages", 10)
-        return self.sqs.receive_message(QueueUrl=url, **more).get("Messages", [])
+    def receive(self, url, **kwargs):
+        kwargs.setdefault("MaxNumberOfMessages", 10)
+        return self.sqs.receive_message(QueueUrl=url, **kwargs).get("Messages", [])
 
-    def one(self, url, **more):
-        got = self.receive(url, **more)
-        equal(len(got), 1, "messages received")
+    def receive_one(self, url, **kwargs):
+        got = self.receive(url, **kwargs)
+        expect_equal(len(got), 1, "messages received")
         return got[0]
 
-    def soon(self, url, seconds=5, **more):
-        """Receives until something comes, for messages that are on their way."""
-        until = time.monotonic() + seconds
-        while time.monotonic() < until:
-            got = self.receive(url, **more)
+    def poll(self, url, seconds=5, **kwargs):
+        """Polls until it receives messages or the timeout expires."""
+        deadline = time.monotonic() + seconds
+        while time.monotonic() < deadline:
+            got = self.receive(url, **kwargs)
             if got:
                 return got
             time.sleep(0.05)
@@ -118,26 +118,28 @@ class Kit:
     def delete(self, url, message):
         return self.sqs.delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
 
-    def refused(self, call, *codes):
-        """The call must fail with a client error, with one of these codes if given."""
+    def expect_error(self, call, *codes):
+        """Asserts that the call fails with a client error that has one of `codes`, if given."""
         try:
             reply = call()
         except ClientError as error:
             got = error.response["Error"]["Code"]
             status = error.response["ResponseMetadata"]["HTTPStatusCode"]
-            demand(400 <= status < 500, f"status {status} instead of 4xx ({got})")
+            expect(400 <= status < 500, f"expected status 4xx, got {status} ({got})")
             short = got.rsplit(".", 1)[-1]
-            demand(
+            expect(
                 not codes or got in codes or short in codes,
-                f"refused with {got} instead of {' or '.join(codes)}",
+                f"expected {' or '.join(codes)}, got {got}",
             )
             return error.response
-        raise Failed(f"accepted instead of refused ({' or '.join(codes) or 'any error'}): {trim(reply)}")
+        raise Failed(
+            f"expected {' or '.join(codes) or 'an error'}, but the call succeeded: {trim(reply)}"
+        )
 
     def raw(self, action, body, headers=None, path="/", method="POST"):
-        """One HTTP request without an SDK: status, headers, body."""
-        where = urlparse(self.endpoint)
-        connection = http.client.HTTPConnection(where.hostname, where.port, timeout=10)
+        """Sends an HTTP request without the SDK. Returns the status, headers and body."""
+        parsed = urlparse(self.endpoint)
+        connection = http.client.HTTPConnection(parsed.hostname, parsed.port, timeout=10)
         all_headers = {
             "Content-Type": "application/x-amz-json-1.0",
             # Some servers pick the service from the signature's scope.
@@ -150,18 +152,22 @@ class Kit:
         try:
             connection.request(method, path, body, all_headers)
             response = connection.getresponse()
-            return response.status, {k.lower(): v for k, v in response.getheaders()}, response.read()
+            return (
+                response.status,
+                {k.lower(): v for k, v in response.getheaders()},
+                response.read(),
+            )
         finally:
             connection.close()
 
-    def later(self, seconds, action):
-        """Does something in a moment, on a thread."""
+    def run_later(self, seconds, action):
+        """Runs `action` on another thread after a delay."""
         timer = threading.Timer(seconds, action)
         timer.daemon = True
         timer.start()
 
     def clean(self):
-        for url in self.made:
+        for url in self.created:
             try:
                 self.sqs.delete_queue(QueueUrl=url)
             except ClientError:
@@ -175,7 +181,7 @@ def trim(reply):
 
 
 def timed(call):
-    """The call's result and how long it took."""
+    """Returns the result of the call and its duration in seconds."""
     start = time.monotonic()
     result = call()
     return result, time.monotonic() - start

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Holds the embedded queue against the AWS documentation, and moto as a second opinion
-# on the checks themselves. Only the result of the embedded queue decides.
+# Checks the embedded SQS server against the AWS documentation. The same checks also run against
+# moto, to catch errors in the checks. Only the embedded server's results affect the exit code.
 #
-#   run.sh                 starts `rehearse serve queue` (or $REHEARSE) and moto
-#   run.sh --endpoint URL  checks a server that runs already instead
-#   run.sh --ours-only     without moto
-#   run.sh --slow          also checks that wait a minute
+#   run.sh                 start `rehearse serve queue` (or $REHEARSE) and moto
+#   run.sh --endpoint URL  check a server that is already running
+#   run.sh --ours-only     skip moto
+#   run.sh --slow          include checks that wait for a minute
 #
-# Exit codes: 0 all checks passed, 1 some failed, 3 the environment cannot run them.
+# Exit codes: 0 all checks passed, 1 some failed, 3 the checks could not run.
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -19,7 +19,7 @@ while [ $# -gt 0 ]; do
     --endpoint) endpoint=$2; shift ;;
     --ours-only) with_moto=0 ;;
     --slow) slow=(--slow) ;;
-    *) echo "unknown option $1; see the head of $0" >&2; exit 3 ;;
+    *) echo "unknown option $1; see the usage at the top of $0" >&2; exit 3 ;;
   esac
   shift
 done
@@ -39,8 +39,8 @@ unavailable() {
   exit 3
 }
 
-# A line of a server's output, waited for as long as the server lives.
-await_line() { # file, pid, pattern, what
+# Waits for a pattern in a server's output and prints the match. Fails if the server exits.
+await_line() { # file, pid, pattern, server name
   for _ in $(seq 600); do
     if grep -m1 -oE "$3" "$1" 2>/dev/null; then return 0; fi
     kill -0 "$2" 2>/dev/null || break
@@ -51,13 +51,13 @@ await_line() { # file, pid, pattern, what
   return 1
 }
 
-# An environment from an earlier run can be named, to save the installation.
+# Set CONFORMANCE_VENV to reuse a virtual environment and skip the installation.
 if [ -n "${CONFORMANCE_VENV:-}" ]; then
   venv=$CONFORMANCE_VENV
 else
-  command -v python3 >/dev/null || unavailable "there is no python3"
+  command -v python3 >/dev/null || unavailable "python3 is not installed"
   venv=$work/venv
-  python3 -m venv "$venv" >"$work/venv.log" 2>&1 || unavailable "python3 has no venv: $(tail -n 1 "$work/venv.log")"
+  python3 -m venv "$venv" >"$work/venv.log" 2>&1 || unavailable "cannot create a virtual environment: $(tail -n 1 "$work/venv.log")"
   packages=(boto3)
   [ $with_moto = 1 ] && packages+=('moto[server]')
   "$venv/bin/pip" install --quiet --disable-pip-version-check "${packages[@]}" >"$work/pip.log" 2>&1 ||
@@ -66,7 +66,7 @@ fi
 
 if [ -z "$endpoint" ]; then
   cd "$here/../../../.."
-  # shellcheck disable=SC2086 # a command with its arguments
+  # shellcheck disable=SC2086 # split into a command and its arguments
   ${REHEARSE:-cargo run --quiet --bin rehearse --} serve queue --port 0 >"$work/ours.log" 2>&1 &
   started+=($!)
   endpoint=$(await_line "$work/ours.log" $! 'http://[0-9.:]+' "the embedded queue") || exit 3
@@ -80,8 +80,8 @@ moto=()
 if [ $with_moto = 1 ]; then
   "$venv/bin/moto_server" -H 127.0.0.1 -p 0 >"$work/moto.log" 2>&1 &
   started+=($!)
-  if second=$(await_line "$work/moto.log" $! 'http://[0-9.:]+' moto); then
-    "$venv/bin/python" "$here/check.py" --endpoint "$second" --json "$work/moto.json" --quiet \
+  if moto_endpoint=$(await_line "$work/moto.log" $! 'http://[0-9.:]+' moto); then
+    "$venv/bin/python" "$here/check.py" --endpoint "$moto_endpoint" --json "$work/moto.json" --quiet \
       ${slow[@]+"${slow[@]}"} >/dev/null || true
     moto=(--moto "$work/moto.json")
   fi

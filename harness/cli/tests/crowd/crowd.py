@@ -1,4 +1,4 @@
-"""Keeps many connections to one tap open at once, each in the middle of its request."""
+"""Opens many connections to one proxy at once, each with a partly sent request."""
 
 import os
 import resource
@@ -7,9 +7,9 @@ import struct
 import sys
 from urllib.parse import urlsplit
 
-# What the harness may need for each connection, and for itself.
-KIB_EACH = 64
-KIB_ANYWAY = 32 * 1024
+# Memory budget of the harness: per connection, and fixed overhead.
+MAX_KIB_PER_CONNECTION = 64
+MAX_KIB_OVERHEAD = 32 * 1024
 
 
 def harness_kib(field):
@@ -18,7 +18,7 @@ def harness_kib(field):
 
 
 def request(number):
-    path, code = ("/teapot", 418) if number % 3 else ("/well", 200)
+    path, code = ("/teapot", 418) if number % 3 else ("/ok", 200)
     return f"GET {path} HTTP/1.1\r\nhost: service\r\n\r\n".encode(), code
 
 
@@ -31,38 +31,38 @@ def begin(address, number):
 
 def finish(client, number):
     text, code = request(number)
-    manner = number % 4
-    if manner == 0:  # vanishes with a reset
+    mode = number % 4
+    if mode == 0:  # Reset the connection.
         client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-    elif manner == 1:  # half-open without a whole request: nothing is left to wait for
+    elif mode == 1:  # Half-close in the middle of the request. The proxy must close its side.
         client.shutdown(socket.SHUT_WR)
         rest = b"".join(iter(lambda: client.recv(4096), b""))
         assert not rest.startswith(b"HTTP/1.1 2"), rest
-    else:  # writes and reads all at once, or byte by byte
-        step = 1 if manner == 2 else 4096
-        for at in range(12, len(text), step):
-            client.sendall(text[at : at + step])
+    else:  # Finish the request, either byte by byte or all at once.
+        step = 1 if mode == 2 else 4096
+        for offset in range(12, len(text), step):
+            client.sendall(text[offset : offset + step])
         head = b""
         while b"\r\n\r\n" not in head:
-            more = client.recv(step)
-            assert more, f"connection {number} ended after {head}"
-            head += more
+            chunk = client.recv(step)
+            assert chunk, f"connection {number} ended after {head}"
+            head += chunk
         assert head.startswith(b"HTTP/1.1 %d " % code), (number, head)
     client.close()
 
 
 def main(url, size):
-    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (min(most, size + 64), most))
+    hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard_limit, size + 64), hard_limit))
     address = (urlsplit(url).hostname, urlsplit(url).port)
     before = harness_kib("VmRSS")
     clients = [begin(address, number) for number in range(size)]
-    # The last first: all others are still there, and stand in its way if anything can.
+    # Finish in reverse order, to show that earlier connections do not block later ones.
     for number in reversed(range(size)):
         finish(clients[number], number)
-    grown = harness_kib("VmHWM") - before
-    assert grown < KIB_ANYWAY + size * KIB_EACH, f"the harness grew by {grown} KiB"
-    print(f"all were answered; {size} connections took {grown} KiB")
+    growth = harness_kib("VmHWM") - before
+    assert growth < MAX_KIB_OVERHEAD + size * MAX_KIB_PER_CONNECTION, f"harness memory grew by {growth} KiB"
+    print(f"all were answered; {size} connections used {growth} KiB")
 
 
 main(sys.argv[1], int(sys.argv[2]))

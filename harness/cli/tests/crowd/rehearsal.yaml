@@ -1,5 +1,5 @@
 # yaml-language-server: $schema=../../../../docs/manifest.schema.json
-# No system to speak of: a crowd of ill-mannered clients at one tap.
+# Tests one proxy with many misbehaving clients. There is no real system under test.
 version: 1
 name: crowd
 
@@ -9,7 +9,7 @@ dependencies:
     protocol: http
     provide: stub
     routes:
-      - { on: GET /well, reply: { status: 200 } }
+      - { on: GET /ok, reply: { status: 200 } }
       - { on: GET /teapot, reply: { status: 418 } }
 
 processes:
@@ -19,7 +19,7 @@ messages:
   submit: { queue: queue/jobs, body: { id: "${message.key}" } }
 
 settings:
-  size: { default: 1200, doc: How many connections are open at once. }
+  size: { default: 1200, doc: The number of concurrent connections. }
 
 operator:
   crowd: { command: [python3, crowd.py, "${service.url}", "${setting.size}"] }

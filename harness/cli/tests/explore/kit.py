@@ -1,5 +1,7 @@
-"""What the small workers here share: a database, a queue, a partner. The queue is spoken to
-without an SDK, whose import takes longer than all else that these workers do."""
+"""Database, queue and HTTP helpers for the workers in this directory.
+
+The queue client avoids boto3, which takes longer to import than these workers take to run.
+"""
 import json
 import os
 import urllib.request
@@ -19,10 +21,10 @@ class Queue:
         self.endpoint = "/".join(url.split("/")[:3])
 
     def receive(self):
-        """Each message as (receipt, content), for ever."""
+        """Yields (receipt, content) for each message, forever."""
         while True:
-            answer = self.call("ReceiveMessage", WaitTimeSeconds=1)
-            for message in answer.get("Messages", []):
+            response = self.call("ReceiveMessage", WaitTimeSeconds=1)
+            for message in response.get("Messages", []):
                 yield message["ReceiptHandle"], json.loads(message["Body"])
 
     def delete(self, receipt):
@@ -36,13 +38,13 @@ class Queue:
             "Content-Type": "application/x-amz-json-1.0",
             "X-Amz-Target": f"AmazonSQS.{action}",
         }
-        answer = post(self.endpoint, {"QueueUrl": self.url, **values}, headers)
-        return json.loads(answer or b"{}")
+        response = post(self.endpoint, {"QueueUrl": self.url, **values}, headers)
+        return json.loads(response or b"{}")
 
 
 def post(url, content, headers=()):
     request = urllib.request.Request(
         url, data=json.dumps(content).encode(), method="POST", headers=dict(headers)
     )
-    with OPENER.open(request, timeout=10) as answer:
-        return answer.read()
+    with OPENER.open(request, timeout=10) as response:
+        return response.read()

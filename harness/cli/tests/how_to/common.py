@@ -1,4 +1,4 @@
-"""What the programs share."""
+"""Helpers shared by the how-to programs."""
 import json, os, time, urllib.error, urllib.request, uuid
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -6,7 +6,7 @@ OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def database(*tables):
-    """A connection, with these tables."""
+    """Connects to the database and creates the given tables."""
     import psycopg
 
     while True:
@@ -16,11 +16,11 @@ def database(*tables):
                 connection.execute(f"create table if not exists {table}")
             return connection
         except psycopg.errors.UniqueViolation:
-            time.sleep(0.05)  # another process makes the same table
+            time.sleep(0.05)  # Another process is creating the same table.
 
 
 def queue(url):
-    """A client of the queue at this URL."""
+    """Returns an SQS client for the queue at `url`."""
     import boto3
     from botocore.config import Config
 
@@ -28,32 +28,32 @@ def queue(url):
     return boto3.client("sqs", endpoint_url=endpoint, config=Config(retries={"total_max_attempts": 1}))
 
 
-def each(client, url):
-    """Message after message, for ever."""
+def receive(client, url):
+    """Yields messages from the queue forever."""
     while True:
-        answer = client.receive_message(QueueUrl=url, WaitTimeSeconds=1, MaxNumberOfMessages=1)
-        yield from answer.get("Messages", [])
+        response = client.receive_message(QueueUrl=url, WaitTimeSeconds=1, MaxNumberOfMessages=1)
+        yield from response.get("Messages", [])
 
 
-def done(client, url, message):
+def delete(client, url, message):
     client.delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
 
 
 def http(method, url, value=None):
     data = None if value is None else json.dumps(value).encode()
-    with OPENER.open(urllib.request.Request(url, data=data, method=method), timeout=10) as answer:
-        return answer.read()
+    with OPENER.open(urllib.request.Request(url, data=data, method=method), timeout=10) as response:
+        return response.read()
 
 
-def serve(address, answer):
-    """Answers each request with what `answer(method, path, body)` says: a status and a value."""
+def serve(address, handle):
+    """Serves HTTP. `handle(method, path, body)` returns the status and the JSON value to send."""
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
         def do_GET(self):
             body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
-            status, value = answer(self.command, self.path, body)
+            status, value = handle(self.command, self.path, body)
             text = json.dumps(value).encode()
             self.send_response(status)
             self.send_header("Content-Type", "application/json")

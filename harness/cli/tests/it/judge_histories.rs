@@ -71,7 +71,7 @@ fn the_error_history_is_an_error() {
 
 #[test]
 fn the_unproven_history_is_unproven() {
-    let judgement = judged("unproven.jsonl");
+    let judgement = judged("inconclusive.jsonl");
     assert_eq!(judgement.verdict, Verdict::Unproven);
     assert_eq!(judgement.unproven.len(), 1, "{:?}", judgement.unproven);
 }
@@ -82,7 +82,7 @@ fn the_unproven_history_is_unproven() {
 fn every_kind_of_entry_can_be_read_and_keeps_all_its_members() {
     let mut kinds = BTreeSet::new();
     let none = Value::from("none");
-    for name in ["passed", "failed", "error", "unproven"] {
+    for name in ["passed", "failed", "error", "inconclusive"] {
         let path = fixture(&format!("{name}.jsonl"));
         for line in std::fs::read_to_string(path).unwrap().lines() {
             let as_written: Value = serde_json::from_str(line).unwrap();
@@ -104,7 +104,7 @@ fn every_kind_of_entry_can_be_read_and_keeps_all_its_members() {
 
 #[test]
 fn the_command_tells_the_verdict_by_its_exit_code_and_leaves_nothing_behind() {
-    for (name, code) in [("passed", 0), ("failed", 1), ("error", 3), ("unproven", 4)] {
+    for (name, code) in [("passed", 0), ("failed", 1), ("error", 3), ("inconclusive", 4)] {
         let (output, left) = rehearse_judge(&format!("{name}.jsonl"));
         assert_eq!(output.status.code(), Some(code), "{name}: {output:?}");
         assert!(left.is_empty(), "{left:?}");

@@ -143,11 +143,9 @@ fn the_manifest_of_the_reference_loads() {
 
 #[test]
 fn every_how_to_of_the_reference_has_a_manifest_that_loads() {
-    let reference = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/manifest.md");
+    let reference = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/patterns.md");
     let reference = std::fs::read_to_string(reference).unwrap();
-    let sections = reference
-        .split("\n## ")
-        .filter(|section| section.starts_with("How to describe"));
+    let sections = reference.split("\n## ").skip(1);
     let mut described = Vec::new();
     for section in sections {
         let title = section.lines().next().unwrap();
@@ -157,17 +155,17 @@ fn every_how_to_of_the_reference_has_a_manifest_that_loads() {
         for block in blocks {
             load(block);
         }
-        described.push(title.trim_start_matches("How to describe "));
+        described.push(title);
     }
     for wanted in [
-        "a relay",
-        "a retry by a new copy",
-        "a batch callback",
-        "a fan-out",
-        "a service of your own",
-        "a system without a queue",
-        "a stub with a memory",
-        "a FIFO queue",
+        "Relay",
+        "Retry by republishing",
+        "Batch callback",
+        "Fan-out",
+        "Service that you run yourself",
+        "System without a queue",
+        "Stub with state",
+        "FIFO queue",
     ] {
         assert!(described.contains(&wanted), "missing section `{wanted}`: {described:?}");
     }

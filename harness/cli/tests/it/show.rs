@@ -85,7 +85,7 @@ fn run_folder() -> tempfile::TempDir {
     fs::create_dir(&scenario).unwrap();
     fs::copy(fixture("failed.jsonl"), scenario.join("history.jsonl")).unwrap();
     let summary = serde_json::json!({
-        "version": 1, "run": "20261130-060000-abc123", "seed": 7, "state": "ended",
+        "version": 2, "run": "20261130-060000-abc123", "seed": 7, "state": "ended",
         "exit": "failed", "code": 1, "duration": 1.5, "counts": {"failed": 1}, "evidence": [],
         "scenarios": [{
             "location": "features/parcels.feature:7", "rerun": "rehearse features/parcels.feature:7",

@@ -1,21 +1,21 @@
 # yaml-language-server: $schema=../../../../docs/manifest.schema.json
-# An order desk in Python. The harness knows it by this file alone.
+# An order desk written in Python. See README.md.
 version: 1
 name: order-desk
 
 dependencies:
-  books:
+  db:
     protocol: postgres
     provide: embedded
-  belt:
+  sqs:
     protocol: sqs
     provide: embedded
     queues:
       orders:
         attributes: { VisibilityTimeout: 30 }
-        dead_letter: { queue: orders-given-up, max_receives: 10 }
-      orders-given-up: {}
-  catalogue:
+        dead_letter: { queue: orders-dead, max_receives: 10 }
+      orders-dead: {}
+  catalog:
     protocol: http
     provide: stub
     routes:
@@ -27,42 +27,42 @@ dependencies:
       - { on: POST /parcels, write: true, job: { header: X-Order }, reply: { status: 201 } }
 
 prepare:
-  - command: [python3, -m, desk, lay-out]
-    environment: { DESK_DATABASE: "${books.url}" }
+  - command: [python3, -m, desk, migrate]
+    environment: { DESK_DATABASE: "${db.url}" }
 
 settings:
-  patience: { default: 3, doc: Tries of an order before it is set aside. }
+  try limit: { default: 3, doc: The number of failed tries before an order is set aside. }
 
 processes:
   counter:
     command: [python3, -m, desk, counter]
     environment:
-      DESK_DATABASE: ${books.url}
+      DESK_DATABASE: ${db.url}
       DESK_PORT: ${port}
     listens: true
     ready: { http: /alive }
   runner:
     command: [python3, -m, desk, runner]
     environment:
-      DESK_DATABASE: ${books.url}
-      DESK_QUEUE_SERVER: ${belt.url}
-      DESK_QUEUE: ${belt.orders.url}
-    ready: { call: { dependency: books, statement: from dispatches } }
+      DESK_DATABASE: ${db.url}
+      DESK_QUEUE_SERVER: ${sqs.url}
+      DESK_QUEUE: ${sqs.orders.url}
+    ready: { call: { dependency: db, statement: from dispatches } }
   packer:
     command: [python3, -m, desk, packer]
-    consumes: belt/orders
+    consumes: sqs/orders
     environment:
-      DESK_DATABASE: ${books.url}
-      DESK_QUEUE_SERVER: ${belt.url}
-      DESK_QUEUE: ${belt.orders.url}
-      DESK_CATALOGUE: ${catalogue.url}
+      DESK_DATABASE: ${db.url}
+      DESK_QUEUE_SERVER: ${sqs.url}
+      DESK_QUEUE: ${sqs.orders.url}
+      DESK_CATALOG: ${catalog.url}
       DESK_CARRIER: ${carrier.url}
-      DESK_PATIENCE: ${setting.patience}
+      DESK_MAX_TRIES: ${setting.try limit}
       DESK_STAGES: ${checkpoint.url}
-    ready: { call: { dependency: belt, action: ReceiveMessage } }
+    ready: { call: { dependency: sqs, action: ReceiveMessage } }
 
 background:
-  - { process: runner, dependency: books, statement: from dispatches }
+  - { process: runner, dependency: db, statement: from dispatches }
 
 messages:
   submit:
@@ -71,10 +71,10 @@ messages:
     headers: { X-Ticket: "${message.key}" }
     body: { article: "${message.name}" }
     job: { body: $.order.number }
-  # Order numbers and the numbers of tries are both 1, 2, 3 …: which one is meant has to be said.
+  # Order numbers and try IDs both count from 1, so each selector must name the exact parameter.
   correlate:
-    belt: [{ body: $.number }]
-    books:
+    sqs: [{ body: $.number }]
+    db:
       - { statement: insert into orders, bind: 1 } # the ticket
       - { statement: insert into tries, bind: 1 }
       - { statement: set began = true, bind: 1 }
@@ -83,78 +83,78 @@ messages:
       - { statement: insert into set_aside, bind: 1 }
       - { statement: update dispatches, bind: 1 }
       - { statement: insert into dispatches, bind: 1 }
-    catalogue: [{ path: message }]
+    catalog: [{ path: message }]
     carrier: [{ header: X-Order }]
   kinds:
     plain: { content: articles/plain.txt, type: text/plain }
     endless: { content: articles/endless.txt, type: text/plain, kills: packer }
 
 stages:
-  handed-in:
+  placed:
     process: counter
-    after: { dependency: books, transaction: insert into orders }
-  noted:
+    after: { dependency: db, transaction: insert into orders }
+  recorded:
     process: packer
-    after: { dependency: books, transaction: insert into tries }
-  begun:
+    after: { dependency: db, transaction: insert into tries }
+  started:
     process: packer
-    after: { dependency: books, transaction: set began = true }
+    after: { dependency: db, transaction: set began = true }
   pricing:
     process: packer
     checkpoint: pricing
   invoiced:
     process: packer
-    after: { dependency: books, transaction: insert into invoices }
-  laid-by:
+    after: { dependency: db, transaction: insert into invoices }
+  set-aside:
     process: packer
-    after: { dependency: books, transaction: insert into set_aside }
+    after: { dependency: db, transaction: insert into set_aside }
     capture: { reason: { statement: insert into set_aside, bind: 2 } }
 
 totals:
-  tries begun:
-    observed: { add: [begun] }
-    reported: { dependency: books, query: select count(*) from tries where began }
-  tries held against an order:
-    reported: { dependency: books, query: select count(*) from tries where held_against }
+  tries started:
+    observed: { add: [started] }
+    reported: { dependency: db, query: select count(*) from tries where began }
+  failed tries:
+    reported: { dependency: db, query: select count(*) from tries where counted }
   invoices:
     observed: { add: [invoiced], distinct: true }
-    reported: { dependency: books, query: select count(*) from invoices }
+    reported: { dependency: db, query: select count(*) from invoices }
   set aside:
-    observed: { add: [laid-by], distinct: true, by: reason }
+    observed: { add: [set-aside], distinct: true, by: reason }
     labels: [too many tries, carrier did not answer]
-    reported: { dependency: books, query: "select reason, count(*) from set_aside group by reason" }
+    reported: { dependency: db, query: "select reason, count(*) from set_aside group by reason" }
 
 terminal:
   invoiced: { stage: invoiced, requires_write: true }
-  set aside: { stage: laid-by }
+  set aside: { stage: set-aside }
 
 attempts:
-  started: tries begun
+  started: tries started
   exhausted:
     terminal: set aside
     by: reason
     label: too many tries
-    limit: ${setting.patience}
-    counted: tries on record
-    content: article set aside
-    last_stage: furthest point
+    limit: ${setting.try limit}
+    counted: stored try count
+    content: stored article
+    last_stage: last stage
 
 operator:
   show:
     command: [python3, -m, desk, show, "${message.job}"]
-    environment: { DESK_DATABASE: "${books.url}" }
+    environment: { DESK_DATABASE: "${db.url}" }
 
 observations:
-  state: { dependency: books, query: "select state from orders where number = $1::bigint" }
-  article set aside: { operator: show, path: $.article, base64: true }
-  note set aside: { operator: show, path: $.note, base64: true }
-  tries on record: { operator: show, path: $.tries }
-  furthest point: { operator: show, path: $.reached }
+  state: { dependency: db, query: "select state from orders where number = $1::bigint" }
+  stored article: { operator: show, path: $.article, base64: true }
+  stored body: { operator: show, path: $.body, base64: true }
+  stored try count: { operator: show, path: $.tries }
+  last stage: { operator: show, path: $.reached }
 
-# Each question to the desk starts Python anew: seven seconds on a crowded machine, and a scenario asks twenty.
+# Each operator command starts Python, which can take 7s on a busy machine. A scenario runs about 20.
 limits: { step: 60s, scenario: 5m, idle: 60s }
 
-# A try after a death is one more row; a call to the carrier that nobody answered is for a person.
+# A crash adds a row to `tries`. An order with an unanswered carrier request is set aside for review.
 explore:
   allowed: [set aside]
   ignore: [tries]

@@ -1,4 +1,4 @@
-"""What every case shares: an API that puts a job into the table, and the outside service."""
+"""Code shared by all cases: an API that inserts jobs, and the call to the external service."""
 import json, os, sys, urllib.request
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import psycopg
@@ -9,7 +9,7 @@ OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 def charge(job):
     body = json.dumps({"job": str(job)}).encode()
-    OPENER.open(urllib.request.Request(os.environ["OUTSIDE"] + "/charges", data=body, method="POST"), timeout=5).read()
+    OPENER.open(urllib.request.Request(os.environ["SERVICE_URL"] + "/charges", data=body, method="POST"), timeout=5).read()
 
 class Api(BaseHTTPRequestHandler):
     def do_GET(self):
@@ -17,9 +17,9 @@ class Api(BaseHTTPRequestHandler):
         self.end_headers()
 
     def do_POST(self):
-        wish = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        payload = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         with psycopg.connect(URL) as db:
-            (job,) = db.execute("insert into jobs (name) values (%s) returning id", [wish["name"]]).fetchone()
+            (job,) = db.execute("insert into jobs (name) values (%s) returning id", [payload["name"]]).fetchone()
             db.execute("notify jobs")
         body = json.dumps({"job": str(job)}).encode()
         self.send_response(201)

@@ -13,7 +13,7 @@ use super::{Destination, Repeat, Report, ReportError, state};
 use crate::{Evidence, Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds};
 
 /// The format version. Increment it for changes that would break existing readers.
-pub(super) const VERSION: u32 = 1;
+pub(super) const VERSION: u32 = 2;
 
 /// The JSON report.
 pub struct Summary {

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
     use crate::judge::story::Story;
 
-    const FIXED: &str = "shipped to nobody";
+    const FIXED: &str = "shipped without customer";
 
     #[test]
     fn a_figure_that_is_as_it_must_be_is_right() {
@@ -67,7 +67,7 @@ mod tests {
             .quiet()
             .counted(FIXED, None, CountSource::Claim, 2);
         assert_eq!(wrong.broken_rules(), [Rule::FixedTotalViolated]);
-        insta::assert_snapshot!(wrong.judged().violations[0].text, @"`shipped to nobody` must always be 0, but the system reports 2");
+        insta::assert_snapshot!(wrong.judged().violations[0].text, @"`shipped without customer` must always be 0, but the system reports 2");
         let mended = wrong.quiet().counted(FIXED, None, CountSource::Claim, 0);
         assert_eq!(mended.broken_rules(), [Rule::FixedTotalViolated]);
     }

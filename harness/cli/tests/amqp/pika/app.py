@@ -1,15 +1,15 @@
-"""A worker that stores one result for each job. VARIANT names its way with a delivery."""
+"""A worker that stores one result per job. VARIANT selects how it handles a delivery."""
 import json, os, time, urllib.error, urllib.request
 import pika
 import conformance
 
 VARIANT = os.environ["VARIANT"]
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-PASSED_ON = pika.BasicProperties(headers={"passed-on": True}, delivery_mode=2)
+RELAYED = pika.BasicProperties(headers={"relayed": True}, delivery_mode=2)
 
 
 def work(body):
-    url = f"{os.environ['OUTSIDE']}/results/{json.loads(body)['job']}"
+    url = f"{os.environ['SERVICE_URL']}/results/{json.loads(body)['job']}"
     try:
         OPENER.open(url)
     except urllib.error.HTTPError:
@@ -33,7 +33,7 @@ def relay(channel, delivery, properties, body):
         plain(channel, delivery, properties, body)
     else:
         try:
-            channel.basic_publish("", "later" if VARIANT == "delaying" else "jobs", body, PASSED_ON)
+            channel.basic_publish("", "later" if VARIANT == "delaying" else "jobs", body, RELAYED)
             channel.basic_ack(delivery.delivery_tag)
         except pika.exceptions.NackError:
             channel.basic_reject(delivery.delivery_tag)
@@ -59,7 +59,7 @@ def conforming(channel, delivery, _, body):
 
 def connect():
     parameters = pika.URLParameters(os.environ["AMQP_URL"])
-    # The tap leads it to the rehearsal's own.
+    # The proxy maps this to the rehearsal's own virtual host.
     parameters.virtual_host = "/"
     return pika.BlockingConnection(parameters)
 
@@ -72,8 +72,8 @@ def serve(connection):
     elif VARIANT != "unconfirmed":
         channel.confirm_delivery()
     if VARIANT == "delaying":
-        back = {"x-message-ttl": 1000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "jobs"}
-        channel.queue_declare("later", durable=True, arguments=back)
+        arguments = {"x-message-ttl": 1000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "jobs"}
+        channel.queue_declare("later", durable=True, arguments=arguments)
     channel.basic_consume("jobs", globals().get(VARIANT, relay), auto_ack=VARIANT == "automatic")
     channel.start_consuming()
 
@@ -85,7 +85,7 @@ while True:
             try:
                 serve(connection)
             except pika.exceptions.AMQPChannelError as error:
-                print("a new channel after", repr(error), flush=True)
+                print("reopening the channel after", repr(error), flush=True)
     except pika.exceptions.AMQPError as error:
-        print("a new connection after", repr(error), flush=True)
+        print("reconnecting after", repr(error), flush=True)
         time.sleep(0.2)

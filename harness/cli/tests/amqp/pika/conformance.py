@@ -1,16 +1,16 @@
-"""What a client expects of a broker. A failed assertion ends the worker, which fails the scenario."""
+"""Checks broker behavior from the client side. A failed assertion crashes the worker and fails the scenario."""
 import datetime, decimal, time
 import pika
 
 QUEUE = "second"
 
 
-def raises(error, action, *arguments, **named):
+def assert_raises(error, action, *arguments, **keywords):
     try:
-        action(*arguments, **named)
+        action(*arguments, **keywords)
     except error:
         return
-    raise AssertionError(f"no {error}")
+    raise AssertionError(f"expected {error}")
 
 
 def check(connect, job):
@@ -21,11 +21,11 @@ def check(connect, job):
     def get(on=None, auto_ack=True):
         return (on or channel).basic_get(QUEUE, auto_ack)
 
-    def comes_back(on=None, auto_ack=True):
-        """A broker answers a recover or a close before the queue has the message again."""
+    def expect_redelivery(on=None, auto_ack=True):
+        """Polls for the redelivery, because the broker confirms a recover or close before it requeues."""
         deadline = time.monotonic() + 20
         while (delivery := get(on, auto_ack)[0]) is None:
-            assert time.monotonic() < deadline, "it does not come back"
+            assert time.monotonic() < deadline, "the message was not redelivered"
             time.sleep(0.02)
         assert delivery.redelivered
 
@@ -34,31 +34,31 @@ def check(connect, job):
     channel.confirm_delivery()
     channel.queue_declare(QUEUE, durable=True)
 
-    # Routing: 9 messages arrive, and the harness has to foresee just these.
-    channel.exchange_declare("words", "topic")
+    # Routing: the harness must predict exactly which 9 messages reach the queue.
+    channel.exchange_declare("topics", "topic")
     channel.exchange_declare("front", "direct")
-    channel.exchange_declare("picky", "direct", arguments={"alternate-exchange": "amq.fanout"})
-    channel.exchange_bind("words", "front", "a.b")
-    channel.queue_bind("", "words", "a.*.#")
+    channel.exchange_declare("strict", "direct", arguments={"alternate-exchange": "amq.fanout"})
+    channel.exchange_bind("topics", "front", "a.b")
+    channel.queue_bind("", "topics", "a.*.#")
     channel.queue_bind(QUEUE, "amq.fanout")
     channel.queue_bind(QUEUE, "amq.direct", "k")
     channel.queue_bind(QUEUE, "amq.headers", arguments={"x-match": "all", "a": 1, "b": "x"})
     for arrives, exchange, key, headers in [
         (True, "", QUEUE, {}), (False, "", "none", {}), (True, "", "none", {"BCC": [QUEUE]}),
-        (True, "words", "a.b", {}), (True, "words", "a.b.c.d", {}), (False, "words", "a", {}),
-        (True, "front", "a.b", {}), (False, "front", "a.c", {}), (True, "picky", "any", {}),
+        (True, "topics", "a.b", {}), (True, "topics", "a.b.c.d", {}), (False, "topics", "a", {}),
+        (True, "front", "a.b", {}), (False, "front", "a.c", {}), (True, "strict", "any", {}),
         (True, "amq.fanout", "", {}), (True, "amq.direct", "k", {}), (False, "amq.direct", "l", {}),
         (True, "amq.headers", "", {"a": 1, "b": "x"}), (False, "amq.headers", "", {"a": 1}),
     ]:
         publish(exchange, key, **headers)
         assert bool(get()[0]) == arrives, (exchange, key)
     channel.queue_unbind(QUEUE, "amq.direct", "k")
-    channel.exchange_unbind("words", "front", "a.b")
-    channel.exchange_delete("picky")
+    channel.exchange_unbind("topics", "front", "a.b")
+    channel.exchange_delete("strict")
     publish("amq.direct", "k")
-    raises(pika.exceptions.UnroutableError, publish, "front", "a.b", mandatory=True)
+    assert_raises(pika.exceptions.UnroutableError, publish, "front", "a.b", mandatory=True)
 
-    # 1 message of several frames, with headers of every type.
+    # One message that spans several frames, with headers of every type.
     body = bytes(range(256)) * 1200
     headers = {"n": -2**40, "t": True, "v": None, "d": decimal.Decimal("1.5"), "b": b"\xff",
                "at": datetime.datetime(2020, 1, 1, tzinfo=datetime.timezone.utc), "f": {"a": [1, {"b": "c"}]}}
@@ -66,21 +66,21 @@ def check(connect, job):
     _, properties, got = get()
     assert got == body and properties.headers["f"] == headers["f"] and properties.headers["n"] == -2**40
 
-    # 1 message that comes back 3 times: recovered, with a closed channel, and after an error.
+    # One message that is redelivered 3 times: after a recover, a channel close and a channel error.
     publish()
     get(auto_ack=False)
     channel.basic_recover(requeue=True)
     other = connection.channel()
-    comes_back(other, auto_ack=False)
+    expect_redelivery(other, auto_ack=False)
     other.close()
     other = connect().channel()
-    comes_back(other, auto_ack=False)
+    expect_redelivery(other, auto_ack=False)
     other.basic_ack(99)
-    raises((pika.exceptions.ChannelClosedByBroker, pika.exceptions.ChannelWrongStateError), other.basic_qos)
-    comes_back()
-    raises(pika.exceptions.ChannelClosedByBroker, connect().channel().queue_declare, "none", passive=True)
+    assert_raises((pika.exceptions.ChannelClosedByBroker, pika.exceptions.ChannelWrongStateError), other.basic_qos)
+    expect_redelivery()
+    assert_raises(pika.exceptions.ChannelClosedByBroker, connect().channel().queue_declare, "none", passive=True)
 
-    # 3 messages of a transaction, pushed two at a time and acknowledged together.
+    # Three messages in one transaction, with a prefetch of 2 and a multiple ack.
     other = connection.channel()
     other.tx_select()
     publish(body=b"never", on=other)
@@ -99,7 +99,7 @@ def check(connect, job):
     channel.basic_reject(third[0].delivery_tag, requeue=False)
     channel.cancel()
 
-    # A queue for replies is none of the harness's business.
+    # The harness must ignore a temporary reply queue.
     replies = channel.queue_declare("", exclusive=True).method.queue
     publish(key=replies, body=b"reply")
     assert next(channel.consume(replies, auto_ack=True))[2] == b"reply"

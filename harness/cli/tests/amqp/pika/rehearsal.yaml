@@ -12,7 +12,7 @@ dependencies:
       dead: { declare: true, name: jobs.dead }
       later:
       second:
-  outside:
+  service:
     protocol: http
     provide: stub
     routes:
@@ -27,7 +27,7 @@ processes:
     consumes: broker/jobs
     environment:
       AMQP_URL: "${broker.url}"
-      OUTSIDE: "${outside.url}"
+      SERVICE_URL: "${service.url}"
       VARIANT: "${setting.variant}"
     ready_within: 60s
 
@@ -35,11 +35,11 @@ messages:
   submit: { queue: broker/jobs, body: { job: "${message.key}" } }
   correlate:
     broker: [{ body: $.job }, { attribute: job }]
-    outside: [{ path: job }]
+    service: [{ path: job }]
 
 stages:
   received: { process: worker, after: { dependency: broker, action: basic.deliver, queue: jobs } }
-  finished: { process: worker, after: { dependency: outside, request: "PUT /results/{job}" } }
+  finished: { process: worker, after: { dependency: service, request: "PUT /results/{job}" } }
   acknowledged: { process: worker, after: { dependency: broker, action: basic.ack, queue: jobs } }
   routed: { process: worker, after: { dependency: broker, action: basic.publish, queue: second } }
   fetched: { process: worker, after: { dependency: broker, action: basic.get, queue: second } }

@@ -1,6 +1,6 @@
-Feature: A crowd at one tap
+Feature: Many connections to one proxy
 
-  Scenario: slow, half-open and vanishing clients get their own answers, and harm nobody
+  Scenario: slow, half-closed and reset connections do not affect other clients
     Given the message M1
     When M1 is submitted
     And the operator runs crowd

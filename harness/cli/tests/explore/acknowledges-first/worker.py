@@ -1,4 +1,4 @@
-"""Packs parcels. The broken variant tells the queue that it is done before it is."""
+"""Packs parcels. The broken variant deletes the message before it commits."""
 import os
 import sys
 

@@ -1,5 +1,7 @@
-"""Buys a label for each parcel. The broken variant commits after the call, and its partner
-can't tell a repetition; the mended one gives the call a key."""
+"""Buys a label for each parcel.
+
+The broken variant sends no idempotency key, so the partner cannot detect a repeated request.
+"""
 import os
 import sys
 

@@ -1,5 +1,8 @@
-"""Takes a price from an account, whose row names no order. The broken variant commits the debit
-before the payment. Each start seeds the account, and leaves a row that is no part of the work."""
+"""Debits an account for each order. The account row contains no order ID.
+
+The broken variant commits the debit before it records the payment. On every start, the worker
+also seeds the account and inserts a `workers` row that is unrelated to any order.
+"""
 import contextlib
 import os
 import sys

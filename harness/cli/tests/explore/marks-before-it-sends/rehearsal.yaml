@@ -14,7 +14,7 @@ processes:
     ready_within: 60s
   sender:
     command: [python3, worker.py, send]
-    environment: { DATABASE_URL: "${database.url}", SHIPPING: "${queue.shipping.url}", VARIANT: mended }
+    environment: { DATABASE_URL: "${database.url}", SHIPPING: "${queue.shipping.url}", VARIANT: fixed }
     ready: { call: { dependency: database, statement: from outbox } }
     ready_within: 60s
   shipper:

@@ -1,5 +1,7 @@
-"""Takes orders into an outbox, sends what lies there, and ships it. The broken sender marks a
-row before the queue has the message."""
+"""Writes orders to an outbox, publishes them and ships them.
+
+The broken sender marks a row as sent before it sends the message.
+"""
 import os
 import sys
 import time

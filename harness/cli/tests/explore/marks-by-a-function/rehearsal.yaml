@@ -9,7 +9,7 @@ prepare:
 processes:
   worker:
     command: [python3, worker.py]
-    environment: { DATABASE_URL: "${database.url}", ORDERS: "${queue.orders.url}", VARIANT: mended }
+    environment: { DATABASE_URL: "${database.url}", ORDERS: "${queue.orders.url}", VARIANT: fixed }
     consumes: queue/orders
     ready: { call: { dependency: queue, action: ReceiveMessage } }
     ready_within: 60s

@@ -1,5 +1,8 @@
-"""Packs the parcel of an order that it sees for the first time, all by functions of the database.
-The mended variant has a sweeper, which the manifest does not name, for what a crash left unpacked."""
+"""Packs a parcel the first time it sees an order, using only database functions.
+
+The fixed variant has a sweeper that packs any orders left over after a crash. The manifest does
+not declare the sweeper.
+"""
 import os
 import sys
 import threading

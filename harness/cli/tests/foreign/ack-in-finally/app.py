@@ -1,25 +1,25 @@
 from base import *
-def handle(c, job):
-    http("POST", os.environ["OUTSIDE"] + "/mails", {"job": job})
-    c.execute("insert into results (job_id) values (%s) on conflict do nothing", (job,))
+def handle(conn, job):
+    http("POST", os.environ["SERVICE_URL"] + "/mails", {"job": job})
+    conn.execute("insert into results (job_id) values (%s) on conflict do nothing", (job,))
 def worker():
-    c, q = db(), sqs()
+    conn, client = db(), sqs()
     while True:
-        for m in receive(q, 1, 1):
-            job = json.loads(m["Body"])["job"]
+        for message in receive(client, 1, 1):
+            job = json.loads(message["Body"])["job"]
             if BROKEN:
                 try:
-                    handle(c, job)
+                    handle(conn, job)
                 except urllib.error.HTTPError as e:
                     print("mail service:", e, flush=True)
                 finally:
-                    delete(q, m)
+                    delete(client, message)
                 continue
             try:
-                handle(c, job)
+                handle(conn, job)
             except urllib.error.HTTPError as e:
                 print("mail service:", e, flush=True)
-                q.change_message_visibility(QueueUrl=Q, ReceiptHandle=m["ReceiptHandle"], VisibilityTimeout=1)
+                client.change_message_visibility(QueueUrl=QUEUE_URL, ReceiptHandle=message["ReceiptHandle"], VisibilityTimeout=1)
                 continue
-            delete(q, m)
+            delete(client, message)
 main({"migrate": migrate, "api": api, "publisher": publisher, "worker": worker})

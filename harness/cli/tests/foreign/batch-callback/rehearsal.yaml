@@ -1,11 +1,11 @@
 # yaml-language-server: $schema=../../../../../docs/manifest.schema.json
 version: 1
-name: c06
+name: batch-callback
 
 dependencies:
   database: { protocol: postgres, provide: embedded }
   queue: { protocol: sqs, provide: embedded, queues: { jobs: { attributes: { VisibilityTimeout: 30 } } } }
-  outside:
+  service:
     protocol: http
     provide: stub
     routes:
@@ -16,7 +16,7 @@ prepare:
     environment: { DATABASE_URL: "${database.url}" }
 
 settings:
-  variant: { default: mended, doc: broken or mended. }
+  variant: { default: fixed, doc: Either broken or fixed. }
 
 processes:
   api:
@@ -44,7 +44,7 @@ processes:
       DATABASE_URL: ${database.url}
       QUEUE_ENDPOINT: ${queue.url}
       QUEUE_URL: ${queue.jobs.url}
-      OUTSIDE: ${outside.url}
+      SERVICE_URL: ${service.url}
       CHECKPOINT_URL: ${checkpoint.url}
       VARIANT: ${setting.variant}
     ready: { call: { dependency: queue, action: ReceiveMessage } }
@@ -66,7 +66,7 @@ messages:
   correlate:
     queue: [{ body: $.job }]
     database: any-bind
-    outside: [{ body: $.job }]
+    service: [{ body: $.job }]
   kinds:
     plain: { content: content.txt, type: text/plain }
 
@@ -74,7 +74,7 @@ stages:
 
   committed: { process: worker, after: { dependency: database, transaction: insert into results } }
   counted: { process: worker, after: { dependency: database, transaction: update batches set pending } }
-  called-back: { process: worker, global: true, after: { dependency: outside, request: POST /callbacks } }
+  called-back: { process: worker, global: true, after: { dependency: service, request: POST /callbacks } }
   deleted: { process: worker, after: { dependency: queue, action: DeleteMessage } }
 
 totals:

@@ -1,26 +1,26 @@
 from base import *
-def handler(c, messages):
-    """A partial batch response: what failed, by its id."""
+def handler(conn, messages):
+    """Returns a partial batch response that lists the failed messages."""
     failures = []
-    for m in messages:
-        job = json.loads(m["Body"])["job"]
+    for message in messages:
+        job = json.loads(message["Body"])["job"]
         try:
-            http("POST", os.environ["OUTSIDE"] + "/charges", {"job": job})
-            c.execute("insert into results (job_id) values (%s) on conflict do nothing", (job,))
+            http("POST", os.environ["SERVICE_URL"] + "/charges", {"job": job})
+            conn.execute("insert into results (job_id) values (%s) on conflict do nothing", (job,))
         except urllib.error.HTTPError:
-            failures.append({"itemIdentifier": job if BROKEN else m["MessageId"]})
+            failures.append({"itemIdentifier": job if BROKEN else message["MessageId"]})
     return {"batchItemFailures": failures}
 def worker():
-    c, q = db(), sqs()
+    conn, client = db(), sqs()
     while True:
-        messages = receive(q, 10, 1)
+        messages = receive(client, 10, 1)
         if not messages:
             continue
-        failed = {one["itemIdentifier"] for one in handler(c, messages)["batchItemFailures"]}
-        done = [m for m in messages if m["MessageId"] not in failed]
+        failed = {failure["itemIdentifier"] for failure in handler(conn, messages)["batchItemFailures"]}
+        done = [message for message in messages if message["MessageId"] not in failed]
         if done:
-            q.delete_message_batch(QueueUrl=Q, Entries=[{"Id": str(at), "ReceiptHandle": m["ReceiptHandle"]} for at, m in enumerate(done)])
-        for m in messages:
-            if m["MessageId"] in failed:
-                q.change_message_visibility(QueueUrl=Q, ReceiptHandle=m["ReceiptHandle"], VisibilityTimeout=0)
+            client.delete_message_batch(QueueUrl=QUEUE_URL, Entries=[{"Id": str(index), "ReceiptHandle": message["ReceiptHandle"]} for index, message in enumerate(done)])
+        for message in messages:
+            if message["MessageId"] in failed:
+                client.change_message_visibility(QueueUrl=QUEUE_URL, ReceiptHandle=message["ReceiptHandle"], VisibilityTimeout=0)
 main({"migrate": migrate, "api": api, "publisher": publisher, "worker": worker})

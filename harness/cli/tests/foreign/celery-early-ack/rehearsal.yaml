@@ -1,10 +1,10 @@
 # yaml-language-server: $schema=../../../../../docs/manifest.schema.json
 version: 1
-name: c17
+name: celery-early-ack
 dependencies:
   database: { protocol: postgres, provide: embedded }
   queue: { protocol: sqs, provide: embedded, queues: { jobs: { attributes: { VisibilityTimeout: 30 } } } }
-  outside:
+  service:
     protocol: http
     provide: stub
     routes:
@@ -13,7 +13,7 @@ prepare:
   - command: [python3, app.py, migrate]
     environment: { DATABASE_URL: "${database.url}" }
 settings:
-  variant: { default: mended }
+  variant: { default: fixed }
 processes:
   api:
     command: [python3, app.py, api]
@@ -27,7 +27,7 @@ processes:
       DATABASE_URL: ${database.url}
       QUEUE_ENDPOINT: ${queue.url}
       QUEUE_URL: ${queue.jobs.url}
-      OUTSIDE: none
+      SERVICE_URL: none
       VARIANT: ${setting.variant}
     ready: { call: { dependency: database, statement: from outbox } }
     ready_within: 60s
@@ -38,7 +38,7 @@ processes:
       DATABASE_URL: ${database.url}
       QUEUE_ENDPOINT: ${queue.url}
       QUEUE_URL: ${queue.jobs.url}
-      OUTSIDE: ${outside.url}
+      SERVICE_URL: ${service.url}
       VARIANT: ${setting.variant}
     ready: { call: { dependency: queue, action: ReceiveMessage } }
     ready_within: 60s
@@ -57,12 +57,12 @@ messages:
   correlate:
     queue: [{ body: "$ | base64 | json | $.body | base64 | json | $[0][0]" }]
     database: any-bind
-    outside: [{ body: $.job }]
+    service: [{ body: $.job }]
   kinds:
     plain: { content: content.txt, type: text/plain }
 stages:
-  charging: { process: worker, before: { dependency: outside, request: POST /charges } }
-  charged: { process: worker, after: { dependency: outside, request: POST /charges } }
+  charging: { process: worker, before: { dependency: service, request: POST /charges } }
+  charged: { process: worker, after: { dependency: service, request: POST /charges } }
   committed: { process: worker, after: { dependency: database, transaction: insert into results } }
   deleted: { process: worker, after: { dependency: queue, action: DeleteMessage } }
 totals:

@@ -10,7 +10,7 @@ dependencies:
     queues:
       jobs: { attributes: { VisibilityTimeout: 30 } }
       parts: { attributes: { VisibilityTimeout: 30 } }
-  outside:
+  service:
     protocol: http
     provide: stub
     routes:
@@ -21,7 +21,7 @@ prepare:
     environment: { DATABASE_URL: "${database.url}" }
 
 settings:
-  variant: { default: mended, doc: broken or mended. }
+  variant: { default: fixed, doc: Either broken or fixed. }
 
 processes:
   api:
@@ -50,7 +50,7 @@ processes:
       QUEUE_ENDPOINT: ${queue.url}
       QUEUE_URL: ${queue.jobs.url}
       PARTS_URL: ${queue.parts.url}
-      OUTSIDE: ${outside.url}
+      SERVICE_URL: ${service.url}
       VARIANT: ${setting.variant}
     ready: { call: { dependency: queue, action: ReceiveMessage } }
     ready_within: 60s
@@ -62,7 +62,7 @@ processes:
       QUEUE_ENDPOINT: ${queue.url}
       QUEUE_URL: ${queue.jobs.url}
       PARTS_URL: ${queue.parts.url}
-      OUTSIDE: ${outside.url}
+      SERVICE_URL: ${service.url}
       VARIANT: ${setting.variant}
     ready: { call: { dependency: queue, action: ReceiveMessage } }
     ready_within: 60s
@@ -83,17 +83,17 @@ messages:
   correlate:
     queue: [{ body: $.job }, { body: $.part }]
     database: any-bind
-    outside: [{ body: $.part }]
+    service: [{ body: $.part }]
   kinds:
     plain: { content: content.txt, type: text/plain }
 
 stages:
-  cut-up:
+  parts-recorded:
     process: splitter
     after: { dependency: database, transaction: insert into parts }
     capture: { part: { statement: insert into parts, bind: 1 } }
     creates: part
-  handed-on: { process: splitter, after: { dependency: queue, action: SendMessage, queue: parts } }
+  part-sent: { process: splitter, after: { dependency: queue, action: SendMessage, queue: parts } }
   split: { process: splitter, after: { dependency: database, transaction: insert into splits } }
   committed: { process: worker, after: { dependency: database, transaction: insert into results } }
 

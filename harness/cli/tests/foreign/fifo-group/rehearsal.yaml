@@ -1,11 +1,11 @@
 # yaml-language-server: $schema=../../../../../docs/manifest.schema.json
 version: 1
-name: c05
+name: fifo-group
 
 dependencies:
   database: { protocol: postgres, provide: embedded }
   queue: { protocol: sqs, provide: embedded, queues: { jobs: { attributes: { VisibilityTimeout: 2, FifoQueue: true, ContentBasedDeduplication: true, DelaySeconds: "${setting.delay}" } } } }
-  outside:
+  service:
     protocol: http
     provide: stub
     routes:
@@ -16,8 +16,8 @@ prepare:
     environment: { DATABASE_URL: "${database.url}" }
 
 settings:
-  variant: { default: mended, doc: broken or mended. }
-  delay: { default: 0, doc: Seconds for which the queue delays a message. }
+  variant: { default: fixed, doc: Either broken or fixed. }
+  delay: { default: 0, doc: The delivery delay of the queue in seconds. }
 
 processes:
   api:
@@ -45,7 +45,7 @@ processes:
       DATABASE_URL: ${database.url}
       QUEUE_ENDPOINT: ${queue.url}
       QUEUE_URL: ${queue.jobs.url}
-      OUTSIDE: ${outside.url}
+      SERVICE_URL: ${service.url}
       CHECKPOINT_URL: ${checkpoint.url}
       VARIANT: ${setting.variant}
     ready: { call: { dependency: queue, action: ReceiveMessage } }
@@ -67,15 +67,15 @@ messages:
   correlate:
     queue: [{ body: $.job }]
     database: any-bind
-    outside: [{ body: $.job }]
+    service: [{ body: $.job }]
   kinds:
     plain: { content: content.txt, type: text/plain }
 
 stages:
 
   accepted: { process: publisher, after: { dependency: queue, action: SendMessage } }
-  charging: { process: worker, before: { dependency: outside, request: POST /charges } }
-  charged: { process: worker, after: { dependency: outside, request: POST /charges } }
+  charging: { process: worker, before: { dependency: service, request: POST /charges } }
+  charged: { process: worker, after: { dependency: service, request: POST /charges } }
   committed: { process: worker, after: { dependency: database, transaction: insert into results } }
   deleted: { process: worker, after: { dependency: queue, action: DeleteMessage } }
 

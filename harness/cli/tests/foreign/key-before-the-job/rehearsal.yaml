@@ -10,7 +10,7 @@ prepare:
     environment: { DATABASE_URL: "${database.url}" }
 
 settings:
-  variant: { default: mended, doc: broken or mended. }
+  variant: { default: fixed, doc: Either broken or fixed. }
 
 processes:
   api:
@@ -62,7 +62,7 @@ messages:
     plain: { content: content.txt, type: text/plain }
 
 stages:
-  keyed: { process: api, after: { dependency: database, transaction: insert into keys } }
+  key-stored: { process: api, after: { dependency: database, transaction: insert into keys } }
   committed: { process: worker, after: { dependency: database, transaction: insert into results } }
 
 totals:

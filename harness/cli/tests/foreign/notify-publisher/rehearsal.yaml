@@ -1,6 +1,6 @@
 # yaml-language-server: $schema=../../../../../docs/manifest.schema.json
 version: 1
-name: c23b
+name: notify-publisher
 
 dependencies:
   database: { protocol: postgres, provide: embedded }
@@ -11,7 +11,7 @@ prepare:
     environment: { DATABASE_URL: "${database.url}" }
 
 settings:
-  variant: { default: mended, doc: broken or mended. }
+  variant: { default: fixed, doc: Either broken or fixed. }
 
 processes:
   api:

@@ -1,19 +1,19 @@
 from base import *
 def worker():
-    c, q = db(), sqs()
+    conn, client = db(), sqs()
     while True:
-        for m in receive(q, 1, 1):
-            job = json.loads(m["Body"])["job"]
+        for message in receive(client, 1, 1):
+            job = json.loads(message["Body"])["job"]
             done = threading.Event()
-            def beat():
+            def send_heartbeats():
                 while not done.wait(0.3):
-                    q.change_message_visibility(QueueUrl=Q, ReceiptHandle=m["ReceiptHandle"], VisibilityTimeout=10)
+                    client.change_message_visibility(QueueUrl=QUEUE_URL, ReceiptHandle=message["ReceiptHandle"], VisibilityTimeout=10)
             if not BROKEN:
-                beating = threading.Thread(target=beat); beating.start()
+                heartbeat = threading.Thread(target=send_heartbeats); heartbeat.start()
             time.sleep(3)
-            http("POST", os.environ["OUTSIDE"] + "/charges", {"job": job})
-            c.execute("insert into results (job_id) values (%s) on conflict do nothing", (job,))
+            http("POST", os.environ["SERVICE_URL"] + "/charges", {"job": job})
+            conn.execute("insert into results (job_id) values (%s) on conflict do nothing", (job,))
             if not BROKEN:
-                done.set(); beating.join()
-            delete(q, m)                 # answered with 200 either way
+                done.set(); heartbeat.join()
+            delete(client, message)  # SQS returns 200 even if the message has moved.
 main({"migrate": migrate, "api": api, "publisher": publisher, "worker": worker})

@@ -1,11 +1,11 @@
 # yaml-language-server: $schema=../../../../../docs/manifest.schema.json
 version: 1
-name: c04
+name: published-before-commit
 
 dependencies:
   database: { protocol: postgres, provide: embedded }
   queue: { protocol: sqs, provide: embedded, queues: { jobs: { attributes: { VisibilityTimeout: 2 } } } }
-  outside:
+  service:
     protocol: http
     provide: stub
     routes:
@@ -16,7 +16,7 @@ prepare:
     environment: { DATABASE_URL: "${database.url}" }
 
 settings:
-  variant: { default: mended, doc: broken or mended. }
+  variant: { default: fixed, doc: Either broken or fixed. }
 
 processes:
   api:
@@ -37,7 +37,7 @@ processes:
       DATABASE_URL: ${database.url}
       QUEUE_ENDPOINT: ${queue.url}
       QUEUE_URL: ${queue.jobs.url}
-      OUTSIDE: ${outside.url}
+      SERVICE_URL: ${service.url}
       CHECKPOINT_URL: ${checkpoint.url}
       VARIANT: ${setting.variant}
     ready: { call: { dependency: queue, action: ReceiveMessage } }
@@ -53,7 +53,7 @@ messages:
   correlate:
     queue: [{ body: $.name }]
     database: any-bind
-    outside: [{ body: $.job }]
+    service: [{ body: $.job }]
   kinds:
     plain: { content: content.txt, type: text/plain }
 

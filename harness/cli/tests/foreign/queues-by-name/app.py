@@ -1,38 +1,38 @@
 import base
 from base import *
 
-def find():
-    """Its queue, as a library finds it: by creating it, by its name, in the list."""
-    q = sqs()
-    url = q.create_queue(QueueName="jobs", Attributes={"VisibilityTimeout": "2"})["QueueUrl"]
+def find_queue():
+    """Looks up the queue as libraries do: by creating it, by name and by listing."""
+    client = sqs()
+    url = client.create_queue(QueueName="jobs", Attributes={"VisibilityTimeout": "2"})["QueueUrl"]
     assert url.endswith("/jobs"), url
-    assert q.get_queue_url(QueueName="jobs")["QueueUrl"] == url
-    assert q.list_queues(QueueNamePrefix="job")["QueueUrls"] == [url]
-    assert q.get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])["Attributes"]["QueueArn"].endswith(":jobs")
-    base.Q = url
+    assert client.get_queue_url(QueueName="jobs")["QueueUrl"] == url
+    assert client.list_queues(QueueNamePrefix="job")["QueueUrls"] == [url]
+    assert client.get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])["Attributes"]["QueueArn"].endswith(":jobs")
+    base.QUEUE_URL = url
 
-def work_off(url, c, q):
-    for m in q.receive_message(QueueUrl=url, MaxNumberOfMessages=10, WaitTimeSeconds=1).get("Messages", []):
-        job = json.loads(m["Body"])["job"]
-        http("POST", os.environ["OUTSIDE"] + "/charges", {"job": job})
-        c.execute("insert into results (job_id) values (%s) on conflict do nothing", (job,))
-        q.delete_message(QueueUrl=url, ReceiptHandle=m["ReceiptHandle"])
+def process_batch(url, conn, client):
+    for message in client.receive_message(QueueUrl=url, MaxNumberOfMessages=10, WaitTimeSeconds=1).get("Messages", []):
+        job = json.loads(message["Body"])["job"]
+        http("POST", os.environ["SERVICE_URL"] + "/charges", {"job": job})
+        conn.execute("insert into results (job_id) values (%s) on conflict do nothing", (job,))
+        client.delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
 
-def send_on():
-    find()
+def publish():
+    find_queue()
     publisher()
 
 def worker():
-    find()
-    c, q = db(), sqs()
+    find_queue()
+    conn, client = db(), sqs()
     if BROKEN:
-        other = q.create_queue(QueueName="retries")["QueueUrl"]
-        q.send_message(QueueUrl=other, MessageBody="{}")
-        got = []
-        while not got:
-            got = q.receive_message(QueueUrl=other, WaitTimeSeconds=1).get("Messages", [])
-        q.delete_message(QueueUrl=other, ReceiptHandle=got[0]["ReceiptHandle"])
+        other = client.create_queue(QueueName="retries")["QueueUrl"]
+        client.send_message(QueueUrl=other, MessageBody="{}")
+        received = []
+        while not received:
+            received = client.receive_message(QueueUrl=other, WaitTimeSeconds=1).get("Messages", [])
+        client.delete_message(QueueUrl=other, ReceiptHandle=received[0]["ReceiptHandle"])
     while True:
-        work_off(base.Q, c, q)
+        process_batch(base.QUEUE_URL, conn, client)
 
-main({"migrate": migrate, "api": api, "publisher": send_on, "worker": worker})
+main({"migrate": migrate, "api": api, "publisher": publish, "worker": worker})

@@ -5,7 +5,7 @@ name: by-name
 dependencies:
   database: { protocol: postgres, provide: embedded }
   queue: { protocol: sqs, provide: embedded, queues: { jobs: { attributes: { VisibilityTimeout: 2 } } } }
-  outside:
+  service:
     protocol: http
     provide: stub
     routes:
@@ -16,7 +16,7 @@ prepare:
     environment: { DATABASE_URL: "${database.url}" }
 
 settings:
-  variant: { default: mended, doc: broken or mended. }
+  variant: { default: fixed, doc: Either broken or fixed. }
 
 processes:
   api:
@@ -42,7 +42,7 @@ processes:
     environment:
       DATABASE_URL: ${database.url}
       QUEUE_ENDPOINT: ${queue.url}
-      OUTSIDE: ${outside.url}
+      SERVICE_URL: ${service.url}
       CHECKPOINT_URL: ${checkpoint.url}
       VARIANT: ${setting.variant}
     ready: { call: { dependency: queue, action: ReceiveMessage } }
@@ -64,15 +64,15 @@ messages:
   correlate:
     queue: [{ body: $.job }]
     database: any-bind
-    outside: [{ body: $.job }]
+    service: [{ body: $.job }]
   kinds:
     plain: { content: content.txt, type: text/plain }
 
 stages:
 
   accepted: { process: publisher, after: { dependency: queue, action: SendMessage } }
-  charging: { process: worker, before: { dependency: outside, request: POST /charges } }
-  charged: { process: worker, after: { dependency: outside, request: POST /charges } }
+  charging: { process: worker, before: { dependency: service, request: POST /charges } }
+  charged: { process: worker, after: { dependency: service, request: POST /charges } }
   committed: { process: worker, after: { dependency: database, transaction: insert into results } }
   deleted: { process: worker, after: { dependency: queue, action: DeleteMessage } }
 

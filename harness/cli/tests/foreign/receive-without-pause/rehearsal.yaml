@@ -1,6 +1,6 @@
 # yaml-language-server: $schema=../../../../../docs/manifest.schema.json
 version: 1
-name: c08
+name: receive-without-pause
 
 dependencies:
   database: { protocol: postgres, provide: embedded }
@@ -11,7 +11,7 @@ prepare:
     environment: { DATABASE_URL: "${database.url}" }
 
 settings:
-  variant: { default: mended, doc: broken or mended. }
+  variant: { default: fixed, doc: Either broken or fixed. }
 
 processes:
   api:
@@ -65,7 +65,7 @@ messages:
 
 stages:
 
-  asking: { process: worker, global: true, before: { dependency: queue, action: ReceiveMessage } }
+  polling: { process: worker, global: true, before: { dependency: queue, action: ReceiveMessage } }
   committed: { process: worker, after: { dependency: database, transaction: insert into results } }
   deleted: { process: worker, after: { dependency: queue, action: DeleteMessage } }
 
@@ -74,8 +74,8 @@ totals:
   completed:
     observed: { add: [committed], distinct: true }
     reported: { dependency: database, query: select count(*) from results }
-  receives begun:
-    observed: { add: [asking] }
+  receive calls:
+    observed: { add: [polling] }
 
 terminal:
   completed: { stage: committed }

@@ -5,7 +5,7 @@ name: retry-by-republish
 dependencies:
   database: { protocol: postgres, provide: embedded }
   queue: { protocol: sqs, provide: embedded, queues: { jobs: { attributes: { VisibilityTimeout: 30 } } } }
-  outside:
+  service:
     protocol: http
     provide: stub
     routes:
@@ -16,7 +16,7 @@ prepare:
     environment: { DATABASE_URL: "${database.url}" }
 
 settings:
-  variant: { default: mended, doc: broken or mended. }
+  variant: { default: fixed, doc: Either broken or fixed. }
 
 processes:
   api:
@@ -44,7 +44,7 @@ processes:
       DATABASE_URL: ${database.url}
       QUEUE_ENDPOINT: ${queue.url}
       QUEUE_URL: ${queue.jobs.url}
-      OUTSIDE: ${outside.url}
+      SERVICE_URL: ${service.url}
       VARIANT: ${setting.variant}
     ready: { call: { dependency: queue, action: ReceiveMessage } }
     ready_within: 60s
@@ -65,13 +65,13 @@ messages:
   correlate:
     queue: [{ body: $.job }]
     database: any-bind
-    outside: [{ body: $.job }]
+    service: [{ body: $.job }]
   kinds:
     plain: { content: content.txt, type: text/plain }
 
 stages:
-  charging: { process: worker, before: { dependency: outside, request: POST /charges } }
-  sent-again: { process: worker, after: { dependency: queue, action: SendMessage } }
+  charging: { process: worker, before: { dependency: service, request: POST /charges } }
+  resent: { process: worker, after: { dependency: queue, action: SendMessage } }
   committed: { process: worker, after: { dependency: database, transaction: insert into results } }
 
 totals:

@@ -11,7 +11,7 @@ prepare:
     environment: { DATABASE_URL: "${database.url}" }
 
 settings:
-  variant: { default: mended, doc: broken or mended. }
+  variant: { default: fixed, doc: Either broken or fixed. }
 
 processes:
   worker:

@@ -1,18 +1,18 @@
 Feature: A batch callback
 
-  Scenario: without a fault
+  Scenario: no faults
     Given the messages M1 to M3
     When all messages are submitted
     Then the totals are
-      | left in queue | 0 |
-      | callbacks     | 1 |
+      | left in queue    | 0 |
+      | callbacks        | 1 |
       | outside requests | 1 |
 
-  Scenario: with a death on the way
+  Scenario: a process crashes
     Given the messages M1 to M3
     And the worker is killed at packed of M2 once
     When all messages are submitted
     Then the totals are
-      | left in queue | 0 |
-      | callbacks     | 1 |
+      | left in queue    | 0 |
+      | callbacks        | 1 |
       | outside requests | 1 |

@@ -1,12 +1,12 @@
-Feature: A fan-out
+Feature: Fan-out
 
-  Scenario: without a fault
+  Scenario: no faults
     Given the messages M1 to M3
     When all messages are submitted
     Then the totals are
       | left in queue | 0 |
 
-  Scenario: with a death on the way
+  Scenario: a process crashes
     Given the messages M1 to M3
     And the packer is killed at packed of any message once
     When all messages are submitted

@@ -1,9 +1,9 @@
 from common import *
 
 PARCELS = os.environ["ORDERS"]
-table = database("packed (id text primary key)")
+db = database("packed (id text primary key)")
 client = queue(PARCELS)
-for message in each(client, PARCELS):
+for message in receive(client, PARCELS):
     order = json.loads(message["Body"])["id"]
-    table.execute("insert into packed (id) values (%s) on conflict do nothing", (order,))
-    done(client, PARCELS, message)
+    db.execute("insert into packed (id) values (%s) on conflict do nothing", (order,))
+    delete(client, PARCELS, message)

@@ -1,12 +1,12 @@
 Feature: A relay
 
-  Scenario: without a fault
+  Scenario: no faults
     Given the messages M1 to M3
     When all messages are submitted
     Then the totals are
       | left in queue | 0 |
 
-  Scenario: with a death on the way
+  Scenario: a process crashes
     Given the messages M1 to M3
     And the sorter is killed at sorted of M2 once
     When all messages are submitted

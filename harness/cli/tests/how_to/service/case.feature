@@ -1,13 +1,13 @@
-Feature: A service of your own
+Feature: Your own service
 
-  Scenario: without a fault
+  Scenario: no faults
     Given the messages M1 to M3
     When all messages are submitted
     Then the totals are
       | left in queue    | 0 |
       | outside requests | 3 |
 
-  Scenario: it dies on the way, and one request never reaches it
+  Scenario: the service crashes and one request fails
     Given the messages M1 to M4
     And the worker gets error 503 at "POST /payments" of M4 once
     When M1 is submitted

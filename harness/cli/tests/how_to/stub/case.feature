@@ -1,16 +1,16 @@
-Feature: A stub with a memory
+Feature: A stateful stub
 
-  Scenario: without a fault
+  Scenario: no faults
     Given the messages M1 to M3
     When all messages are submitted
     Then the totals are
-      | left in queue | 0 |
+      | left in queue    | 0 |
       | outside requests | 3 |
 
-  Scenario: with a death on the way
+  Scenario: a process crashes
     Given the messages M1 to M3
     And the worker is killed after "PUT /shelf/{job}" of M2 once
     When all messages are submitted
     Then the totals are
-      | left in queue | 0 |
+      | left in queue    | 0 |
       | outside requests | 3 |

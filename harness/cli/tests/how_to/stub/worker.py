@@ -4,7 +4,7 @@ ORDERS, SHELF = os.environ["ORDERS"], os.environ["SHELF"]
 client = queue(ORDERS)
 
 
-def is_there(url):
+def exists(url):
     try:
         http("GET", url)
         return True
@@ -14,15 +14,15 @@ def is_there(url):
         return False
 
 
-for message in each(client, ORDERS):
+for message in receive(client, ORDERS):
     order = json.loads(message["Body"])["id"]
-    noted = f"{SHELF}/shelf/{order}"
-    if not is_there(noted):
+    marker_url = f"{SHELF}/shelf/{order}"
+    if not exists(marker_url):
         while True:
             try:
                 http("POST", f"{SHELF}/mails", {"order": order})
                 break
             except urllib.error.HTTPError:
                 time.sleep(0.05)
-        http("PUT", noted, {"mailed": True})
-    done(client, ORDERS, message)
+        http("PUT", marker_url, {"mailed": True})
+    delete(client, ORDERS, message)

@@ -4,7 +4,7 @@ TABLE = "orders (id uuid primary key, item text, packed_at timestamptz)"
 database(TABLE)
 
 
-def answer(method, path, body):
+def handle(method, path, body):
     if method == "GET":
         return 200, {}
     order = str(uuid.uuid4())
@@ -14,4 +14,4 @@ def answer(method, path, body):
 
 
 host, port = os.environ["LISTEN"].rsplit(":", 1)
-serve((host, int(port)), answer)
+serve((host, int(port)), handle)

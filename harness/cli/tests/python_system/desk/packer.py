@@ -1,8 +1,8 @@
-"""The packer: prices orders, asks the carrier for one parcel each, writes invoices.
+"""Worker that prices each order, requests a parcel and writes an invoice.
 
-Each delivery is noted before it is looked at. A try that began and has no fate, while
-nobody holds the order's lock, ended with the death of its packer and is held against the
-order. At the limit the next delivery sets the order aside instead of trying it again.
+Every delivery is recorded as a try before it is processed. If a try started but has no outcome,
+and the order is not locked, then its packer crashed and the try counts as a failure. When the
+failures reach the limit, the next delivery sets the order aside.
 """
 
 import json
@@ -10,9 +10,9 @@ import os
 import signal
 import sys
 
-from . import database, outside, pricing, queue
+from . import database, pricing, queue, services
 
-LIMIT = int(os.environ.get("DESK_PATIENCE", "3"))
+LIMIT = int(os.environ.get("DESK_MAX_TRIES", "3"))
 
 
 class Packer:
@@ -23,90 +23,90 @@ class Packer:
     def run(self):
         while True:
             received = self.queue.receive_message(
-                QueueUrl=queue.address(), MaxNumberOfMessages=1, WaitTimeSeconds=queue.LONGEST_WAIT
+                QueueUrl=queue.address(), MaxNumberOfMessages=1, WaitTimeSeconds=queue.MAX_WAIT_SECONDS
             )
-            for copy in received.get("Messages", ()):
-                # Asked to leave, it finishes the order in hand first.
+            for message in received.get("Messages", ()):
+                # Defer SIGTERM until the current order is finished.
                 signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
-                self.handle(copy)
+                self.handle(message)
                 signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
 
-    def say(self, statement, *values):
+    def execute(self, statement, *values):
         return self.database.execute(statement, values)
 
-    def handle(self, copy):
-        noted = self.say("INSERT INTO tries (copy) VALUES (%s) RETURNING id", copy["MessageId"])
-        this = noted.fetchone()[0]
-        order = json.loads(copy["Body"])
+    def handle(self, message):
+        inserted = self.execute("INSERT INTO tries (message_id) VALUES (%s) RETURNING id", message["MessageId"])
+        try_id = inserted.fetchone()[0]
+        order = json.loads(message["Body"])
         number = order["number"]
-        # Gone with this connection, so gone with this process.
-        if not self.say("SELECT pg_try_advisory_lock(%s)", number).fetchone()[0]:
-            self.say("UPDATE tries SET fate = 'left to another packer' WHERE id = %s", this)
+        # The lock belongs to the connection, so a crash releases it.
+        if not self.execute("SELECT pg_try_advisory_lock(%s)", number).fetchone()[0]:
+            self.execute("UPDATE tries SET outcome = 'locked by another packer' WHERE id = %s", try_id)
             return
         try:
-            article = outside.article(order["article"])
-            if self.begins(this, number, article, copy["Body"]):
-                self.pack(this, number, article, copy["MessageId"])
-            self.queue.delete_message(QueueUrl=queue.address(), ReceiptHandle=copy["ReceiptHandle"])
-        except (ValueError, OSError) as mishap:
-            print(f"order {number}: {mishap}", file=sys.stderr)
-            self.say(
-                "UPDATE tries SET fate = 'failed', held_against = true WHERE id = %s", this
+            article = services.fetch_article(order["article"])
+            if self.try_begin(try_id, number, article, message["Body"]):
+                self.pack(try_id, number, article, message["MessageId"])
+            self.queue.delete_message(QueueUrl=queue.address(), ReceiptHandle=message["ReceiptHandle"])
+        except (ValueError, OSError) as error:
+            print(f"order {number}: {error}", file=sys.stderr)
+            self.execute(
+                "UPDATE tries SET outcome = 'failed', counted = true WHERE id = %s", try_id
             )
             self.queue.change_message_visibility(
-                QueueUrl=queue.address(), ReceiptHandle=copy["ReceiptHandle"], VisibilityTimeout=0
+                QueueUrl=queue.address(), ReceiptHandle=message["ReceiptHandle"], VisibilityTimeout=0
             )
         finally:
-            self.say("SELECT pg_advisory_unlock(%s)", number)
+            self.execute("SELECT pg_advisory_unlock(%s)", number)
 
-    def begins(self, this, number, article, note):
-        """Begins a try, unless the order is settled or is set aside now."""
+    def try_begin(self, try_id, number, article, body):
+        """Starts a try and returns True, unless the order is finished or must be set aside."""
         with self.database.transaction():
-            state = self.say("SELECT state FROM orders WHERE number = %s FOR UPDATE", number)
+            state = self.execute("SELECT state FROM orders WHERE number = %s FOR UPDATE", number)
             if state.fetchone()[0] != "open":
-                self.say("UPDATE tries SET fate = 'settled before' WHERE id = %s", this)
+                self.execute("UPDATE tries SET outcome = 'already finished' WHERE id = %s", try_id)
                 return False
-            self.say(
-                "UPDATE tries SET fate = 'died', held_against = true"
-                " WHERE order_number = %s AND began AND fate IS NULL",
+            self.execute(
+                "UPDATE tries SET outcome = 'crashed', counted = true"
+                " WHERE order_number = %s AND began AND outcome IS NULL",
                 number,
             )
-            failed, reached = self.say(
+            failed, reached = self.execute(
                 "SELECT count(*), (array_agg(reached ORDER BY id DESC))[1] FROM tries"
-                " WHERE order_number = %s AND held_against",
+                " WHERE order_number = %s AND counted",
                 number,
             ).fetchone()
             reason = "too many tries" if failed >= LIMIT else None
             unanswered = "SELECT 1 FROM parcels WHERE order_number = %s AND answered_at IS NULL"
-            if self.say(unanswered, number).fetchone():
+            if self.execute(unanswered, number).fetchone():
                 reason = "carrier did not answer"
             if reason is None:
-                self.begin(this, number)
+                self.begin(try_id, number)
                 return True
-            self.say(
-                "INSERT INTO set_aside (order_number, reason, tries, reached, article, note)"
+            self.execute(
+                "INSERT INTO set_aside (order_number, reason, tries, reached, article, body)"
                 " VALUES (%s, %s, %s, %s, %s, %s)",
-                number, reason, failed, reached, article, note.encode(),
+                number, reason, failed, reached, article, body.encode(),
             )
-            self.say("UPDATE orders SET state = 'set aside' WHERE number = %s", number)
-            self.say("UPDATE tries SET fate = 'set aside' WHERE id = %s", this)
+            self.execute("UPDATE orders SET state = 'set aside' WHERE number = %s", number)
+            self.execute("UPDATE tries SET outcome = 'set aside' WHERE id = %s", try_id)
             return False
 
-    def begin(self, this, number):
-        self.say("UPDATE tries SET began = true, order_number = %s WHERE id = %s", number, this)
+    def begin(self, try_id, number):
+        self.execute("UPDATE tries SET began = true, order_number = %s WHERE id = %s", number, try_id)
 
-    def pack(self, this, number, article, copy):
-        self.say("UPDATE tries SET reached = 'pricing' WHERE id = %s", this)
-        outside.announce("pricing", copy)
+    def pack(self, try_id, number, article, message_id):
+        self.execute("UPDATE tries SET reached = 'pricing' WHERE id = %s", try_id)
+        services.announce("pricing", message_id)
         amount = pricing.price(article)
-        asked = "INSERT INTO parcels (order_number) VALUES (%s) ON CONFLICT DO NOTHING"
-        if self.say(asked, number).rowcount:
-            outside.parcel(number)
-            self.say("UPDATE parcels SET answered_at = now() WHERE order_number = %s", number)
+        insert_parcel = "INSERT INTO parcels (order_number) VALUES (%s) ON CONFLICT DO NOTHING"
+        if self.execute(insert_parcel, number).rowcount:
+            services.request_parcel(number)
+            self.execute("UPDATE parcels SET answered_at = now() WHERE order_number = %s", number)
         with self.database.transaction():
-            self.say("INSERT INTO invoices (order_number, amount) VALUES (%s, %s)", number, amount)
-            self.say("UPDATE orders SET state = 'invoiced' WHERE number = %s", number)
-            self.say("UPDATE tries SET fate = 'invoiced' WHERE id = %s", this)
+            self.execute("INSERT INTO invoices (order_number, amount) VALUES (%s, %s)", number, amount)
+            self.execute("UPDATE orders SET state = 'invoiced' WHERE number = %s", number)
+            self.execute("UPDATE tries SET outcome = 'invoiced' WHERE id = %s", try_id)
 
 
 def run():

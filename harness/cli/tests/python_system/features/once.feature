@@ -1,16 +1,16 @@
-Feature: Everything happens once
+Feature: No duplicate effects
 
-  Scenario: a client that asks again is told of the same order
+  Scenario: a repeated request returns the same order
     Given the message M1
     When M1 is submitted
     And the client submits M1 again
     Then the response has the job ID of M1
     And M1 was sent 1 time
     And the totals are
-      | tries begun | 1 |
-      | invoices    | 1 |
+      | tries started | 1 |
+      | invoices      | 1 |
 
-  Scenario: a carrier whose answer nobody heard is not asked again
+  Scenario: a carrier request with an unknown outcome is not repeated
     Given the message M1
     And the packer is killed after "POST /parcels" of M1 once
     When M1 is submitted
@@ -19,12 +19,12 @@ Feature: Everything happens once
       | set aside (carrier did not answer) | 1 |
       | outside requests                   | 1 |
 
-  Scenario: a packer that is asked to stop finishes its order and takes no other
+  Scenario: after SIGTERM the packer finishes its order and takes no more
     Given the message M1
     And the packer gets SIGTERM at pricing of M1 once
     And the packer is delayed by 1s at "POST /parcels" of M1 once
     When M1 is submitted
     Then the totals are
-      | tries begun | 1 |
-      | invoices    | 1 |
+      | tries started | 1 |
+      | invoices      | 1 |
     And the packer stopped polling after SIGTERM

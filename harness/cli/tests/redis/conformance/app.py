@@ -1,4 +1,4 @@
-"""redis-py gets the same answers through a tap as from the server itself, in RESP2 and RESP3."""
+"""Checks that redis-py gets the same replies with and without the proxy, in RESP2 and RESP3."""
 import threading
 
 from base import *
@@ -54,28 +54,28 @@ def scripts(r):
 
 def channels(r):
     with r.pubsub() as listener:
-        heard = listener.listen()
+        events = listener.listen()
         listener.subscribe("news")
-        yield next(heard), r.publish("news", "one"), next(heard)
+        yield next(events), r.publish("news", "one"), next(events)
         listener.unsubscribe("news")
-        yield next(heard)
+        yield next(events)
 
 
-def answers(url, protocol, part):
+def collect_replies(url, protocol, part):
     with redis.Redis.from_url(url, protocol=protocol, socket_timeout=60) as r:
-        seen = list(part(r))
+        replies = list(part(r))
         r.delete("bytes", "hash", "set", "number", "count", "other", "stream", "n")
-        return seen
+        return replies
 
 
-tap, server = os.environ["REDIS_URL"], os.environ["UNTAPPED"]
+proxy, server = os.environ["REDIS_URL"], os.environ["DIRECT_URL"]
 for protocol in (2, 3):
     for part in (values, pipelines, pops, streams, scripts, channels):
-        tapped, direct = answers(tap, protocol, part), answers(server, protocol, part)
-        for one, other in zip(tapped, direct, strict=True):
-            assert one == other, f"RESP{protocol}, {part.__name__}: {one!r:.500} is not {other!r:.500}"
+        proxied, direct = collect_replies(proxy, protocol, part), collect_replies(server, protocol, part)
+        for actual, expected in zip(proxied, direct, strict=True):
+            assert actual == expected, f"RESP{protocol}, {part.__name__}: expected {expected!r:.500}, got {actual!r:.500}"
 
-# Only a worker that got this far completes its message.
+# The worker processes messages only if all the checks above passed.
 r = connect()
 while True:
     if raw := r.blmove("jobs", "doing", 1):

@@ -7,7 +7,7 @@ dependencies:
     protocol: redis
     provide: embedded
     queues: { jobs: { list: jobs, processing: doing } }
-  outside:
+  service:
     protocol: http
     provide: stub
     routes: [{ on: POST /charges, job: { body: $.job }, reply: { status: 201 } }]
@@ -16,14 +16,14 @@ processes:
   worker:
     command: [python3, app.py]
     consumes: redis/jobs
-    environment: { REDIS_URL: "${redis.url}", OUTSIDE: "${outside.url}", UNTAPPED: "UNTAPPED_URL" }
+    environment: { REDIS_URL: "${redis.url}", SERVICE_URL: "${service.url}", DIRECT_URL: "DIRECT_REDIS_URL" }
     ready_within: 60s
 
 messages:
   submit: { queue: redis/jobs, body: { job: "${message.key}" } }
   correlate:
     redis: [{ body: $.job }, { key: "result:{job}" }]
-    outside: [{ body: $.job }]
+    service: [{ body: $.job }]
 
 stages:
   finished: { process: worker, after: { dependency: redis, command: SET, key: "result:{job}" } }

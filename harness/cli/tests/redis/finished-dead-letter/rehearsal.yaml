@@ -10,7 +10,7 @@ dependencies:
       jobs: { list: jobs, processing: doing, dead_letter: failed }
       failed: { list: failed }
 
-settings: { variant: { default: mended } }
+settings: { variant: { default: fixed } }
 
 processes:
   worker:

@@ -1,7 +1,7 @@
 from base import *
 
-# A pop and then a hash, as brokers do that must know what they hold: between the two a
-# message is nowhere.
+# Pops a message and then stores it in a hash, as some brokers do. Between the two commands,
+# the message is not in Redis at all.
 def loop(r):
     for raw in r.hvals("unacked"):
         r.rpush("jobs", raw)

@@ -1,6 +1,6 @@
 from base import *
 
-# The parent pops, a child works. Broken, the parent does not look at how its child ended.
+# The parent pops a message and a child processes it. The broken variant ignores the exit status.
 def loop(r):
     while True:
         raw = r.blmove("jobs", "taken", 1)
@@ -15,7 +15,7 @@ def loop(r):
         else:
             r.lmove("taken", "jobs")
 
-# The child pops for itself and keeps the message only afterwards; the parent only replaces it.
+# The child pops a message and then records it. The parent only restarts the child.
 def pool(r):
     while os.fork():
         os.wait()

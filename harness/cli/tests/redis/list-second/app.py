@@ -2,7 +2,7 @@ from base import *
 
 def loop(r):
     while not BROKEN and r.lmove("doing", "jobs", "RIGHT", "LEFT"):
-        pass  # what was in hand when this worker died
+        pass  # Requeue the messages that were in flight when this worker crashed.
     while True:
         if BROKEN:
             popped = r.blpop("jobs", timeout=1)

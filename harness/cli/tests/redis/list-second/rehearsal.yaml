@@ -7,28 +7,28 @@ dependencies:
     protocol: redis
     provide: embedded
     queues: { jobs: { list: jobs, processing: doing } }
-  outside:
+  service:
     protocol: http
     provide: stub
     routes: [{ on: POST /charges, job: { body: $.job }, reply: { status: 201 } }]
 
-settings: { variant: { default: mended } }
+settings: { variant: { default: fixed } }
 
 processes:
   worker:
     command: [python3, app.py]
     consumes: redis/jobs
-    environment: { REDIS_URL: "${redis.url}", OUTSIDE: "${outside.url}", VARIANT: "${setting.variant}" }
+    environment: { REDIS_URL: "${redis.url}", SERVICE_URL: "${service.url}", VARIANT: "${setting.variant}" }
     ready_within: 60s
 
 messages:
   submit: { queue: redis/jobs, body: { job: "${message.key}" } }
   correlate:
     redis: [{ body: $.job }, { key: "result:{job}" }]
-    outside: [{ body: $.job }]
+    service: [{ body: $.job }]
 
 stages:
-  taken: { process: worker, after: { dependency: outside, request: POST /charges } }
+  taken: { process: worker, after: { dependency: service, request: POST /charges } }
   finished: { process: worker, after: { dependency: redis, command: SET, key: "result:{job}" } }
   removed: { process: worker, after: { dependency: redis, command: LREM, key: doing } }
 

@@ -1,6 +1,6 @@
 from base import *
 
-# Scripts do everything, and two of them name no key. Broken, the acknowledgement comes first.
+# All queue operations are scripts, and two declare no keys. The broken variant acknowledges first.
 def loop(r):
     take = r.register_script("local job = redis.call('LPOP', KEYS[1]); if job then redis.call('SADD', 'doing', job) end; return job")
     done = r.register_script("redis.call('SREM', 'doing', ARGV[1])")

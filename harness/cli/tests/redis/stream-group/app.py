@@ -4,9 +4,9 @@ def loop(r):
     try:
         r.xgroup_create("jobs", "workers", id="0", mkstream=True)
     except redis.ResponseError:
-        pass  # it is there
+        pass  # The group already exists.
     while True:
-        # What a dead consumer had for longer than its work can take.
+        # Claim entries that have been idle for so long that their consumer must have crashed.
         entries = r.xautoclaim("jobs", "workers", "me", min_idle_time=60_000)[1]
         if not entries:
             read = r.xreadgroup("workers", "me", {"jobs": ">"}, count=1, block=200)

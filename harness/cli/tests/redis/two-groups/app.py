@@ -6,7 +6,7 @@ def loop(r):
     try:
         r.xgroup_create("jobs", GROUP, id="0", mkstream=True)
     except redis.ResponseError:
-        pass  # it is there
+        pass  # The group already exists.
     while True:
         entries = r.xautoclaim("jobs", GROUP, "me", min_idle_time=60_000)[1]
         if not entries:

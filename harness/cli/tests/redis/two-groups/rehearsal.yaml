@@ -10,7 +10,7 @@ dependencies:
       billing: { stream: jobs, group: billing }
       audit: { stream: jobs, group: audit }
 
-settings: { variant: { default: mended } }
+settings: { variant: { default: fixed } }
 
 processes:
   biller:

@@ -8,7 +8,7 @@ dependencies:
     provide: embedded
     queues: { jobs: { stream: jobs, group: workers } }
 
-settings: { variant: { default: mended } }
+settings: { variant: { default: fixed } }
 
 processes:
   worker:

@@ -61,7 +61,7 @@ while True:
         cache.set("binary", b"\xff" + env["API_TOKEN"].encode())
         properties = pika.BasicProperties(headers={"x-api-key": "CANARYamqpheader"})
         channel.basic_publish("amq.fanout", "", json.dumps({"card": "CANARYamqp", "echo": "CANARYamqpheader"}), properties)
-        # The summary of this statement is cut in the middle of the password.
+        # The summary of this statement is truncated in the middle of the password.
         db.execute(f"select '{'x' * 92}{passwords[0]}'")
         db.execute("update parcels set token = 'CANARYliteral' where false")
         db.execute("update parcels set (note, token) = (%s, %s) where false", ["x", "CANARYtuple"])

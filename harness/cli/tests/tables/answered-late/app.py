@@ -1,4 +1,4 @@
-"""A procedure takes a job, finishes it and commits, a second before it answers."""
+"""Calls a procedure that finishes a job, commits, and returns one second later."""
 import sys, time
 import psycopg
 from base import BROKEN, URL, serve

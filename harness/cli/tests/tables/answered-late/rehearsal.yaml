@@ -12,7 +12,7 @@ dependencies:
 prepare:
   - { command: [python3, base.py], environment: { DATABASE_URL: "${database.url}" } }
 
-settings: { variant: { default: mended } }
+settings: { variant: { default: fixed } }
 
 processes:
   api:

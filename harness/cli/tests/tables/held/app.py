@@ -1,4 +1,4 @@
-"""A row is locked by the transaction in which its work is done, and deleted at its end."""
+"""Deletes a row and does its job in one transaction, which keeps the row locked until it commits."""
 import sys
 import psycopg
 from base import BROKEN, URL, charge, serve

@@ -1,4 +1,4 @@
-"""A claim is a time until which a row is somebody's: nothing has to tidy up after the dead."""
+"""Leases a row until a deadline, so the job of a crashed worker needs no cleanup."""
 import asyncio, sys
 import asyncpg
 from base import BROKEN, URL, charge, serve

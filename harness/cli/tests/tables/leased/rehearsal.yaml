@@ -8,7 +8,7 @@ dependencies:
     provide: embedded
     queues:
       jobs: { table: jobs, waiting: "not done and hidden_until <= clock_timestamp()", in_flight: "not done and hidden_until > clock_timestamp()", claim: tries, expire: "update jobs set hidden_until = '-infinity' where id = $1::bigint" }
-  outside:
+  service:
     protocol: http
     provide: stub
     routes: [{ on: POST /charges, job: { body: $.job }, reply: { status: 201 } }]
@@ -16,7 +16,7 @@ dependencies:
 prepare:
   - { command: [python3, base.py], environment: { DATABASE_URL: "${database.url}" } }
 
-settings: { variant: { default: mended } }
+settings: { variant: { default: fixed } }
 
 processes:
   api:
@@ -26,13 +26,13 @@ processes:
     ready_within: 60s
   worker:
     command: [python3, app.py, work]
-    environment: { DATABASE_URL: "${database.url}", OUTSIDE: "${outside.url}", VARIANT: "${setting.variant}" }
+    environment: { DATABASE_URL: "${database.url}", SERVICE_URL: "${service.url}", VARIANT: "${setting.variant}" }
     consumes: database/jobs
     ready_within: 60s
 
 messages:
   submit: { process: api, request: POST /jobs, body: { name: "${message.name}" }, job: { body: $.job } }
-  correlate: { outside: [{ body: $.job }] }
+  correlate: { service: [{ body: $.job }] }
 
 stages:
   taken: { process: worker, after: { dependency: database, row: claimed } }

@@ -7,7 +7,7 @@ $$;
 create function finish(job bigint) returns void language sql as $$
   update jobs set state = 'done' where id = job
 $$;
-create function give_back(after interval) returns void language sql as $$
+create function requeue_stalled(after interval) returns void language sql as $$
   update jobs set state = 'new', worker = null from workers
   where workers.id = worker and state = 'taken' and seen < clock_timestamp() - after
 $$;

@@ -1,10 +1,10 @@
-"""One statement ends a batch of jobs, well or not. A periodic job runs while the batch is in hand."""
+"""Marks a batch of jobs as done or failed in one statement. A periodic job runs during the batch."""
 import asyncio, sys
 import asyncpg
 from base import URL, serve
 
 CLAIM = "update jobs set state = 'taken' where state = 'new' and (select count(*) from jobs) >= 3 returning id, name"
-END = """update jobs set state = ended.state from unnest($1::bigint[], $2::state[]) ended (id, state)
+FINISH = """update jobs set state = ended.state from unnest($1::bigint[], $2::state[]) ended (id, state)
          where jobs.id = ended.id returning jobs.id, jobs.state"""
 
 async def work():
@@ -13,8 +13,8 @@ async def work():
     while True:
         if batch := await db.fetch(CLAIM):
             sweep = await db.fetchval("insert into jobs (name, state) values ('sweep', 'taken') returning id")
-            await db.fetch(END, [sweep], ["failed"])
-            await db.fetch(END, [id for id, _ in batch], ["failed" if name == "M2" else "done" for _, name in batch])
+            await db.fetch(FINISH, [sweep], ["failed"])
+            await db.fetch(FINISH, [id for id, _ in batch], ["failed" if name == "M2" else "done" for _, name in batch])
         await asyncio.sleep(0.05)
 
 serve() if sys.argv[1] == "api" else asyncio.run(work())

@@ -1,6 +1,6 @@
-Feature: Kills under TLS
+Feature: Crashes with TLS connections
 
-  Scenario: before a call nothing of it arrives, and after it all has
+  Scenario: a kill before a call blocks it, and a kill after a call does not
     Given the messages M1 to M3
     And the worker is killed before "POST /charges" of M1 once
     And the worker is killed after "insert into paid" of M2 once

@@ -1,6 +1,6 @@
 Feature: One message
 
-  Scenario: it is paid
+  Scenario: the job is paid
     Given the message M1
     When all messages are submitted
     Then the totals are

@@ -1,6 +1,6 @@
-Feature: Deliveries and their ends
+Feature: Deliveries and acknowledgements
 
-  Scenario: a published client finds the broker as it is
+  Scenario: the proxy is transparent to pika
     Given the message M1
     And the variant is conforming
     When all messages are submitted
@@ -10,7 +10,7 @@ Feature: Deliveries and their ends
     And routed was reached 14 times
     And fetched was reached 14 times
 
-  Scenario: a worker dies with a message in hand
+  Scenario: the worker crashes with a message in flight
     Given the messages M1 to M3
     And the worker is killed at received of M1 once
     And the worker is killed before "basic.ack" of M2 once
@@ -24,7 +24,7 @@ Feature: Deliveries and their ends
     And M3 was received 1 time
     And the worker had a peak of 1 message in flight
 
-  Scenario: a message is requeued, and one is rejected
+  Scenario: one message is requeued and another is rejected
     Given the messages M1 to M3
     And 2 instances of the worker run
     And the worker gets error 503 at finished of M1 the first 5 times
@@ -37,7 +37,7 @@ Feature: Deliveries and their ends
     And M1 was received 6 times
     And M2 was received 1 time
 
-  Scenario: deliveries and acknowledgements go wrong
+  Scenario: deliveries and acknowledgements fail
     Given the messages M1 to M6
     And the worker loses the reply at received of M1 once
     And the worker loses its request at acknowledged of M2 once
@@ -64,7 +64,7 @@ Feature: Deliveries and their ends
       | completed     | 1 |
       | left in queue | 0 |
 
-  Scenario: a queue that the manifest lacks
+  Scenario: the worker uses an undeclared queue
     Given the message M1
     And the variant is unlisted
     When all messages are submitted

@@ -1,8 +1,8 @@
-Feature: The broker is ill
+Feature: Broker outages
 
-  Scenario Outline: it <way>
+  Scenario Outline: the broker <outage>
     Given the messages M1 to M2
-    And the broker <way>
+    And the broker <outage>
       | from  | finished of M1 |
       | until | 1s             |
     When all messages are submitted
@@ -11,7 +11,7 @@ Feature: The broker is ill
       | left in queue | 0 |
 
     Examples:
-      | way                                                 |
+      | outage                                              |
       | refuses connections                                 |
       | resets connections                                  |
       | hangs                                               |
@@ -21,7 +21,7 @@ Feature: The broker is ill
       | applies requests but does not respond               |
       | applies requests but responds with "INTERNAL_ERROR" |
 
-  Scenario: it freezes, and dies with what it has confirmed
+  Scenario: confirmed messages survive a broker freeze and crash
     Given the messages M1 to M4
     And the broker freezes
       | from  | finished of M1 |

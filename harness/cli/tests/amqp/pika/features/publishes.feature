@@ -1,6 +1,6 @@
-Feature: A worker passes each job on before it works on it
+Feature: The worker republishes each job before it processes it
 
-  Scenario: confirmed publishes go wrong
+  Scenario: publishes fail in confirm mode
     Given the messages M1 to M4
     And the variant is relay
     And the worker sends a duplicate request at "basic.publish jobs" of M1 once
@@ -26,7 +26,7 @@ Feature: A worker passes each job on before it works on it
       | completed     | 1 |
       | left in queue | 0 |
 
-  Scenario: a transaction takes effect at its commit
+  Scenario: a transaction takes effect only when it commits
     Given the messages M1 to M2
     And the variant is transactional
     And the worker is killed before "tx.commit" of M1 once

@@ -1,10 +1,10 @@
-Feature: An acknowledgement in a finally
+Feature: Acknowledging in a finally block
 
-  Scenario Outline: the mail service is ill for a moment (<variant>)
+  Scenario Outline: the mail service fails once (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
-    And the outside responds with 503
-      | for   | M2     |
+    And the service responds with 503
+      | for   | M2      |
       | until | 1 calls |
     When all messages are submitted
     Then the totals are
@@ -15,4 +15,4 @@ Feature: An acknowledgement in a finally
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

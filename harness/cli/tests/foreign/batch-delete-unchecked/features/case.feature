@@ -1,6 +1,6 @@
-Feature: A batch of deletions
+Feature: Batch deletes
 
-  Scenario Outline: one of them is refused (<variant>)
+  Scenario Outline: the queue rejects one entry of the batch (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
     And the worker has its batch entry rejected with InternalError at deleted of M2 once
@@ -13,4 +13,4 @@ Feature: A batch of deletions
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

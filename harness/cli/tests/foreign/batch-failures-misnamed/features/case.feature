@@ -1,10 +1,10 @@
-Feature: A batch in which one fails
+Feature: Partial batch failures
 
-  Scenario Outline: what failed is reported (<variant>)
+  Scenario Outline: the failed message is retried (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
-    And the outside responds with 503
-      | for   | M2     |
+    And the service responds with 503
+      | for   | M2      |
       | until | 1 calls |
     When all messages are submitted
     Then the totals are
@@ -15,4 +15,4 @@ Feature: A batch in which one fails
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

@@ -1,6 +1,6 @@
-Feature: Rows that are committed out of order
+Feature: Outbox rows that commit out of order
 
-  Scenario Outline: M1 is numbered first and committed last (<variant>)
+  Scenario Outline: M1 gets the lower ID but commits last (<variant>)
     Given the variant is <variant>
     And the messages M1 to M2
     And the api is held at recording of M1 once
@@ -17,4 +17,4 @@ Feature: Rows that are committed out of order
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

@@ -1,6 +1,6 @@
 Feature: One write for several messages
 
-  Scenario Outline: the worker dies when its digest is written (<variant>)
+  Scenario Outline: the worker crashes after it writes the digest (<variant>)
     Given the variant is <variant>
     And the messages M1 to M4
     And the worker is killed at committed of any message once
@@ -12,4 +12,4 @@ Feature: One write for several messages
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

@@ -1,6 +1,6 @@
-Feature: A job that is done again after a crash
+Feature: Repeating a job after a crash
 
-  Scenario Outline: killed between the end and the deletion (<variant>)
+  Scenario Outline: the worker is killed between the commit and the delete (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
     And the worker is killed at <stage> of M2 once
@@ -11,4 +11,4 @@ Feature: A job that is done again after a crash
     Examples:
       | variant | stage  |
       | broken  | added  |
-      | mended  | marked |
+      | fixed   | marked |

@@ -1,9 +1,9 @@
-Feature: A job that is done in parts
+Feature: Splitting a job into parts
 
-  Scenario Outline: the splitter dies between two sends (<variant>)
+  Scenario Outline: the splitter crashes between two sends (<variant>)
     Given the variant is <variant>
     And the messages M1 to M2
-    And the splitter is killed at handed-on of any message once
+    And the splitter is killed at part-sent of any message once
     When all messages are submitted
     Then the totals are
       | split            | 2 |
@@ -14,4 +14,4 @@ Feature: A job that is done in parts
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

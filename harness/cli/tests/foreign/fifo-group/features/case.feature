@@ -1,6 +1,6 @@
 Feature: Order within a message group
 
-  Scenario Outline: the second waits for the first (<variant>)
+  Scenario Outline: later messages wait for a failed one (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
     And the worker gets error 503 at charging of M1 once
@@ -14,9 +14,9 @@ Feature: Order within a message group
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |
 
-  Scenario: a delayed message is made due
+  Scenario: a step ends the delay of a message
     Given the delay is 900
     And the messages M1 to M2
     When all messages are submitted

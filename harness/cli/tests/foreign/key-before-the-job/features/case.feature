@@ -1,9 +1,9 @@
-Feature: The key is kept before the job
+Feature: Storing the idempotency key before the job
 
-  Scenario Outline: the api dies once the key is durable, and the client asks again (<variant>)
+  Scenario Outline: the API crashes after it commits the key, and the client retries (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
-    And the api is killed at keyed of M2 once
+    And the api is killed at key-stored of M2 once
     When M1 is submitted
     And the client submits M2 until it gets a job ID
     And M3 is submitted
@@ -14,4 +14,4 @@ Feature: The key is kept before the job
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

@@ -1,9 +1,9 @@
-Feature: A webhook is delivered again
+Feature: Retrying a webhook
 
-  Scenario Outline: the receiver did it and its answer was lost (<variant>)
+  Scenario Outline: the receiver handles the webhook but returns an error (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
-    And the outside applies requests but responds with 502
+    And the service applies requests but responds with 502
       | for   | M2      |
       | until | 1 calls |
     When all messages are submitted
@@ -15,4 +15,4 @@ Feature: A webhook is delivered again
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

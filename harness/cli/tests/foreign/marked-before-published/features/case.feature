@@ -1,6 +1,6 @@
-Feature: An outbox that is marked before its broker answered
+Feature: Marking an outbox row before the broker confirms
 
-  Scenario Outline: the broker refuses once (<variant>)
+  Scenario Outline: the broker rejects one send (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
     And the queue responds with "InternalFailure"
@@ -15,4 +15,4 @@ Feature: An outbox that is marked before its broker answered
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

@@ -1,6 +1,6 @@
-Feature: A job that takes long
+Feature: Long-running jobs
 
-  Scenario Outline: two workers and no fault (<variant>)
+  Scenario Outline: two workers run without faults (<variant>)
     Given the variant is <variant>
     And the message M1
     When all messages are submitted
@@ -12,4 +12,4 @@ Feature: A job that takes long
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

@@ -1,6 +1,6 @@
-Feature: Work that takes longer than its message is hidden
+Feature: A job that takes longer than the visibility timeout
 
-  Scenario Outline: the queue gave the message up before it was deleted (<variant>)
+  Scenario Outline: the message is not dead-lettered while the job runs (<variant>)
     Given the variant is <variant>
     And the message M1
     When all messages are submitted
@@ -11,4 +11,4 @@ Feature: Work that takes longer than its message is hidden
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

@@ -1,6 +1,6 @@
-Feature: A large message's payload outlives its message
+Feature: Payloads stored outside the queue
 
-  Scenario Outline: a death between the two deletes (<variant>)
+  Scenario Outline: the worker crashes between the two deletes (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
     And the worker is killed at blob-deleted of M2 once
@@ -13,4 +13,4 @@ Feature: A large message's payload outlives its message
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

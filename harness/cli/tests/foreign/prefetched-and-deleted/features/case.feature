@@ -1,6 +1,6 @@
-Feature: More in hand than in work
+Feature: Prefetched messages
 
-  Scenario Outline: the worker is asked to stop (<variant>)
+  Scenario Outline: the worker gets SIGTERM (<variant>)
     Given the variant is <variant>
     And the messages M1 to M6
     And the worker gets SIGTERM at committed of M2 once
@@ -13,4 +13,4 @@ Feature: More in hand than in work
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

@@ -1,6 +1,6 @@
-Feature: Queues that are found by their names
+Feature: Looking up queues by name
 
-  Scenario Outline: scenarios side by side have queues of their own (<variant>, <which>)
+  Scenario Outline: parallel scenarios have separate queues (<variant>, <which>)
     Given the variant is <variant>
     And the messages M1 to M3
     When all messages are submitted
@@ -9,7 +9,7 @@ Feature: Queues that are found by their names
 
     Examples:
       | variant | which  |
-      | mended  | first  |
-      | mended  | second |
-      | mended  | third  |
+      | fixed   | first  |
+      | fixed   | second |
+      | fixed   | third  |
       | broken  | fourth |

@@ -1,6 +1,6 @@
-Feature: A consumer is patient with a queue that is ill
+Feature: Backoff during a queue outage
 
-  Scenario Outline: it asks a few times only while the queue answers errors (<variant>)
+  Scenario Outline: the worker backs off while the queue returns errors (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
     And the system is running
@@ -9,18 +9,18 @@ Feature: A consumer is patient with a queue that is ill
       | until | 3s             |
     And all messages are submitted
     Then the totals are
-      | completed      | 3          |
-      | left in queue  | 0          |
-      | receives begun | at most 40 |
+      | completed     | 3          |
+      | left in queue | 0          |
+      | receive calls | at most 40 |
     And the worker made 2 to 40 calls of ReceiveMessage
     And the worker made at most 8 calls of "ReceiveMessage jobs" in any second
 
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |
 
-  Scenario Outline: and while it refuses connections (<variant>)
+  Scenario Outline: the worker backs off while the queue refuses connections (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
     When M1 to M3 are submitted
@@ -29,13 +29,13 @@ Feature: A consumer is patient with a queue that is ill
       | of    | worker |
       | until | 3s     |
     Then the totals are
-      | completed      | 3          |
-      | left in queue  | 0          |
-      | receives begun | at most 40 |
+      | completed     | 3          |
+      | left in queue | 0          |
+      | receive calls | at most 40 |
     And the worker made 2 to 40 calls of ReceiveMessage
     And the worker made at most 8 calls of "ReceiveMessage jobs" in any second
 
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

@@ -1,6 +1,6 @@
-Feature: Finished work is sent back to its queue
+Feature: Redriving a finished job
 
-  Scenario Outline: a person redrives the dead letters (<variant>)
+  Scenario Outline: an operator redrives the dead-letter queue (<variant>)
     Given the variant is <variant>
     And the message M1
     When all messages are submitted
@@ -13,4 +13,4 @@ Feature: Finished work is sent back to its queue
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

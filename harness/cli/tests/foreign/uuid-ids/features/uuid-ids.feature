@@ -1,6 +1,6 @@
-Feature: A system that is asked by a queue, with UUIDs as ids
+Feature: UUID job IDs submitted directly to a queue
 
-  Scenario Outline: killed before the insert (<variant>)
+  Scenario Outline: the worker is killed before the insert (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
     And the worker is killed before "insert into parcels" of M2 once
@@ -11,4 +11,4 @@ Feature: A system that is asked by a queue, with UUIDs as ids
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

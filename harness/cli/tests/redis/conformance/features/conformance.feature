@@ -1,6 +1,6 @@
-Feature: A published client
+Feature: Conformance with redis-py
 
-  Scenario: every answer is the same as without a tap
+  Scenario: replies are the same with and without the proxy
     Given the messages M1 to M3
     When all messages are submitted
     Then the totals are

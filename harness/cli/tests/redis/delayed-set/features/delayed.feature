@@ -1,6 +1,6 @@
-Feature: A sorted set of delays
+Feature: Delayed messages in a sorted set
 
-  Scenario Outline: a worker dies while a message becomes due (<variant>)
+  Scenario Outline: the worker crashes while it moves a due message (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
     And the worker is killed at due of M2 once
@@ -13,4 +13,4 @@ Feature: A sorted set of delays
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

@@ -1,6 +1,6 @@
-Feature: What is done is given up as well
+Feature: Dead-lettering a finished job
 
-  Scenario Outline: a copy of a finished job lies among the dead letters (<variant>)
+  Scenario Outline: finished jobs stay out of the dead-letter queue (<variant>)
     Given the variant is <variant>
     And the messages M1 to M2
     When all messages are submitted
@@ -9,4 +9,4 @@ Feature: What is done is given up as well
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

@@ -1,6 +1,6 @@
-Feature: Popped first, kept afterwards
+Feature: Recording a message after popping it
 
-  Scenario Outline: a worker dies with a message in hand (<variant>)
+  Scenario Outline: the worker crashes with a message in flight (<variant>)
     Given the messages M1 to M3
     And the worker is killed at <stage> of M2 once
     When all messages are submitted
@@ -11,4 +11,4 @@ Feature: Popped first, kept afterwards
     Examples:
       | variant | stage  |
       | broken  | popped |
-      | mended  | kept   |
+      | fixed   | kept   |

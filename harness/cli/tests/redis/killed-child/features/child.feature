@@ -1,6 +1,6 @@
-Feature: One child of a worker is killed
+Feature: Killing one child process of a worker
 
-  Scenario Outline: a child dies <where> (<variant>)
+  Scenario Outline: a child process crashes <where> (<variant>)
     Given the messages M1 to M3
     And the variant is <variant>
     And a child of the worker is killed <where> of M2 once
@@ -14,7 +14,7 @@ Feature: One child of a worker is killed
     Examples:
       | variant     | where                  | received |
       | broken      | at charging            | 2        |
-      | mended      | before "POST /charges" | 2        |
-      | mended      | at finished            | 2        |
+      | fixed       | before "POST /charges" | 2        |
+      | fixed       | at finished            | 2        |
       | other       | at popped              | 1        |
       | broken-pool | before "RPUSH taken"   | 2        |

@@ -1,6 +1,6 @@
-Feature: A list with a second one for what is worked on
+Feature: A list with a processing list
 
-  Scenario Outline: a worker dies with a message in hand (<variant>)
+  Scenario Outline: the worker crashes with a message in flight (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
     And the worker is killed before "POST /charges" of M2 once
@@ -13,16 +13,16 @@ Feature: A list with a second one for what is worked on
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |
 
-  Scenario: a message that was in a dead worker's hand is received again (mended)
+  Scenario: the message of a crashed worker is redelivered (fixed)
     Given the messages M1 to M3
     And the worker is killed before "POST /charges" of M2 once
     When all messages are submitted
     Then M2 was received 2 times
     And M1 was received 1 time
 
-  Scenario: the reply to the removal is lost (mended)
+  Scenario: the reply to the acknowledgement is lost (fixed)
     Given the messages M1 to M3
     And the worker loses the reply at removed of M1 once
     When all messages are submitted
@@ -30,18 +30,18 @@ Feature: A list with a second one for what is worked on
       | completed     | 3 |
       | left in queue | 0 |
 
-  Scenario: the server dies with what it acknowledged (mended)
+  Scenario: acknowledged writes survive a server crash (fixed)
     Given the messages M1 to M3
     And the worker is killed before "POST /charges" of M2 once
     And the redis dies
       | from  | finished of M1 |
-      | until | 500ms              |
+      | until | 500ms          |
     When all messages are submitted
     Then the totals are
       | completed     | 3 |
       | left in queue | 0 |
 
-  Scenario: a list has no visibility that could end
+  Scenario: a list has no visibility timeout to expire
     Given the messages M1 to M3
     And the worker exceeds the visibility timeout before "POST /charges" of M2 once
     When all messages are submitted

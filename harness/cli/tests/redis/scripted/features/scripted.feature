@@ -1,6 +1,6 @@
-Feature: A queue that only scripts touch
+Feature: A queue accessed only through Lua scripts
 
-  Scenario: a worker dies with a message in hand (mended)
+  Scenario: the worker crashes with a message in flight (fixed)
     Given the messages M1 to M3
     And the worker is killed before "POST /charges" of M2 once
     When all messages are submitted
@@ -9,7 +9,7 @@ Feature: A queue that only scripts touch
       | left in queue | 0 |
     And M2 was received 2 times
 
-  Scenario: the totals are right, and the acknowledgement is early (broken)
+  Scenario: an early acknowledgement fails even though the totals match (broken)
     Given the messages M1 to M3
     And the variant is broken
     When all messages are submitted

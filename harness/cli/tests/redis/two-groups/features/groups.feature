@@ -1,12 +1,12 @@
-Feature: Two groups read one stream
+Feature: Two consumer groups on one stream
 
-  Scenario: each group ends each job (mended)
+  Scenario: each group finishes every job (fixed)
     Given the messages M1 to M3
     When all messages are submitted
     Then M1 to M3 finished as billed
     And M1 to M3 finished as audited
 
-  Scenario Outline: the second subscriber dies before its work (<variant>)
+  Scenario Outline: the second subscriber crashes before its write (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
     And the auditor is killed at auditing of M2 once
@@ -16,9 +16,9 @@ Feature: Two groups read one stream
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |
 
-  Scenario: each makes its end again after a death (mended)
+  Scenario: each subscriber repeats its write after a crash (fixed)
     Given the messages M1 to M3
     And the biller is killed at billed of M2 once
     And the auditor is killed at audited of M2 once

@@ -1,6 +1,6 @@
-Feature: An entry that is claimed while its owner works on it
+Feature: Claiming an entry that another worker is processing
 
-  Scenario Outline: the work takes longer than an entry may lie idle (<variant>)
+  Scenario Outline: a slow job keeps its entry (<variant>)
     Given the variant is <variant>
     And the message M1
     When M1 is submitted
@@ -10,4 +10,4 @@ Feature: An entry that is claimed while its owner works on it
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

@@ -1,6 +1,6 @@
-Feature: A table is empty before its tap has seen why
+Feature: The table is empty before the proxy sees the reply
 
-  Scenario Outline: the answer comes a second after the commit (<variant>)
+  Scenario Outline: the reply arrives one second after the commit (<variant>)
     Given the variant is <variant>
     And the message M1
     When all messages are submitted
@@ -11,4 +11,4 @@ Feature: A table is empty before its tap has seen why
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |

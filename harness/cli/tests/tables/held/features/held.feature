@@ -1,6 +1,6 @@
-Feature: A row that an open transaction holds
+Feature: Claiming a row with an open transaction
 
-  Scenario Outline: a worker dies with a job in hand (<variant>)
+  Scenario Outline: the worker crashes during a job (<variant>)
     Given the variant is <variant>
     And the messages M1 to M3
     And the worker is killed before "POST /charges" of M2 once
@@ -13,9 +13,9 @@ Feature: A row that an open transaction holds
     Examples:
       | variant |
       | broken  |
-      | mended  |
+      | fixed   |
 
-  Scenario: two workers share the jobs (mended)
+  Scenario: two workers share the jobs (fixed)
     Given 2 instances of the worker run
     And the messages M1 to M10
     When all messages are submitted
@@ -25,7 +25,7 @@ Feature: A row that an open transaction holds
       | left in queue    | 0  |
       | outside requests | 10 |
 
-  Scenario: what was in a dead worker's hand is received again (mended)
+  Scenario: the job of a crashed worker is redelivered (fixed)
     Given the messages M1 to M3
     And the worker is killed before "POST /charges" of M2 once
     When all messages are submitted

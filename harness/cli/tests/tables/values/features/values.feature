@@ -1,6 +1,6 @@
-Feature: Stages by value
+Feature: Stages that match on values
 
-  Scenario: each row of a batch passes its own stage, and the periodic job none
+  Scenario: each row of a batch reaches its own stage, and the periodic job reaches none
     Given the messages M1 to M3
     When all messages are submitted
     Then the totals are
@@ -10,7 +10,7 @@ Feature: Stages by value
       | sweeps         | 1 |
       | swept messages | 0 |
 
-  Scenario: a small job id is not found in a date, a name or a content length
+  Scenario: a small job ID does not match a date, a name or a content length
     Given the messages M1 to M20
     When all messages are submitted
     Then the totals are

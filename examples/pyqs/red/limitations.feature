@@ -1,0 +1,11 @@
+Feature: Limitations of PyQS
+
+  # Delivery is at least once: a task that is not idempotent charges twice.
+  Scenario: the worker crashes between the charge and the acknowledgement
+    Given the message M1
+    And the worker is killed at charged of M1 once
+    When all messages are submitted
+    Then the totals are
+      | completed        | 1 |
+      | left in queue    | 0 |
+      | outside requests | 1 |

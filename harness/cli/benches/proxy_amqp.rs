@@ -1,0 +1,52 @@
+//! Measures AMQP proxy overhead on a confirmed publish: `cargo bench --bench proxy_amqp`.
+
+mod round_trip;
+#[path = "round_trip/scripted.rs"]
+mod scripted;
+
+use round_trip::Routes;
+
+const BODY: &[u8; 46] = br#"{"job":"0190f5a2-6d1c-7f3e-9a55-3c1c8b4a7d10"}"#;
+
+/// Encodes a frame on channel 1.
+fn frame(kind: u8, payload: &[&[u8]]) -> Vec<u8> {
+    let payload = payload.concat();
+    let size = u8::try_from(payload.len()).expect("the payload must be shorter than 256 bytes");
+    [&[kind, 0, 1, 0, 0, 0, size], &payload[..], &[0xCE]].concat()
+}
+
+fn method(class: u8, method: u8, fields: &[u8]) -> Vec<u8> {
+    frame(1, &[&[0, class, 0, method], fields])
+}
+
+fn main() {
+    // `channel.open` and `confirm.select`.
+    let opening = [
+        b"AMQP\0\0\x09\x01".to_vec(),
+        method(20, 10, &[0]),
+        method(85, 10, &[0]),
+    ];
+    let opened = [method(20, 11, &[0; 4]), method(85, 11, &[])];
+    let publish = [
+        method(60, 40, b"\0\0\0\x04jobs\0"),
+        frame(
+            2,
+            &[
+                &[0, 60, 0, 0],
+                &46_u64.to_be_bytes(),
+                b"\x90\0\x10application/json\x02",
+            ],
+        ),
+        frame(3, &[BODY]),
+    ];
+    let exchanges = scripted::Exchanges {
+        opening: opening.concat().leak(),
+        opened: opened.concat().leak(),
+        command: publish.concat().leak(),
+        answer: |number| frame(1, &[&[0, 60, 0, 80], &number.to_be_bytes(), &[0]]),
+    };
+    let routes = Routes::to(scripted::serve(exchanges), rehearsal_amqp::proxy::open);
+    routes.compare("basic.publish", |address| {
+        scripted::connect(address, exchanges)
+    });
+}

@@ -1,0 +1,20 @@
+//! Measures Redis proxy overhead on a command: `cargo bench --bench proxy_redis`.
+
+mod round_trip;
+#[path = "round_trip/scripted.rs"]
+mod scripted;
+
+use round_trip::Routes;
+
+const COMMAND: &[u8] = b"*3\r\n$5\r\nLPUSH\r\n$4\r\njobs\r\n$46\r\n{\"job\":\"0190f5a2-6d1c-7f3e-9a55-3c1c8b4a7d10\"}\r\n";
+
+fn main() {
+    let exchanges = scripted::Exchanges {
+        opening: b"",
+        opened: b"",
+        command: COMMAND,
+        answer: |_| b":1\r\n".to_vec(),
+    };
+    let routes = Routes::to(scripted::serve(exchanges), rehearsal_redis::proxy::open);
+    routes.compare("LPUSH", |address| scripted::connect(address, exchanges));
+}
