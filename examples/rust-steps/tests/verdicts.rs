@@ -1,4 +1,4 @@
-//! Checks the verdicts that the Rust API gives, and that the guide shows the code of this crate.
+//! Checks the verdicts of the Rust API, and that the guide's code matches this crate.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -169,7 +169,7 @@ fn a_missing_instance_after_a_custom_step_is_invalid() {
 
 #[test]
 fn the_guide_shows_the_code_of_this_crate() {
-    let guide = include_str!("../../../docs/rust.md");
+    let guide = include_str!("../../../docs/guides/rust.md");
     let sources = [
         include_str!("../Cargo.toml"),
         include_str!("../features/parcels.feature"),

@@ -264,7 +264,7 @@ pub const STEPS: &[Rename] = &[
         "${1} is suspended permanently",
     ),
     rename(
-        "Given M1 carries an endless content",
+        "Given M1 carries a poison content",
         r"^(M\d.*) (carry|carries) an? (.+) content$",
         "${1} ${2} ${3} content",
     ),

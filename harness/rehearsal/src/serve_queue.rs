@@ -1,4 +1,4 @@
-//! `rehearse serve queue`: the embedded queue alone, as a process of its own.
+//! `rehearse serve queue`: runs the embedded SQS server as a standalone process.
 
 use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -8,37 +8,36 @@ use clap::Args;
 use rehearsal_process::raise_file_limit;
 use rehearsal_sqs_server::{QueueError, QueueOptions, QueueServer};
 
-/// Serve SQS queues on 127.0.0.1, for development and rehearsals.
+/// Run a local SQS server on 127.0.0.1
 #[derive(Clone, Debug, Args)]
 pub struct ServeQueue {
-    /// The port; 0 takes a free one.
+    /// Port to listen on, or 0 to pick a free one
     #[arg(long, default_value_t = 9324)]
     pub port: u16,
-    /// Listen on all addresses: for a container that nobody reaches but the harness.
+    /// Listen on all addresses; use only in a container on a private network
     #[arg(long)]
     pub in_container: bool,
-    /// Keep acknowledged calls in a journal in this directory, across a kill of the server.
+    /// Journal acknowledged calls in this directory so that they survive a crash
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// The account in queue URLs and ARNs, twelve digits.
+    /// Twelve-digit account ID for queue URLs and ARNs
     #[arg(long, default_value = "000000000000")]
     pub account: String,
-    /// The region in ARNs.
+    /// Region for ARNs
     #[arg(long, default_value = "us-east-1")]
     pub region: String,
-    /// Let an old receipt handle delete a message that was delivered again since.
+    /// Allow an old receipt handle to delete a message that has since been redelivered
     #[arg(long)]
     pub stale_handle_deletes: bool,
-    /// Allow a queue's name again within 60 seconds of its deletion.
+    /// Allow a queue to be recreated within 60 seconds of its deletion
     #[arg(long)]
     pub recreate_at_once: bool,
 }
 
-/// Serves until `stopped` is ready. `announce` gets one line with the endpoint
-/// once the server answers.
+/// Serves until `stopped` completes. Calls `announce` with the endpoint once the server is ready.
 ///
 /// # Errors
-/// The server cannot start.
+/// Fails if the server cannot start.
 pub async fn run(
     args: ServeQueue,
     announce: impl FnOnce(&str),

@@ -1,5 +1,4 @@
-//! A team's suite: its manifest, with the phrases that its features may use and the
-//! world that each scenario runs in.
+//! A test suite: a manifest, its step library and the environment that its scenarios share.
 
 use std::env;
 use std::ffi::{OsStr, OsString};
@@ -16,25 +15,25 @@ use rehearsal_process::{DriverKind, Reexecute, Variables};
 use crate::helper::WATCHDOG;
 use crate::steps::{self, ScenarioWorld};
 
-/// The variable that says how processes are run where no command line does.
+/// The environment variable that selects the driver if `--driver` is not given.
 const DRIVER: &str = "REHEARSE_DRIVER";
 
-/// The variable that says that the system was built before: where there is no compiler.
+/// The environment variable that skips the build, for machines without a compiler.
 const BUILT: &str = "REHEARSE_NO_BUILD";
 
-/// What the suite needs to know of the machine.
+/// The properties of the host that a suite needs.
 #[derive(Clone, Debug)]
 pub struct Machine {
-    /// The harness's own environment; processes get what the allow-list lets through.
+    /// The harness's environment variables. Processes inherit only those on the allow-list.
     pub ambient: Variables,
-    /// Where all runs of one user keep their records.
+    /// The directory for the state of all of this user's runs.
     pub state_root: PathBuf,
-    /// The harness's own program, for what it starts of itself.
+    /// The harness executable, which is re-executed to start helper processes.
     pub program: PathBuf,
 }
 
 impl Machine {
-    /// Describes this process, with `program` as the harness's own program.
+    /// Describes the current process, with `program` as the harness executable.
     pub fn with_program(program: PathBuf) -> Self {
         Self {
             ambient: env::vars_os().collect(),
@@ -43,7 +42,7 @@ impl Machine {
         }
     }
 
-    /// How the harness's own program becomes a watchdog.
+    /// Returns the command that starts the watchdog.
     pub fn watchdog(&self) -> Reexecute {
         let arguments = vec![OsString::from(WATCHDOG)];
         Reexecute {
@@ -53,7 +52,7 @@ impl Machine {
     }
 }
 
-/// A manifest with all that is needed to rehearse it.
+/// A manifest and everything needed to run its scenarios.
 pub struct Suite {
     manifest: Arc<Manifest>,
     machine: Machine,
@@ -61,7 +60,7 @@ pub struct Suite {
 }
 
 impl Suite {
-    /// The suite of a manifest. Starts nothing.
+    /// Creates a suite without starting anything.
     pub fn new(manifest: Manifest, machine: Machine) -> Self {
         Self {
             manifest: Arc::new(manifest),
@@ -78,9 +77,7 @@ impl Suite {
         }
     }
 
-    /// How the run's processes are run: as its command line says, else as the
-    /// environment does (for test targets, which have no such argument), else as the
-    /// manifest says.
+    /// Selects the driver from the command line, the environment or the manifest, in that order.
     fn driver(&self, run: &RunInfo) -> Result<DriverKind, StepError> {
         if let Some(driver) = &run.driver {
             return driver.parse().map_err(StepError::invalid);
@@ -98,16 +95,16 @@ impl Suite {
         &self.manifest
     }
 
-    /// The suite of another manifest, on the same machine.
+    /// Returns a suite for another manifest on the same machine.
     #[must_use]
     pub fn with(&self, manifest: Manifest) -> Self {
         Self::new(manifest, self.machine.clone())
     }
 
-    /// Builds the system and starts what all its rehearsals share.
+    /// Builds the system and starts the servers that all scenarios share.
     ///
     /// # Errors
-    /// When anything of it cannot be had.
+    /// Fails if the build fails, a server cannot start or a manifest query is invalid.
     pub async fn environment(
         &self,
         run: &RunInfo,
@@ -120,11 +117,10 @@ impl Suite {
         })
     }
 
-    /// Lets the databases that the manifest embeds look at its queries. What the run leaves
-    /// goes to `directory`.
+    /// Validates the manifest's queries against its embedded databases. Output goes to `directory`.
     ///
     /// # Errors
-    /// When they refuse one, or cannot be had.
+    /// Fails if a database rejects a query or cannot start.
     pub async fn examine(&self, directory: PathBuf) -> Result<(), EnvironmentError> {
         let run = RunInfo {
             id: gherkin::new_run_id(),
@@ -214,19 +210,19 @@ impl Project for Suite {
         gherkin::Limits {
             step: limits.step,
             scenario: limits.scenario,
-            // A scenario that passed is brought to rest once more when it is closed.
+            // Closing a passed scenario waits for the system to become idle again.
             close: 2 * limits.quiet + gherkin::Limits::default().close,
             ..gherkin::Limits::default()
         }
     }
 
     fn leaves_out(&self, run: &RunInfo, tags: &[String]) -> Option<String> {
-        // What is wrong with the driver's name is said when the run is prepared.
+        // `prepare` reports an invalid driver name.
         let driver = self.driver(run).ok()?;
         let tagged = |name: &&str| tags.iter().any(|tag| tag == name);
         let other = DriverKind::ALL.iter().copied().find(tagged)?;
         (!tagged(&driver.name)).then(|| {
-            format!("it is tagged @{other}, and the driver is `{driver}`: add `--driver {other}`")
+            format!("it is tagged @{other}, but the driver is `{driver}`; use `--driver {other}`")
         })
     }
 
@@ -244,7 +240,7 @@ impl Project for Suite {
     fn remarks(&self, run: &RunInfo, shared: &Shared<Self>) -> Vec<String> {
         let mut remarks = shared.inferred();
         remarks.extend(rehearsal_engine::rehearsal::unjudged(&self.manifest));
-        // Of a selection it is no wonder.
+        // A partial run is not expected to reach every stage.
         if !run.whole {
             return remarks;
         }
@@ -252,15 +248,19 @@ impl Project for Suite {
         if never.is_empty() {
             return remarks;
         }
-        let count = never.len();
-        let (were, are) = if count == 1 {
-            ("stage was", "is it")
-        } else {
-            ("stages were", "are they")
+        let stages = match never.len() {
+            1 => "1 stage was".to_owned(),
+            count => format!("{count} stages were"),
         };
+        // Keep the names and drop the patterns, which can be long SQL statements.
+        let names: Vec<&str> = never
+            .iter()
+            .map(|stage| stage.split_once(" (").map_or(&**stage, |(name, _)| name))
+            .collect();
         remarks.push(format!(
-            "{count} {were} passed by nobody in the whole run: {}; {are} written right, and is there a scenario that leads there?",
-            never.join(", ")
+            "{stages} never reached: {}\n  \
+             help: check the stage patterns, or add a scenario that reaches them",
+            names.join(", ")
         ));
         remarks
     }
@@ -271,7 +271,7 @@ impl Project for Suite {
             return Ok(());
         }
         Err(StepError::broken(format!(
-            "the run left something behind: {}",
+            "cleanup after the run was incomplete: {}",
             left.join("; ")
         )))
     }

@@ -1,4 +1,5 @@
-//! Adapts functions marked with `cucumber`'s `#[given]`, `#[when]` and `#[then]` to the vocabulary.
+//! Adapts functions marked with `cucumber`'s `#[given]`, `#[when]` and `#[then]` to the step
+//! library.
 
 use cucumber::codegen::{StepConstructor, WorldInventory, inventory};
 use cucumber::gherkin::{self as syntax, LineCol, Span, StepType};
@@ -64,7 +65,7 @@ where
 /// Builds what `cucumber`'s own runner passes to a step function.
 fn context(regex: &Regex, step: &StepText) -> Context {
     let captures = regex.captures(&step.text);
-    let captures = captures.expect("the vocabulary matched this text");
+    let captures = captures.expect("the step library matched this text");
     let names = regex.capture_names().map(|name| name.map(str::to_owned));
     let values = captures
         .iter()

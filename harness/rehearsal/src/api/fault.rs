@@ -12,11 +12,11 @@ use rehearsal_manifest::Manifest;
 
 use crate::steps::{self, ScenarioWorld};
 
-/// A fault that hits a process when it reaches a stage. Pass it to
+/// A fault that triggers when a process reaches a stage. Pass it to
 /// [`Rehearsal::inject`](crate::Rehearsal::inject).
 ///
-/// `process` and `stage` are names from the manifest. By default the fault hits once, on any instance
-/// and with any message. If it never takes effect, the verdict is inconclusive.
+/// `process` and `stage` are names from the manifest. By default the fault triggers once, on any
+/// instance and with any message. If it never takes effect, the verdict is inconclusive.
 ///
 /// ```
 /// use rehearsal::Fault;
@@ -93,13 +93,13 @@ impl Fault {
         self
     }
 
-    /// Makes the fault hit the first `count` times. `count` must be at least 1.
+    /// Makes the fault trigger the first `count` times. `count` must be at least 1.
     pub fn times(mut self, count: u32) -> Self {
         self.times = Times::First(count);
         self
     }
 
-    /// Makes the fault hit every time.
+    /// Makes the fault trigger every time.
     pub fn every_time(mut self) -> Self {
         self.times = Times::Every;
         self
@@ -179,7 +179,7 @@ impl Outage {
         Self::new(Effect::Swallow, dependency)
     }
 
-    /// Answers every call with an HTTP status from 200 to 599, without performing it.
+    /// Responds to every call with an HTTP status from 200 to 599 instead of forwarding it.
     pub fn http_status(dependency: &str, status: u16) -> Self {
         Self {
             is_status: true,
@@ -187,7 +187,7 @@ impl Outage {
         }
     }
 
-    /// Answers every call with an error of the protocol, such as an SQLSTATE, without performing it.
+    /// Responds to every call with an error, such as an SQLSTATE, instead of forwarding it.
     pub fn error(dependency: &str, error: &str) -> Self {
         Self::new(Effect::Answer(error.to_owned()), dependency)
     }

@@ -100,7 +100,7 @@ impl Rehearsal {
         .await;
     }
 
-    /// Waits until the system has no work left, for at most `limits.quiet`.
+    /// Waits until the system has no work left, for at most `limits.idle`.
     pub async fn wait_until_idle(&mut self) {
         self.call(async |world| world.snapshot().await.map(drop))
             .await;
@@ -146,7 +146,8 @@ impl Rehearsal {
     pub async fn history(&mut self) -> Vec<HistoryEntry> {
         self.call(async |world| {
             let live = world.at_rest().await?.history();
-            // Only the file is complete. It has no last line yet, so it always breaks off.
+            // Only the file has every entry. Its final line is not written yet, so ignore that
+            // error.
             let last = live.last();
             let (entries, end) = history::read_as_far(live.path()).map_err(StepError::broken)?;
             if let Some(end) = end.filter(|_| entries.last().is_none_or(|entry| entry.seq < last)) {
@@ -245,7 +246,7 @@ pub(super) async fn serve(
         let result = AssertUnwindSafe(async { code(handle).await })
             .catch_unwind()
             .await;
-        // A request that the code abandoned still runs to its end.
+        // A request that the code abandoned still runs to completion.
         let _ = sender.send(Request::Finish);
         Ok(result.map_err(|panic| StepError::failed(gherkin::claim_panic(&*panic))))
     };

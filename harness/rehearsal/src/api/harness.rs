@@ -86,7 +86,7 @@ impl Harness {
         self.run_target(features.into(), Vec::new)
     }
 
-    /// Like [`Harness::run_features`], with the custom steps of the world `W` beside the built-in ones.
+    /// Like [`Harness::run_features`], but adds the custom steps of the world `W`.
     ///
     /// Each scenario gets a new `W` before its first custom step. A step that panics or returns `Err`
     /// fails the scenario. A line that matches several steps is an error before anything starts.
@@ -127,8 +127,8 @@ impl Harness {
     /// Runs `body` as one rehearsal. Then it waits until the system is idle, applies the checker's rules,
     /// writes the reports and removes the deployment.
     ///
-    /// The call blocks. `body` runs on a thread and a Tokio runtime of its own, for at most
-    /// `limits.scenario`, so you can call this from `#[test]` and from `#[tokio::test]`.
+    /// The call blocks. `body` runs on its own thread and Tokio runtime, for at most
+    /// `limits.scenario`, so you can call this from both `#[test]` and `#[tokio::test]`.
     ///
     /// ```no_run
     /// use rehearsal::{Fault, Harness};
@@ -149,11 +149,11 @@ impl Harness {
         self.test_expecting(Verdict::Passed, body);
     }
 
-    /// Like [`Harness::test`], for a rehearsal that must end with `verdict`, such as one of a known bug.
+    /// Like [`Harness::test`], but expects `verdict`. Use it to reproduce a known bug, for example.
     ///
     /// # Panics
     ///
-    /// Panics if the verdict is a different one, or if the manifest is invalid.
+    /// Panics if the verdict is different or the manifest is invalid.
     #[track_caller]
     pub fn test_expecting(
         &self,
@@ -245,7 +245,7 @@ impl Harness {
 
     fn suite(&self) -> Result<Suite, Report> {
         let program = env::current_exe()
-            .map_err(|error| miette!("cannot find the test's own program: {error}"))?;
+            .map_err(|error| miette!("cannot find the test executable: {error}"))?;
         let mut machine = Machine::with_program(program);
         if !self.programs.is_empty() {
             let path = machine.ambient.entry("PATH".into()).or_default();

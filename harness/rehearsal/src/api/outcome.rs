@@ -3,7 +3,7 @@
 use rehearsal_checker::judge::Rule;
 use rehearsal_gherkin::{Exit, RunResult};
 
-/// How a rehearsal ended.
+/// The overall result of a rehearsal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Verdict {
@@ -15,7 +15,7 @@ pub enum Verdict {
     Invalid,
     /// The harness or its environment failed (exit code 3).
     Error,
-    /// Nothing was shown, for example because a fault never took effect (exit code 4).
+    /// The test verified nothing, for example because a fault never took effect (exit code 4).
     Inconclusive,
 }
 
@@ -39,7 +39,7 @@ impl Outcome {
                 .clone()
                 .any(|one| one.rule.as_deref() == Some(rule.id()))
         };
-        // A run that left something behind is an error even if the test expects a failure.
+        // A failed cleanup is an error even if the test expects a failure.
         let of_run = result.evidence.iter().map(|one| one.verdict).max();
         Self {
             verdict: match of_run.unwrap_or(result.exit) {

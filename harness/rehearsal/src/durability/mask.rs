@@ -1,5 +1,5 @@
-//! How much of a row is compared. Of what differs from run to run (a time, a random id) it
-//! still counts that it is there.
+//! Masks that select the parts of a row to compare. Values that vary between runs, such as
+//! timestamps and random IDs, only have to be present.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,20 +10,20 @@ use serde_json::Value;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mask {
     Exact,
-    /// Only whether it is null.
+    /// Compares only whether the value is null.
     Present,
-    /// These members of an object, and no others.
+    /// Compares only these fields of an object.
     Members(BTreeMap<String, Self>),
 }
 
 impl Mask {
-    /// What the rows of two runs agree in, among the columns that are `wanted`.
+    /// Returns the mask under which the rows of two runs are equal, for the selected columns.
     pub fn agreed(one: &[Value], other: &[Value], wanted: &dyn Fn(&str) -> bool) -> Self {
         let names = names(one.iter().chain(other)).into_iter();
         let members = names.filter(|name| wanted(name)).filter_map(|name| {
             let (one, other) = (members(one, name), members(other, name));
             let same = |mask: &Self| mask.lines(&one) == mask.lines(&other);
-            // Two runs side by side may well read the same second.
+            // Parallel runs can produce the same timestamp by chance.
             let has_time = Self::Exact
                 .lines(&one)
                 .iter()
@@ -40,7 +40,7 @@ impl Mask {
         Self::Members(members.collect())
     }
 
-    /// What the rows of a feature say something about.
+    /// Returns the mask implied by the expected rows in a feature file.
     pub(crate) fn written(rows: &[Value]) -> Self {
         let members = names(rows.iter()).into_iter().map(|name| {
             let values = members(rows, name);
@@ -57,7 +57,7 @@ impl Mask {
         Self::Members(members.collect())
     }
 
-    /// What is compared of each value, as sorted lines of JSON.
+    /// Applies the mask to each value and returns the results as sorted JSON lines.
     pub fn lines(&self, values: &[Value]) -> Vec<String> {
         let mut lines: Vec<String> = values
             .iter()

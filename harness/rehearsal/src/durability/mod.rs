@@ -1,4 +1,4 @@
-//! What a feature expects to be durable at one place, and what is there.
+//! Compares the expected contents of a table, service or queue with the durable state.
 
 mod mask;
 
@@ -12,10 +12,10 @@ use rehearsal_core::ids::MessageName;
 use rehearsal_engine::rehearsal::{Durable, Row, Write};
 use rehearsal_manifest::Manifest;
 
-/// What stands in a table where nothing should be.
+/// The cell value that expects no rows or writes.
 pub const NOTHING: &str = "nothing";
 
-/// All that should be durable at one place.
+/// The expected contents of one table, service or queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Durability {
     place: Store,
@@ -24,19 +24,20 @@ pub struct Durability {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Store {
-    /// Rows of a table, by these columns.
+    /// The rows that refer to a message, compared by these columns.
     Table(String, BTreeSet<String>),
-    /// The same, with the rows that name no message.
+    /// All rows, compared by these columns.
     WholeTable(String, BTreeSet<String>),
     Service(String),
     Queue(String),
 }
 
 impl Durability {
-    /// What is expected at a place: `table parcels`, `service partner`, `queue queue/jobs`.
+    /// Creates an expectation for a store such as `table parcels`, `service partner` or `queue
+    /// queue/jobs`.
     ///
     /// # Errors
-    /// When it is no place, or the line is nothing that could be there.
+    /// Fails if the store is malformed or the line is not valid for it.
     pub fn new(place: &str, line: Option<&str>) -> Result<Self, String> {
         let place = match place.split_once(' ') {
             Some(("table", name)) => Store::Table(name.trim().to_owned(), BTreeSet::new()),
@@ -47,7 +48,8 @@ impl Durability {
             Some(("queue", name)) => Store::Queue(name.trim().to_owned()),
             _ => {
                 return Err(format!(
-                    "`{place}` is no place; write `table NAME`, `whole table NAME`, `service NAME` or `queue DEPENDENCY/QUEUE`"
+                    "invalid store `{place}`: expected `table NAME`, `whole table NAME`, \
+                     `service NAME` or `queue DEPENDENCY/QUEUE`"
                 ));
             }
         };
@@ -59,10 +61,10 @@ impl Durability {
         Ok(durability)
     }
 
-    /// Whether the manifest has its service or queue. Tables are known once a database is there.
+    /// Checks that the manifest defines the service or queue. Tables are checked at run time.
     ///
     /// # Errors
-    /// When it has not.
+    /// Fails if the name is unknown.
     pub fn check(&self, manifest: &Manifest) -> Result<(), String> {
         let (what, name, known): (_, _, Vec<String>) = match &self.place {
             Store::Table(..) | Store::WholeTable(..) => return Ok(()),
@@ -93,24 +95,27 @@ impl Durability {
         }
     }
 
-    /// Whether it is about this place.
+    /// Returns whether this expectation is for the named store.
     pub fn is_at(&self, place: &str) -> bool {
         self.place() == place
     }
 
-    /// Expects one thing more.
+    /// Adds an expected row, write or message count.
     ///
     /// # Errors
-    /// When it is nothing that could be there.
+    /// Fails if the line is not valid for this store.
     pub fn add(&mut self, line: Option<&str>) -> Result<(), String> {
         let Some(line) = line else { return Ok(()) };
         let line = match &mut self.place {
             Store::Table(_, columns) | Store::WholeTable(_, columns) => {
-                let row: Map<String, Value> = serde_json::from_str(line)
-                    .map_err(|error| format!("`{line}` is no row in JSON: {error}"))?;
+                let row: Map<String, Value> = serde_json::from_str(line).map_err(|error| {
+                    format!("invalid row `{line}`: expected a JSON object ({error})")
+                })?;
                 let own: BTreeSet<String> = row.keys().cloned().collect();
                 if !columns.is_empty() && *columns != own {
-                    return Err(format!("`{line}` has other columns than the row before it"));
+                    return Err(format!(
+                        "row `{line}` must have the same columns as the previous row"
+                    ));
                 }
                 *columns = own;
                 Value::Object(row).to_string()
@@ -118,7 +123,7 @@ impl Durability {
             Store::Queue(_) => {
                 let count: u32 = line
                     .parse()
-                    .map_err(|_| format!("`{line}` is no number of messages"))?;
+                    .map_err(|_| format!("invalid message count `{line}`"))?;
                 count.to_string()
             }
             Store::Service(_) => line.to_owned(),
@@ -127,7 +132,7 @@ impl Durability {
         Ok(())
     }
 
-    /// The place as it is written.
+    /// Returns the store's name as written in a feature file.
     pub fn place(&self) -> String {
         match &self.place {
             Store::Table(name, _) => format!("table {name}"),
@@ -137,15 +142,15 @@ impl Durability {
         }
     }
 
-    /// What should be there.
+    /// Returns the expected contents as text.
     pub fn expected(&self) -> String {
         told(self.lines.clone())
     }
 
-    /// What is there.
+    /// Returns the actual contents in the same format as [`Self::expected`].
     ///
     /// # Errors
-    /// When there is no such place.
+    /// Fails if the table, a column or the queue does not exist.
     pub fn seen(&self, durable: &Durable) -> Result<String, String> {
         match &self.place {
             Store::Table(name, columns) | Store::WholeTable(name, columns) => {
@@ -181,10 +186,10 @@ impl Durability {
 
 fn unknown<'k>(what: &str, name: &str, known: impl Iterator<Item = &'k String>) -> String {
     let known: Vec<&str> = known.map(String::as_str).collect();
-    format!("there is no {what} `{name}`; known: {}", known.join(", "))
+    format!("unknown {what} `{name}`; available: {}", known.join(", "))
 }
 
-/// Lines in an order of their own.
+/// Sorts and joins lines.
 fn told(mut lines: Vec<String>) -> String {
     lines.sort_unstable();
     if lines.is_empty() {
@@ -199,7 +204,7 @@ pub fn rows<'d>(durable: &'d Durable, table: &str, whole: bool) -> Vec<&'d Row> 
     rows.filter(|row| row.table == table).collect()
 }
 
-/// Rows as JSON objects.
+/// Converts rows to JSON objects.
 pub fn values(rows: &[&Row]) -> Vec<Value> {
     let member = |(name, text): (&String, &String)| {
         (
@@ -212,7 +217,7 @@ pub fn values(rows: &[&Row]) -> Vec<Value> {
         .collect()
 }
 
-/// The writes of a service as lines.
+/// Returns one line for each write to a service, skipping the writes of some messages.
 pub fn writes(durable: &Durable, service: &str, excused: &[MessageName]) -> Vec<String> {
     let writes = durable.writes.iter();
     let of_service = writes.filter(|write| write.service.as_str() == service);
@@ -298,14 +303,14 @@ mod tests {
             misspelt
                 .seen(&durable())
                 .unwrap_err()
-                .contains("no column `stat`")
+                .contains("unknown column `stat`")
         );
         let nowhere = Durability::new("table nowhere", None).unwrap();
         assert!(
             nowhere
                 .seen(&durable())
                 .unwrap_err()
-                .contains("known: parcels")
+                .contains("available: parcels")
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Faults at calls that no stage names: a part of the call's shape names it.
+//! Faults at calls that are identified by a pattern instead of a stage.
 
 use std::sync::Arc;
 
@@ -13,81 +13,92 @@ use super::fault::{CHILD, KILL, PROCESS, arm, check_code, fault_step};
 use super::parameters::HowOften;
 use super::{Step, StepResult};
 
-/// What happens to a process before or after a call.
+/// Returns the faults that affect a process before or after a call.
 pub(super) fn at_a_side(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         phrase(PROCESS, "is killed before")
-            .doc("SIGKILL hits the process that is about to make such a call for the message. A part of a statement names a call, an SQS action, or method and route of a request.")
+            .doc("Sends SIGKILL just before the process makes a matching call for the message. The \
+             pattern is part of a SQL statement, an SQS action, or an HTTP method and route.")
             .example("Given the worker is killed before \"update parcels\" of M3 once")
             .read_and_run(manifest, at_call(Some(Side::Before), |()| KILL), arm),
         phrase(PROCESS, "is killed after")
-            .doc("SIGKILL hits the process whose call took effect, before it learns of it.")
+            .doc("Sends SIGKILL after the call has taken effect but before the process sees the reply.")
             .example("Given the worker is killed after \"DeleteMessage\" of M3 once")
             .read_and_run(manifest, at_call(Some(Side::After), |()| KILL), arm),
         phrase(PROCESS, "gets/receives {signal} before")
-            .doc("The process that is about to make such a call for the message gets a signal.")
+            .doc("Sends the signal just before the process makes a matching call for the message.")
             .example("Given the worker gets SIGTERM before \"POST /parcels\" of M1 once")
             .read_and_run(manifest, at_call(Some(Side::Before), Effect::Signal), arm),
         phrase(PROCESS, "gets/receives {signal} after")
-            .doc("The process whose call took effect gets a signal before it learns of it.")
+            .doc("Sends the signal after the call has taken effect but before the process sees the reply.")
             .example("Given the worker gets SIGTERM after \"commit of update parcels\" of M1 once")
             .read_and_run(manifest, at_call(Some(Side::After), Effect::Signal), arm),
         phrase(PROCESS, "is paused for {duration} before")
-            .doc("The process that is about to make such a call stands still for so long (SIGSTOP), and then goes on with it (SIGCONT).")
+            .doc("Suspends the process (SIGSTOP) just before the call and resumes it (SIGCONT) after \
+             the duration.")
             .example("Given the worker is paused for 2s before \"update parcels\" of M1 once")
             .read_and_run(manifest, at_call(Some(Side::Before), Effect::Pause), arm),
         phrase(PROCESS, "exceeds the visibility timeout before")
-            .doc("The queue hands the message out again although the process has it in hand and goes on with such a call.")
+            .doc("Makes the queue redeliver the message while the process is still working on it. \
+             The call proceeds.")
             .example("Given the worker exceeds the visibility timeout before \"update parcels\" of M1 once")
             .read_and_run(manifest, at_call(Some(Side::Before), |()| Effect::Reappear), arm),
     ]
 }
 
-/// What happens to the call itself; the effect says at which side.
+/// Returns the faults that affect the call itself. Each effect implies a side of the call.
 pub(super) fn at_the_call(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         phrase(PROCESS, "loses its request at")
-            .doc("The call never reaches its dependency; the process loses the connection.")
+            .doc("Drops the request before it reaches the dependency and closes the connection.")
             .example("Given the worker loses its request at \"DeleteMessage\" of M1 once")
             .read_and_run(manifest, at_call(None, |()| Effect::LoseRequest), arm),
         phrase(PROCESS, "loses the reply at")
-            .doc("The call takes effect; the process loses the connection and never learns of it.")
+            .doc("Lets the call take effect, then closes the connection without a reply.")
             .example("Given the worker loses the reply at \"commit of update parcels\" of M1 once")
             .read_and_run(manifest, at_call(None, |()| Effect::LoseReply), arm),
         phrase(PROCESS, "gets error {word} at")
-            .doc("The call never reaches its dependency; the process gets an error: a status code, an error of SQS by name, or an SQLSTATE.")
+            .doc("Replies with an error instead of forwarding the call. The error is an HTTP status, \
+             an SQS error name or an SQLSTATE.")
             .example("Given the worker gets error 503 at \"POST /parcels\" of M1 the first 2 times")
             .read_and_run(manifest, at_call(None, Effect::Answer), arm),
         phrase(PROCESS, "is delayed by {duration} at")
-            .doc("The call reaches its dependency so much later.")
+            .doc("Delays the request by the duration.")
             .example("Given the worker is delayed by 2s at \"POST /parcels\" of M1 once")
             .read_and_run(manifest, at_call(None, Effect::Delay), arm),
         phrase(PROCESS, "sends a duplicate request at")
-            .doc("The network repeats the call: its dependency gets it twice. Not for databases.")
+            .doc("Delivers the request to the dependency twice. Not supported for databases.")
             .example("Given the worker sends a duplicate request at \"POST /parcels\" of M1 once")
             .read_and_run(manifest, at_call(None, |()| Effect::Duplicate), arm),
         phrase(PROCESS, "gets a fake success reply to")
-            .doc("Nothing of the call lasts, and the process is answered as if it did: what a system looks like that never made it. Of a commit: nothing of its transaction. A statement takes place and is taken back; any other call never reaches its dependency.")
+            .doc("Replies with success but discards the call, which simulates a system that never \
+             makes it. A SQL statement is run and rolled back, and a commit rolls back its \
+             transaction. Other calls are not forwarded.")
             .example("Given the worker gets a fake success reply to \"DeleteMessage\" of M1 once")
             .read_and_run(manifest, at_call(None, |()| Effect::Pretend), arm),
         phrase(PROCESS, "sends a corrupted request at")
-            .doc("The dependency gets the call with one letter changed, in the longest text of its body or values that is no id. Over HTTP and for databases.")
+            .doc("Changes one character in the longest string of the request that is not an ID. \
+             Supported for HTTP and databases.")
             .example("Given the worker sends a corrupted request at \"insert into parcels\" of M1 once")
             .read_and_run(manifest, at_call(None, |()| Effect::Spoil), arm),
         phrase(PROCESS, "keeps polling at")
-            .doc("Once it was told to end, or consumption pauses, the process begins receives though it would not, every 250 ms: what a system looks like that does not stop. What they bring stays with nobody.")
+            .doc("Keeps receiving every 250 ms on behalf of a process that was asked to stop or \
+             whose consumption is paused. This simulates a worker that does not stop polling. \
+             The received messages are not processed.")
             .example("Given the worker keeps polling at \"ReceiveMessage\" of any message every time")
             .read_and_run(manifest, at_call(None, |()| Effect::AskOn), arm),
         phrase(PROCESS, "sets an excessive visibility timeout at")
-            .doc("What the call hides stays hidden for twelve hours: a receive, or a change of visibility.")
+            .doc("Sets the visibility timeout of a receive or a visibility change to twelve hours.")
             .example("Given the worker sets an excessive visibility timeout at \"ChangeMessageVisibility\" of M1 once")
             .read_and_run(manifest, at_call(None, |()| Effect::Lengthen), arm),
         phrase(PROCESS, "replays its request {duration} after")
-            .doc("The dependency gets the request once more, so much later: what a system looks like that repeats it in the background. Over HTTP and SQS.")
+            .doc("Sends the request to the dependency again after the duration, which simulates a \
+             background retry. Supported for HTTP and SQS.")
             .example("Given the worker replays its request 2s after \"POST /parcels\" of M1 once")
             .read_and_run(manifest, at_call(None, Effect::Again), arm),
         phrase(PROCESS, "gets a success reply {duration} before")
-            .doc("The process is told that its transaction is durable, which it becomes so much later: what a system looks like that does not wait for it.")
+            .doc("Acknowledges a commit immediately but applies it only after the duration. This \
+             simulates a system that does not wait for its commit.")
             .example("Given the worker gets a success reply 1s before \"commit of update parcels\" of M1 once")
             .read_and_run(manifest, at_call(None, Effect::AnswerFirst), arm),
     ]
@@ -96,23 +107,43 @@ pub(super) fn at_the_call(manifest: &Arc<Manifest>) -> Vec<Step> {
 pub(super) fn of_a_child(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         phrase(CHILD, "is killed before")
-            .doc("SIGKILL hits only the child process that is about to make such a call for the message.")
+            .doc(
+                "Sends SIGKILL only to the child process that is about to make a matching call for \
+             the message.",
+            )
             .example("Given a child of the worker is killed before \"POST /parcels\" of M3 once")
-            .read_and_run(manifest, at_call(Some(Side::Before), |()| Effect::KillChild), arm),
+            .read_and_run(
+                manifest,
+                at_call(Some(Side::Before), |()| Effect::KillChild),
+                arm,
+            ),
         phrase(CHILD, "is killed after")
-            .doc("SIGKILL hits only the child process whose call took effect, before it learns of it.")
+            .doc(
+                "Sends SIGKILL only to the child process that made the call, after the call has \
+             taken effect but before the child sees the reply.",
+            )
             .example("Given a child of the worker is killed after \"POST /parcels\" of M3 once")
-            .read_and_run(manifest, at_call(Some(Side::After), |()| Effect::KillChild), arm),
+            .read_and_run(
+                manifest,
+                at_call(Some(Side::After), |()| Effect::KillChild),
+                arm,
+            ),
     ]
 }
 
 #[track_caller]
 fn phrase(who: &str, effect: &str) -> Phrase {
-    let (effect, preposition) = effect.rsplit_once(' ').expect("the effect has several words");
-    fault_step(who, effect, &format!("{preposition} {{string}} of {{target}}"))
+    let (effect, preposition) = effect
+        .rsplit_once(' ')
+        .expect("the effect has several words");
+    fault_step(
+        who,
+        effect,
+        &format!("{preposition} {{string}} of {{target}}"),
+    )
 }
 
-/// Reads a [`phrase`] whose effect is made of its `Own` value.
+/// Returns the parser for a [`phrase`]. `effect` builds the effect from the step's own parameter.
 fn at_call<Own>(
     side: Option<Side>,
     effect: fn(Own) -> Effect,
@@ -133,7 +164,7 @@ fn at_call<Own>(
     }
 }
 
-/// Whether such a call can be made at all.
+/// Checks that the manifest has a dependency that can receive a matching call.
 pub(super) fn check_spoken(manifest: &Manifest, wanted: &Wanted) -> StepResult {
     let protocol = wanted.protocol();
     let speaks = manifest
@@ -143,10 +174,11 @@ pub(super) fn check_spoken(manifest: &Manifest, wanted: &Wanted) -> StepResult {
     if !speaks {
         let what = protocol.wording().call;
         return Err(StepError::invalid(format!(
-            "\"{wanted}\" names {what}, and the manifest has no dependency that takes one"
+            "\"{wanted}\" is {what}, but no dependency in the manifest uses that protocol"
         ))
         .with_help(
-            "write a part of a statement (`update parcels`), an SQS action (`DeleteMessage`), a request (`POST /parcels`) or a command of Redis (`LPUSH jobs`)",
+            "use part of a SQL statement (`update parcels`), an SQS action (`DeleteMessage`), \
+             an HTTP request (`POST /parcels`) or a Redis command (`LPUSH jobs`)",
         ));
     }
     let Some((action, queue)) = wanted.action() else {
@@ -156,7 +188,7 @@ pub(super) fn check_spoken(manifest: &Manifest, wanted: &Wanted) -> StepResult {
     if !actions.contains(&action) {
         let call = protocol.wording().call;
         let what = call.split_once(' ').map_or(call, |(_article, noun)| noun);
-        let error = StepError::invalid(format!("`{action}` is no {what}"));
+        let error = StepError::invalid(format!("unknown {what} `{action}`"));
         return Err(match nearest(action, actions) {
             Some(near) => error.with_help(format!("did you mean `{near}`?")),
             None => error,
@@ -165,14 +197,14 @@ pub(super) fn check_spoken(manifest: &Manifest, wanted: &Wanted) -> StepResult {
     let known: Vec<String> = manifest.queues().map(|(_, name)| name.clone()).collect();
     match queue.filter(|queue| !known.iter().any(|name| name == queue)) {
         Some(queue) => Err(StepError::invalid(format!(
-            "the manifest has no queue `{queue}`; it has {}",
+            "unknown queue `{queue}`; the manifest defines: {}",
             known.join(", ")
         ))),
         None => Ok(()),
     }
 }
 
-/// Whether such a call can be made at all, and the effect suits it.
+/// Checks that a matching call is possible and supports the effect.
 fn check(manifest: &Manifest, wanted: &Wanted, effect: &Effect) -> StepResult {
     check_spoken(manifest, wanted)?;
     let protocol = wanted.protocol();
@@ -180,35 +212,40 @@ fn check(manifest: &Manifest, wanted: &Wanted, effect: &Effect) -> StepResult {
         Effect::Answer(code) => check_code(protocol, code),
         Effect::Duplicate => wanted.check_repetition().map_err(super::fault::objected),
         Effect::AnswerFirst(_) if !wanted.is_commit() => Err(StepError::invalid(
-            "only a commit is answered before it is made",
+            "an early success reply is only supported for commits",
         )
-        .with_help("write `commit of`, and a part of what it makes durable")),
+        .with_help("use `commit of` followed by part of a statement in the transaction")),
         Effect::Spoil if !protocol.can(Ability::Spoil) => Err(StepError::invalid(
-            "only a statement and a request over HTTP can get a letter wrong",
+            "only SQL statements and HTTP requests can be corrupted",
         )),
         Effect::Lengthen
             if !wanted.action().is_some_and(|(action, _)| {
                 action == "ReceiveMessage" || action.starts_with("ChangeMessageVisibility")
             }) =>
         {
-            Err(StepError::invalid("such a call hides nothing")
-                .with_help("what hides is `ReceiveMessage` and `ChangeMessageVisibility`"))
+            Err(
+                StepError::invalid("this call does not set a visibility timeout")
+                    .with_help("use `ReceiveMessage` or `ChangeMessageVisibility`"),
+            )
         }
         Effect::Again(_) if !protocol.can(Ability::RepeatLater) => Err(StepError::invalid(
-            "only a request over HTTP and an action of SQS are made again later",
+            "only HTTP requests and SQS actions can be replayed",
         )),
         Effect::AskOn
             if wanted
                 .action()
                 .is_none_or(|(action, _)| action != "ReceiveMessage") =>
         {
-            Err(StepError::invalid("only who receives can ask for more")
-                .with_help("write `ReceiveMessage`, and its queue if there are several"))
+            Err(
+                StepError::invalid("`keeps polling` requires a receive call").with_help(
+                    "use `ReceiveMessage`, followed by the queue name if there are several queues",
+                ),
+            )
         }
         Effect::Delay(delay) | Effect::Pause(delay) | Effect::AnswerFirst(delay)
             if delay.is_zero() =>
         {
-            Err(StepError::invalid("a delay of nothing delays nothing"))
+            Err(StepError::invalid("the delay must be greater than zero"))
         }
         _ => Ok(()),
     }

@@ -1,4 +1,4 @@
-//! How many calls processes made, and how fast one after the other.
+//! Assertions on the number and rate of calls that a process made.
 
 use std::sync::Arc;
 
@@ -21,18 +21,22 @@ const SECOND_US: u64 = 1_000_000;
 pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         Phrase::then(COUNT)
-            .doc("Counts calls of this shape, whatever became of them: an action of SQS, of any queue or of one (`SendMessage of jobs`), a method with its path, or a piece of a statement. One call of many that were never made leaves the scenario unproven.")
+            .doc("Counts matching calls, including failed ones. The pattern is an SQS action with an \
+             optional queue (`SendMessage of jobs`), an HTTP method and path, or part of a SQL \
+             statement. If a range includes 0 and no call matched, the scenario is \
+             inconclusive.")
             .example("Then the worker made 2 to 40 calls of ReceiveMessage")
             .run(async |world: &mut ScenarioWorld, process: ProcessRef, figure: Figure, CallText(call): CallText| {
                 let (shape, at) = made(world, &process, &call).await?;
                 if at.is_empty() && figure.includes(0) && !figure.includes_only(0) {
                     return none(world, &process, &shape).await;
                 }
-                figure.judge(format!("calls of {shape}"), at.len())
+                figure.judge(format!("calls matching {shape}"), at.len())
             })
             .checked(manifest, |manifest: &Manifest, _: ProcessRef, _: Figure, call: CallText| wanted(manifest, &call.0)),
         Phrase::then(RATE)
-            .doc("The most calls of this shape that the process began within one second. If it made none, the scenario is unproven.")
+            .doc("Checks the highest number of matching calls that started within one second. If no \
+             call matched, the scenario is inconclusive.")
             .example("Then the worker made at most 10 calls of \"POST /charges\" in any second")
             .run(async |world: &mut ScenarioWorld, process: ProcessRef, most: usize, CallText(call): CallText| {
                 let (shape, at) = made(world, &process, &call).await?;
@@ -43,15 +47,15 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
                 if seen <= most {
                     return Ok(());
                 }
-                let name = format!("calls of {shape} in one second");
-                let text = format!("{name}: at most {most} expected, seen {seen}");
+                let name = format!("calls matching {shape} in one second");
+                let text = format!("{name}: expected at most {most}, got {seen}");
                 Err(StepError::differs(text, vec![Row::new(name, format!("at most {most}"), seen)]))
             })
             .checked(manifest, |manifest: &Manifest, _: ProcessRef, _: usize, call: CallText| wanted(manifest, &call.0)),
     ]
 }
 
-/// The dependencies at which a step counts calls that were only tried.
+/// Returns the dependencies for which a step counts attempted calls.
 pub(super) fn counted_at(
     manifest: &Manifest,
     phrase: &str,
@@ -89,7 +93,7 @@ pub(super) fn counted_at(
     tried_at(manifest, &stages)
 }
 
-/// The dependencies at which a total counts calls that were only tried.
+/// Returns the dependencies for which a total counts attempted calls.
 pub(super) fn counted_by_total(manifest: &Manifest, total: &str) -> Vec<DependencyName> {
     tried_at(manifest, &stages_of_total(manifest, total))
 }
@@ -112,7 +116,7 @@ fn tried_at(manifest: &Manifest, stages: &[StageName]) -> Vec<DependencyName> {
     stages.iter().filter_map(tried).collect()
 }
 
-/// The calls that a step means.
+/// Parses and validates the call pattern of a step.
 fn wanted(manifest: &Manifest, text: &str) -> Result<Wanted, StepError> {
     let text = match text.split_once(" of ") {
         Some((action, queue)) if SQS.actions().contains(&action) => format!("{action} {queue}"),
@@ -136,22 +140,22 @@ async fn made(
         && let Some(meant) = rehearsal.respelt(&process.role, process.instance, &wanted)
     {
         let role = &process.role;
-        let text = format!("the {role} never called \"{wanted}\", and it called \"{meant}\"");
+        let text = format!("the {role} never called \"{wanted}\", but it did call \"{meant}\"");
         return Err(StepError::invalid(text).with_help(format!(
-            "did you mean \"{meant}\"? If they are two calls, write more of the one that is meant"
+            "did you mean \"{meant}\"? If these are different calls, use a more specific pattern"
         )));
     }
     Ok((wanted, at))
 }
 
-/// No call at all proves nothing of how few there were.
+/// Returns the inconclusive result for a pattern that matched no call.
 async fn none(world: &mut ScenarioWorld, process: &ProcessRef, shape: &Wanted) -> StepResult {
     let rehearsal = world.running().await?;
     let told = rehearsal.no_call_like(&process.role, process.instance, shape);
     Err(StepError::unproven(told))
 }
 
-/// The most moments, in microseconds and in their order, within one second.
+/// Returns the most timestamps in any one-second window. `at` is sorted and in microseconds.
 fn busiest(at: &[u64]) -> usize {
     let mut first = 0;
     let windows = at.iter().enumerate().map(|(last, now)| {

@@ -1,5 +1,4 @@
-//! How the client behaves: it gives up, tries again, asks several times at once, or
-//! means something else under the same key.
+//! Client behavior: timeouts, retries, concurrent submissions and reused idempotency keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,27 +17,27 @@ use super::fault::{arm, check_code, fault_step};
 use super::parameters::HowOften;
 use super::{Messages, ScenarioWorld, Step, StepResult, demand};
 
-/// How long a client waits before it tries again.
+/// The delay between a client's retries.
 const BETWEEN_TRIES: Duration = Duration::from_millis(50);
 
 pub(super) fn faults(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         phrase("loses its request")
-            .doc("The submission never arrives; the client loses the connection.")
+            .doc("Drops the submission before it reaches the system and closes the connection.")
             .example("Given the client loses its request when it submits M1 once")
             .read_and_run(manifest, at_submission(|()| Effect::LoseRequest), arm),
         phrase("loses the reply")
             .doc(
-                "The submission takes effect; the client loses the connection and is told nothing.",
+                "Lets the submission take effect, then closes the connection without a response.",
             )
             .example("Given the client loses the reply when it submits M1 once")
             .read_and_run(manifest, at_submission(|()| Effect::LoseReply), arm),
         phrase("sends a duplicate request")
-            .doc("The network repeats the submission.")
+            .doc("Delivers the submission to the system twice.")
             .example("Given the client sends a duplicate request when it submits M1 once")
             .read_and_run(manifest, at_submission(|()| Effect::Duplicate), arm),
         phrase("gets error {word}")
-            .doc("Something between client and system answers in its place.")
+            .doc("Responds with this HTTP status instead of forwarding the submission, as a gateway might.")
             .example("Given the client gets error 503 when it submits M1 once")
             .read_and_run(manifest, at_submission(Effect::Answer), arm),
     ]
@@ -49,7 +48,7 @@ fn phrase(effect: &str) -> Phrase {
     fault_step("the client", effect, "when it submits {target}").a_fault()
 }
 
-/// Reads a [`phrase`] whose effect is made of its `Own` value.
+/// Returns the parser for a [`phrase`]. `effect` builds the effect from the step's own parameter.
 fn at_submission<Own>(
     effect: fn(Own) -> Effect,
 ) -> impl Fn(&Manifest, Own, Whose, HowOften) -> Result<Fault, StepError> + Clone {
@@ -66,27 +65,28 @@ pub(super) fn submissions() -> Vec<Step> {
     vec![
         Phrase::given("the client gives up after {duration}")
             .alias("the client times out after {duration}")
-            .doc("How long the client waits for an answer to a submission.")
+            .doc("Sets how long the client waits for the response to a submission.")
             .example("Given the client gives up after 500 ms")
             .run(async |world: &mut ScenarioWorld, patience: Duration| {
-                world.plan("the client's patience")?.wait_at_most(patience);
+                world.plan("the client timeout")?.wait_at_most(patience);
                 Ok(())
             }),
         Phrase::when("the client submits {messages} and gets no response")
             .submission()
-            .doc("The client submits; the step fails if it is answered.")
+            .doc("Submits the messages and fails if the client gets a response.")
             .example("When the client submits M1 and gets no response")
             .run(async |world: &mut ScenarioWorld, messages: Messages| {
                 for message in &messages {
                     let answer = submit(world, message).await?;
-                    demand(answer.status.is_none(), || format!("the client was answered: {}", answer.said))?;
+                    demand(answer.status.is_none(), || format!("expected no response, got {}", answer.said))?;
                 }
                 Ok(())
             }),
         Phrase::when("the client submits {messages} again")
             .submission()
             .alias("the client resubmits {messages}")
-            .doc("The client submits once more under the same key, and must be told a job.")
+            .doc("Submits the messages again with the same idempotency keys. Each response must \
+             contain a job ID.")
             .example("When the client submits M1 again")
             .run(async |world: &mut ScenarioWorld, messages: Messages| {
                 for message in &messages {
@@ -97,10 +97,10 @@ pub(super) fn submissions() -> Vec<Step> {
             }),
         Phrase::when("the client submits {message} until it gets a job ID")
             .submission()
-            .doc("The client tries again under the same key for as long as it takes.")
+            .doc("Retries the submission with the same idempotency key until a response contains a job ID.")
             .example("When the client submits M1 until it gets a job ID")
             .run(async |world: &mut ScenarioWorld, message: MessageName| {
-                // The limit of the step ends it at the latest.
+                // The step timeout bounds this loop.
                 while submit(world, &message).await?.job.is_none() {
                     tokio::time::sleep(BETWEEN_TRIES).await;
                 }
@@ -109,7 +109,7 @@ pub(super) fn submissions() -> Vec<Step> {
         Phrase::when("the client submits {message} {int} times at once")
             .submission()
             .alias("the client submits {message} {int} times concurrently")
-            .doc("So many submissions under one key, at the same moment.")
+            .doc("Sends N concurrent submissions with the same idempotency key.")
             .example("When the client submits M1 20 times at once")
             .run(async |world: &mut ScenarioWorld, message: MessageName, times: usize| {
                 world.check_declared([&message])?;
@@ -119,14 +119,15 @@ pub(super) fn submissions() -> Vec<Step> {
             }),
         Phrase::when("the client submits {message} with its JSON fields reordered")
             .submission()
-            .doc("The same JSON under the same key, its members in the opposite order and with other white space.")
+            .doc("Submits the same JSON with the same idempotency key, but with reversed field order \
+             and different whitespace.")
             .example("When the client submits M1 with its JSON fields reordered")
             .run(async |world: &mut ScenarioWorld, message: MessageName| {
                 post(world, Posting { reversed: true, ..Posting::of(&message) }).await
             }),
         Phrase::when("the client submits {message} with the idempotency key of {message}")
             .submission()
-            .doc("The content of one message under the key of another.")
+            .doc("Submits the content of the first message with the idempotency key of the second.")
             .example("When the client submits M2 with the idempotency key of M1")
             .run(async |world: &mut ScenarioWorld, message: MessageName, key: MessageName| {
                 post(world, Posting { key, ..Posting::of(&message) }).await
@@ -137,50 +138,53 @@ pub(super) fn submissions() -> Vec<Step> {
 pub(super) fn answers() -> Vec<Step> {
     vec![
         Phrase::then("every response has the same job ID")
-            .doc("The client's last question was answered, and every answer that named a job named the same one: also the job that it was told before.")
+            .doc("Checks that the responses to the last client step contain at least one job ID, and \
+             that all of their job IDs are equal.")
             .example("Then every response has the same job ID")
             .run(async |world: &mut ScenarioWorld| {
                 let answers = world.client_answers()?.iter();
                 let mut jobs: Vec<&String> = answers.filter_map(|answer| answer.job.as_ref()).collect();
                 jobs.dedup();
-                demand(!jobs.is_empty(), || "no answer named a job".to_owned())?;
-                demand(jobs.len() == 1, || format!("the answers named several jobs: {jobs:?}"))
+                demand(!jobs.is_empty(), || "no response contained a job ID".to_owned())?;
+                demand(jobs.len() == 1, || format!("the responses contained different job IDs: {jobs:?}"))
             }),
         Phrase::then("the response has the job ID of {message}")
-            .doc("The client's last answer named the job that this message already was.")
+            .doc("Checks that the client's last response contains the job ID that this message \
+             already had.")
             .example("Then the response has the job ID of M1")
             .run(async |world: &mut ScenarioWorld, message: MessageName| {
                 let told = world.client_answers()?.last().and_then(|answer| answer.job.clone());
                 let known = world.running().await?.job_of(&message);
-                demand(told.is_some() && told == known, || format!("the client was told {told:?}; {message} is {known:?}"))
+                demand(told.is_some() && told == known, || format!("the response has job ID {told:?}, but {message} has {known:?}"))
             }),
         Phrase::then("the response status is {int}")
-            .doc("Every answer to the client's last question had this status code.")
+            .doc("Checks the HTTP status of every response to the last client step.")
             .example("Then the response status is 422")
             .run(async |world: &mut ScenarioWorld, expected: i64| {
                 world.client_answers()?.iter().try_for_each(|answer| {
                     let fits = answer.status.map(i64::from) == Some(expected);
-                    demand(fits, || format!("expected {expected}; the answer was {}", answer.said))
+                    demand(fits, || format!("expected status {expected}, got {}", answer.said))
                 })
             }),
         Phrase::then("no response was a server error")
-            .doc("The system answered no request of the client with a status code of 500 or above, be it a submission or a question, in the whole scenario so far; and each submission of the client's last step was answered. If the client asked nothing, the scenario is unproven.")
+            .doc("Checks that no client request in the scenario so far got a status of 500 or above, \
+             and that every submission in the last client step got a response. If the client \
+             sent no requests, the scenario is inconclusive.")
             .example("Then no response was a server error")
             .run(async |world: &mut ScenarioWorld| {
                 for answer in world.client_answers().unwrap_or_default() {
                     let fits = answer.status.is_some_and(|status| status < 500);
-                    demand(fits, || format!("an answer was {}", answer.said))?;
+                    demand(fits, || format!("expected a status below 500, got {}", answer.said))?;
                 }
                 let Some(errors) = world.running().await?.history().read(server_errors) else {
-                    return Err(StepError::unproven("the client asked nothing, so no answer was a server error"));
+                    return Err(StepError::unproven("the client sent no requests, so there are no responses to check"));
                 };
-                demand(errors.is_empty(), || format!("the response status is {}", errors.join(", ")))
+                demand(errors.is_empty(), || format!("the client got server errors: {}", errors.join(", ")))
             }),
     ]
 }
 
-/// The client's requests that the system answered with a server error; none: there was no
-/// request.
+/// Returns the server errors that the client received, or `None` if it sent no requests.
 fn server_errors(entries: &[Entry]) -> Option<Vec<String>> {
     let mut asked: BTreeMap<CallId, u64> = BTreeMap::new();
     let mut errors = Vec::new();

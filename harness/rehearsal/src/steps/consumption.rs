@@ -1,4 +1,4 @@
-//! Who is in hand together, what consumers may do over time, and what no longer happens.
+//! Steps for consumption modes, barriers, stage counts and messages in flight.
 
 use std::sync::Arc;
 
@@ -14,23 +14,25 @@ use super::figure::Figure;
 use super::parameters::HowOften;
 use super::{Messages, ScenarioWorld, Step, StepResult, demand};
 
-/// So many messages can wait for each other: it takes a fault for each pair.
+/// The most messages in one barrier. A barrier needs a fault for each pair of messages.
 const TOGETHER: usize = 100;
 
-/// Modes of consumption, and barriers that bring messages into one hand.
+/// Returns the steps for consumption modes and barriers.
 pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         Phrase::given("consumption is expected to stop")
-            .doc("Without this a stop of consumption ends the rehearsal at once as failed.")
+            .doc("Allows the system to stop consuming. Without this step, the scenario fails as soon \
+             as consumption stops.")
             .example("Given consumption is expected to stop")
             .run(async |world: &mut ScenarioWorld| {
-                world.plan("what is expected of consumption")?.expect_stop();
+                world.plan("whether consumption may stop")?.expect_stop();
                 Ok(())
             }),
         Phrase::given("{message} waits at {stage} until {messages} has/have reached {stage}")
             .a_fault()
             .also(StepKind::When)
-            .doc("A barrier for several: the process that passes the stage with the message waits there until each of the others got that far.")
+            .doc("Holds the process that reaches the stage with this message until all the other \
+             messages have reached the second stage.")
             .example("Given M3 waits at processing until M1 and M2 have reached processing")
             .run(async |world: &mut ScenarioWorld, message: MessageName, at: StageName, others: Messages, passed: StageName| {
                 others.iter().try_for_each(|other| wait(world, &message, &at, other, &passed))
@@ -38,7 +40,8 @@ pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
         Phrase::given("{messages} wait for each other at {stage}")
             .a_fault()
             .also(StepKind::When)
-            .doc("A barrier: each waits at the stage until all of them got there, and so they are in hand together. Of a hundred messages at most.")
+            .doc("Holds each message at the stage until all of them have reached it, so that they \
+             are in flight together. Supports up to 100 messages.")
             .example("Given M1 to M5 wait for each other at processing")
             .run(async |world: &mut ScenarioWorld, messages: Messages, at: StageName| {
                 for message in &messages {
@@ -50,19 +53,19 @@ pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
             })
             .checked(manifest, |_: &Manifest, messages: Messages, _: StageName| check_together(messages.len())),
         Phrase::when("consumption becomes {string}")
-            .doc("Waits until the system says that consumption is in this mode.")
+            .doc("Waits until the system reports this consumption mode.")
             .example("When consumption becomes \"paused\"")
             .run(async |world: &mut ScenarioWorld, mode: String| {
                 world.say(&format!("waiting until consumption is {mode}"));
                 world.running().await?.mode_becomes(&mode).await.map_err(StepError::broken)
             }),
         Phrase::then("consumption is {string}")
-            .doc("Once everything is quiet, the system says that consumption is in this mode.")
+            .doc("Waits until the system is idle, then checks the consumption mode that it reports.")
             .example("Then consumption is \"stopped\"")
             .run(async |world: &mut ScenarioWorld, expected: String| {
                 let seen = world.at_rest().await?.mode().await.map_err(StepError::broken)?;
                 let seen = seen.unwrap_or_else(|| "unknown".to_owned());
-                demand(seen == expected, || format!("consumption is {seen:?}; expected {expected:?}"))
+                demand(seen == expected, || format!("expected consumption to be {expected:?}, got {seen:?}"))
             }),
     ]
 }
@@ -70,15 +73,16 @@ pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
 pub(super) fn counts() -> Vec<Step> {
     vec![
         Phrase::then("{stage} was reached {count} time(s)")
-            .doc("Counts passages of a stage, with whichever message: a figure, or a range like `100 to 110`, `at least 4`, `at most 20`.")
+            .doc("Counts how often any message reached the stage. Accepts a number or a range such \
+             as `100 to 110`, `at least 4` or `at most 20`.")
             .example("Then received was reached at least 4 times")
             .run(async |world: &mut ScenarioWorld, stage: StageName, expected: Figure| {
                 world.at_rest().await?;
                 let passed = world.passages(&stage, None);
-                expected.judge(format!("passages of {stage}"), passed.len()).map_err(|error| error.shown_by(passed))
+                expected.judge(format!("hits of {stage}"), passed.len()).map_err(|error| error.shown_by(passed))
             }),
         Phrase::then("{stage} was reached with {string}")
-            .doc("The stage was passed, and a value captured there is this one.")
+            .doc("Checks that the stage captured this value at least once.")
             .example("Then quarantined was reached with \"attempt limit\"")
             .run(async |world: &mut ScenarioWorld, wanted: StageName, value: String| {
                 world.at_rest().await?;
@@ -86,17 +90,19 @@ pub(super) fn counts() -> Vec<Step> {
                     matches!(event, Event::Stage { stage, captured, .. }
                         if *stage == wanted && captured.values().any(|seen| *seen == value))
                 });
-                demand(!passed.is_empty(), || format!("{wanted} was never passed with {value:?}"))
+                demand(!passed.is_empty(), || format!("{wanted} was never reached with {value:?}"))
             }),
         Phrase::then("nothing happens during the next {int} calls of the {process}")
-            .doc("Waits until the process has made so many further calls; no stage is passed meanwhile, nothing delivered, deleted or performed.")
+            .doc("Waits for N more calls by the process. Checks that in the meantime no stage is \
+             reached, no message is delivered or deleted, and no external request is made.")
             .example("Then nothing happens during the next 20 calls of the worker")
             .run(async |world: &mut ScenarioWorld, calls: usize, role: RoleName| {
                 let happened = world.at_rest().await?.over_calls(&role, calls).await;
-                demand(happened.is_empty(), || format!("something happened: {}", happened.join(", ")))
+                demand(happened.is_empty(), || format!("expected no activity, but observed: {}", happened.join(", ")))
             }),
         Phrase::then("at most {int}% of the last {int} finished messages are {state}")
-            .doc("The share of one end among the latest ends, as witnessed. If no message ended, the scenario is unproven.")
+            .doc("Checks how many of the most recently finished messages are in this terminal state. \
+             If no message finished, the scenario is inconclusive.")
             .example("Then at most 20% of the last 50 finished messages are quarantined")
             .run(share),
     ]
@@ -111,14 +117,14 @@ pub(super) fn in_hand() -> Vec<Step> {
             "the {{process}} had a peak of {{int}} message(s) in flight{when}"
         ))
         .doc(format!(
-            "The most messages that one instance had in hand at once, {doc}: exactly this figure."
+            "Checks the highest number of messages that one instance had in flight at once, {doc}."
         ))
         .example(format!(
             "Then the worker had a peak of 5 messages in flight{example}"
         ))
     };
     vec![
-        phrase("", "", "in the whole rehearsal").run(
+        phrase("", "", "over the whole scenario").run(
             async |world: &mut ScenarioWorld, role: RoleName, most: i64| {
                 world.at_rest().await?;
                 most_in_hand(world, &role, "", (0, u64::MAX), most).await
@@ -127,7 +133,7 @@ pub(super) fn in_hand() -> Vec<Step> {
         phrase(
             BEFORE,
             " before on-trial",
-            "before the stage was first passed",
+            "before the stage was first reached",
         )
         .run(
             async |world: &mut ScenarioWorld, role: RoleName, most: i64, stage: StageName| {
@@ -139,7 +145,7 @@ pub(super) fn in_hand() -> Vec<Step> {
         phrase(
             BETWEEN,
             " between on-trial and trial-over",
-            "from the first passage of the one stage to the first of the other",
+            "between the first hits of the two stages",
         )
         .run(
             async |world: &mut ScenarioWorld,
@@ -156,7 +162,7 @@ pub(super) fn in_hand() -> Vec<Step> {
         phrase(
             AFTER,
             " after trial-over",
-            "since the stage was last passed",
+            "after the stage was last reached",
         )
         .run(
             async |world: &mut ScenarioWorld, role: RoleName, most: i64, stage: StageName| {
@@ -172,13 +178,12 @@ fn check_together(messages: usize) -> StepResult {
     if messages <= TOGETHER {
         return Ok(());
     }
-    let refusal = format!("{messages} messages cannot wait for each other; at most {TOGETHER} can");
-    Err(StepError::invalid(refusal)
-        .with_help("name fewer: each of them is held for each of the others"))
+    let refusal =
+        format!("too many messages in one barrier: got {messages}, the maximum is {TOGETHER}");
+    Err(StepError::invalid(refusal).with_help("use fewer messages"))
 }
 
-/// The process that passes a stage with a message waits there until another message has
-/// passed one, the first time.
+/// Holds `message` the first time it reaches `at`, until `other` has reached a given stage.
 fn wait(
     world: &mut ScenarioWorld,
     message: &MessageName,
@@ -205,21 +210,21 @@ async fn share(world: &mut ScenarioWorld, percent: u64, window: usize, end: Stri
     let latest = &ends[ends.len().saturating_sub(window)..];
     if latest.is_empty() {
         return Err(StepError::unproven(
-            "no message ended, so this is no share of anything",
+            "no message finished, so there is no percentage to check",
         ));
     }
     let all = latest.len();
     let of_it = latest.iter().filter(|(_, ended)| *ended == end).count();
     demand(of_it as u64 * 100 <= percent * all as u64, || {
-        format!("{of_it} of the last {all} messages that ended are {end}")
+        format!("{of_it} of the last {all} finished messages are {end}")
     })
 }
 
-/// The entries at which a stage was passed first and last.
+/// Returns the sequence numbers of the first and last hit of a stage.
 fn first_and_last(world: &ScenarioWorld, stage: &StageName) -> Result<(u64, u64), StepError> {
     let at = world.passages(stage, None);
     let both = at.first().copied().zip(at.last().copied());
-    both.ok_or_else(|| StepError::failed(format!("{stage} was never passed")))
+    both.ok_or_else(|| StepError::failed(format!("{stage} was never reached")))
 }
 
 async fn most_in_hand(
@@ -232,7 +237,7 @@ async fn most_in_hand(
     let rehearsal = world.running().await?;
     let manifest = rehearsal.manifest();
     let most = |entries: &[Entry]| Hands::of(Evidence { manifest, entries }).most(role, from, to);
-    let name = format!("most in hand of the {role}{when}");
+    let name = format!("peak of messages in flight in the {role}{when}");
     Figure::exactly(expected).judge(name, rehearsal.history().read(most))
 }
 
@@ -244,6 +249,6 @@ mod tests {
     fn too_many_cannot_wait_for_each_other() {
         assert!(check_together(100).is_ok());
         let refusal = check_together(101).unwrap_err().to_string();
-        assert!(refusal.contains("at most 100 can"), "{refusal}");
+        assert!(refusal.contains("the maximum is 100"), "{refusal}");
     }
 }

@@ -1,5 +1,4 @@
-//! What is durable at the end, as exploring compares it: counterexamples are written in
-//! these phrases.
+//! Steps that compare the final durable state. `rehearse explore` uses them in counterexamples.
 
 use std::sync::Arc;
 
@@ -9,22 +8,37 @@ use rehearsal_manifest::Manifest;
 use super::{ScenarioWorld, Step, StepResult};
 use crate::durability::{Durability, NOTHING};
 
-/// Where sequences begin: as in rehearsals of an exploration.
+/// The first value of database sequences, the same as in `rehearse explore`.
 const LARGE: i64 = 700_000;
 
 pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         Phrase::given("database sequences start at a high offset")
-            .doc("Sequences of every database begin at 700,000, so that no small number in a row is taken for an id.")
+            .doc(
+                "Starts all database sequences at 700,000, so that a small number in a row is not \
+             mistaken for an ID.",
+            )
             .example("Given database sequences start at a high offset")
             .run(async |world: &mut ScenarioWorld| {
-                world.plan("where sequences begin")?.survey(LARGE);
+                world.plan("the start of database sequences")?.survey(LARGE);
                 Ok(())
             }),
         Phrase::then("the durable state is")
-            .doc("Compares what is durable once everything is quiet and `limits.linger` is over: all rows of a table that name a message (`| table parcels | {\"id\":\"<M1>\"} |`, the columns that stand there; `\"<any>\"` is anything but null) or simply all of them (`| whole table accounts | {\"balance\":90} |`), all writes of a service (`| service partner | POST /labels of M1 |`), and how many messages a queue holds (`| queue queue/jobs | 0 |`). Where there should be none, write `nothing`.")
+            .doc(
+                "Compares the durable state after the system is idle and `limits.observe` has \
+             passed. `| table parcels | {\"id\":\"<M1>\"} |` compares the listed columns of all \
+             rows that refer to a message, and `\"<any>\"` matches any value except null. `| \
+             whole table accounts | {\"balance\":90} |` compares all rows. `| service partner | \
+             POST /labels of M1 |` compares the writes to a service. `| queue queue/jobs | 0 |` \
+             compares the number of messages in a queue. Write `nothing` to expect no rows or \
+             writes.",
+            )
             .example("Then the durable state is")
-            .read_and_run(manifest, |manifest: &Manifest, table: Option<Table>| read(manifest, table.as_ref()), compare),
+            .read_and_run(
+                manifest,
+                |manifest: &Manifest, table: Option<Table>| read(manifest, table.as_ref()),
+                compare,
+            ),
     ]
 }
 
@@ -40,15 +54,15 @@ async fn compare(world: &mut ScenarioWorld, expected: Vec<Durability>) -> StepRe
     if rows.iter().all(Row::agrees) {
         return Ok(());
     }
-    Err(StepError::differs("something else is durable", rows))
+    Err(StepError::differs("the durable state differs", rows))
 }
 
-/// The places of a table, each with all that should be there.
+/// Parses the step's table into one expectation for each store.
 fn read(manifest: &Manifest, table: Option<&Table>) -> Result<Vec<Durability>, Vec<Objection>> {
     let pairs = table.and_then(Table::pairs);
     let Some(pairs) = pairs.filter(|pairs| !pairs.is_empty()) else {
-        let missing = StepError::invalid("a table of two columns belongs below this step")
-            .with_help("write what is durable where: `| queue queue/jobs | 0 |`");
+        let missing = StepError::invalid("this step requires a table with two columns")
+            .with_help("add a row for each expectation, such as `| queue queue/jobs | 0 |`");
         return Err(missing.into());
     };
     let mut places: Vec<Durability> = Vec::new();

@@ -1,5 +1,4 @@
-//! Faults at stages: signals to the process, and interference with the very call that
-//! the stage is bound to.
+//! Faults at stages: signals to the process, and changes to the call that the stage matches.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,62 +15,66 @@ use rehearsal_manifest::{Binding, Manifest, Pattern, nearest};
 use super::parameters::HowOften;
 use super::{ScenarioWorld, Step, StepResult};
 
-/// Whom a phrase begins with.
+/// The subjects that a fault step can start with.
 pub(super) const PROCESS: &str = "the {process}";
 pub(super) const CHILD: &str = "a child of the {process}";
 
-/// What stands after the effect in every phrase about a stage.
+/// The location in a step that injects a fault at a stage.
 const WHERE: &str = "at {stage} of {target}";
 
 const KILLED: &str = "is killed";
 
 pub(super) const KILL: Effect = Effect::Signal(Signal::SIGKILL);
 
-/// One phrase for each thing that can be done to a process at a stage.
+/// Returns one step for each effect that can be injected at a stage.
 pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         phrase(PROCESS, KILLED)
             .alias("the {process} is killed while {stage} {target}")
             .alias("the {process} crashes while {stage} {target}")
             .known_as("crashes crash dies die sigkill kill oom after before while during when")
-            .doc("SIGKILL hits the process that passes the stage with the message. It is started again.")
+            .doc("Sends SIGKILL to the process when it reaches the stage with the message. The \
+             harness restarts it.")
             .example("Given the worker is killed at processing of M3 every time")
             .read_and_run(manifest, at_stage(|()| KILL), arm),
         phrase(PROCESS, "gets/receives {signal}")
             .known_as("receives receive sent while during when after before")
-            .doc("The process that passes the stage gets a signal there. After SIGSTOP it stands until it continues.")
+            .doc("Sends the signal to the process when it reaches the stage. After SIGSTOP, it stays \
+             suspended until a step resumes it.")
             .example("Given the worker gets SIGTERM at processing of M3 once")
             .read_and_run(manifest, at_stage(Effect::Signal), arm),
         phrase(PROCESS, "is held")
-            .known_as("pauses waits stands blocked stuck")
-            .doc("The process waits at the stage until a step lets it go on.")
+            .known_as("pauses waits blocked stuck")
+            .doc("Blocks the process at the stage until a step releases it.")
             .example("Given the worker is held at processing of M1 once")
             .read_and_run(manifest, at_stage(|()| Effect::Hold(None)), arm),
         phrase(PROCESS, "loses its request")
             .known_as("dropped drop lost")
-            .doc("The call that the stage is bound to never reaches its dependency; the process loses the connection.")
+            .doc("Drops the stage's call before it reaches the dependency and closes the connection.")
             .example("Given the worker loses its request at deleted of M1 the first 3 times")
             .read_and_run(manifest, at_stage(|()| Effect::LoseRequest), arm),
         phrase(PROCESS, "loses the reply")
             .known_as("dropped drop lost response answer")
-            .doc("The call that the stage is bound to takes effect; the process loses the connection and never learns of it.")
+            .doc("Lets the stage's call take effect, then closes the connection without a reply.")
             .example("Given the worker loses the reply at committed of M1 once")
             .read_and_run(manifest, at_stage(|()| Effect::LoseReply), arm),
         phrase(PROCESS, "gets error {word}")
-            .doc("The call never reaches its dependency; the process gets an error: a status code, an error of SQS by name, or an SQLSTATE.")
+            .doc("Replies with an error instead of forwarding the stage's call. The error is an HTTP \
+             status, an SQS error name or an SQLSTATE.")
             .example("Given the worker gets error InternalError at deleted of any message every time")
             .read_and_run(manifest, at_stage(Effect::Answer), arm),
         phrase(PROCESS, "is delayed by {duration}")
             .known_as("slow slower late latency")
-            .doc("The call that the stage is bound to reaches its dependency so much later.")
+            .doc("Delays the stage's call by the duration.")
             .example("Given the api is delayed by 2s at submitted of M1 once")
             .read_and_run(manifest, at_stage(Effect::Delay), arm),
         phrase(PROCESS, "sends a duplicate request")
-            .doc("The network repeats the call: its dependency gets it twice. Not for databases.")
+            .doc("Delivers the stage's call to the dependency twice. Not supported for databases.")
             .example("Given the publisher sends a duplicate request at accepted of each message once")
             .read_and_run(manifest, at_stage(|()| Effect::Duplicate), arm),
         phrase(PROCESS, "has its batch entry rejected with {word}")
-            .doc("One entry of a batch never reaches the queue and is reported as failed; the others are taken.")
+            .doc("Removes the message's entry from a batch and reports it as failed. The other \
+             entries reach the queue.")
             .example("Given the publisher has its batch entry rejected with InternalError at accepted of M3 once")
             .read_and_run(manifest, at_stage(Effect::RefuseEntry), arm),
     ]
@@ -79,47 +82,81 @@ pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
 
 pub(super) fn others(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        Phrase::given("the {process} is held at {stage} of {message} until {message} has reached {stage}")
-            .also(StepKind::When)
-            .doc("A barrier: the process waits at the stage until another message (or the same, by another process) got that far. Where it did so already, nobody waits; of the same message at a stage of the same process only what comes later counts.")
-            .example("Given the worker-1 is held at processing of M1 until M2 has reached committed")
-            .read_and_run(manifest, held, async |world: &mut ScenarioWorld, (fault, awaited)| {
+        Phrase::given(
+            "the {process} is held at {stage} of {message} until {message} has reached {stage}",
+        )
+        .also(StepKind::When)
+        .doc(
+            "Blocks the process at the first stage until the second message has reached the \
+             second stage. Does not block if that has already happened. If the messages are the \
+             same and the process has both stages, only a later hit counts.",
+        )
+        .example("Given the worker-1 is held at processing of M1 until M2 has reached committed")
+        .read_and_run(
+            manifest,
+            held,
+            async |world: &mut ScenarioWorld, (fault, awaited)| {
                 world.check_declared([&awaited])?;
                 world.arm(fault)
-            }),
+            },
+        ),
         Phrase::given("the visibility timeout of {target} expires at {stage} {times}")
             .alias("the visibility timeout of {target} expires {times} at {stage}")
             .alias("the visibility timeout of {target} expires at {stage}")
             .also(StepKind::When)
-            .doc("The queue hands the message out again although its receiver has it in hand, as standard queues may.")
+            .doc(
+                "Makes the queue redeliver the message while it is still in flight, as a standard \
+             queue may.",
+            )
             .example("Given the visibility timeout of M1 expires at processing once")
             .read_and_run(manifest, reappears, arm),
         Phrase::given("the {process} is killed at {int} of its first {int} stages")
-            .doc("SIGKILL hits the process at so many passages of any of its stages, chosen by the scenario's seed.")
+            .doc(
+                "Sends SIGKILL at N of the process's first M stage hits, chosen using the \
+             scenario's seed.",
+            )
             .example("Given the publisher is killed at 10 of its first 100 stages")
-            .run(async |world: &mut ScenarioWorld, role: RoleName, count: u64, among: u64| {
-                let numbers = world.choose(count, among)?;
-                check_passes(world.manifest(), &role)?;
-                world.arm(Fault::new(KILL, Point::AnyStage { role }, Whose::Any, Times::Among(numbers)))
-            })
-            .checked(manifest, |manifest: &Manifest, role: RoleName, _: u64, _: u64| check_passes(manifest, &role)),
+            .run(
+                async |world: &mut ScenarioWorld, role: RoleName, count: u64, among: u64| {
+                    let numbers = world.choose(count, among)?;
+                    check_passes(world.manifest(), &role)?;
+                    world.arm(Fault::new(
+                        KILL,
+                        Point::AnyStage { role },
+                        Whose::Any,
+                        Times::Among(numbers),
+                    ))
+                },
+            )
+            .checked(
+                manifest,
+                |manifest: &Manifest, role: RoleName, _: u64, _: u64| check_passes(manifest, &role),
+            ),
         Phrase::when("the held {process} resumes")
             .alias("the held {process} is released")
             .of_a_fault()
-            .doc("Waits until some process of the role is held at a stage, and lets every one that is go on. If none ever is, the scenario is unproven.")
+            .doc(
+                "Waits until an instance of the process is held at a stage, then releases all held \
+             instances. If none is ever held, the scenario is inconclusive.",
+            )
             .example("When the held worker resumes")
             .run(async |world: &mut ScenarioWorld, role: RoleName| {
                 let within = world.patience();
                 let rehearsal = world.running().await?;
-                if tokio::time::timeout(within, rehearsal.somebody_held(&role)).await.is_err() {
-                    return Err(StepError::unproven(format!("no {role} was held at a stage within {within:?}")));
+                if tokio::time::timeout(within, rehearsal.somebody_held(&role))
+                    .await
+                    .is_err()
+                {
+                    return Err(StepError::unproven(format!(
+                        "no {role} was held at a stage within {within:?}"
+                    )));
                 }
                 rehearsal.let_go(&role);
                 Ok(())
             }),
         Phrase::when("all faults are cleared")
             .of_a_fault()
-            .doc("Takes back every fault that was armed.")
+            .doc("Disarms all faults.")
             .example("When all faults are cleared")
             .run(async |world: &mut ScenarioWorld| {
                 world.running().await?.disarm_all();
@@ -127,7 +164,11 @@ pub(super) fn others(manifest: &Arc<Manifest>) -> Vec<Step> {
             }),
         phrase(CHILD, KILLED)
             .known_as("prefork fork subprocess")
-            .doc("SIGKILL hits only the child process that passes the stage, as an out-of-memory kill hits a prefork pool. If the main process passes it, the scenario is unproven.")
+            .doc(
+                "Sends SIGKILL only to the child process that reaches the stage, like an \
+             out-of-memory kill in a prefork pool. If the main process reaches the stage \
+             instead, the scenario is inconclusive.",
+            )
             .example("Given a child of the worker is killed at processing of M3 once")
             .read_and_run(manifest, at_stage(|()| Effect::KillChild), arm),
     ]
@@ -158,7 +199,7 @@ pub(super) async fn arm(world: &mut ScenarioWorld, fault: Fault) -> StepResult {
     world.arm(fault)
 }
 
-/// Reads a [`phrase`] whose effect is made of its `Own` value.
+/// Returns the parser for a [`phrase`]. `effect` builds the effect from the step's own parameter.
 fn at_stage<Own>(
     effect: fn(Own) -> Effect,
 ) -> impl Fn(&Manifest, ProcessRef, Own, StageName, Whose, HowOften) -> Result<Fault, StepError> + Clone
@@ -166,14 +207,14 @@ fn at_stage<Own>(
     move |manifest, process, own, stage, whose, often| {
         let effect = effect(own);
         if effect == Effect::Delay(Duration::ZERO) {
-            return Err(StepError::invalid("a delay of nothing delays nothing"));
+            return Err(StepError::invalid("the delay must be greater than zero"));
         }
         let point = point(manifest, process, stage)?;
         suitable(manifest, often.fault(effect, point, whose))
     }
 }
 
-/// The hold, and the message that it waits for.
+/// Returns the fault that holds the process, and the message that it waits for.
 fn held(
     manifest: &Manifest,
     process: ProcessRef,
@@ -182,8 +223,8 @@ fn held(
     awaited: MessageName,
     stage: StageName,
 ) -> Result<(Fault, MessageName), StepError> {
-    // Who is held may have got so far with the same message itself, on its way here: another
-    // process has to.
+    // The held process may already have reached the awaited stage with this message. In that case,
+    // only a later hit by another instance counts.
     let own = awaited == of && manifest.stages[&stage].roles.contains(&process.role);
     let effect = Effect::Hold(Some(Until {
         message: awaited.clone(),
@@ -207,7 +248,7 @@ fn reappears(
     )
 }
 
-/// The stage, passed by this process.
+/// Returns the fault location for a stage, after checking that the process has that stage.
 pub(crate) fn point(
     manifest: &Manifest,
     process: ProcessRef,
@@ -230,7 +271,7 @@ pub(crate) fn point(
             None => format!("did you mean the {}?", owners.join(" or the ")),
         };
         return Err(StepError::invalid(format!(
-            "`{stage}` is a stage of the {}, not of the {}",
+            "stage `{stage}` belongs to the {}, not the {}",
             owners.join(" and the "),
             role
         ))
@@ -247,10 +288,10 @@ fn check_passes(manifest: &Manifest, role: &RoleName) -> StepResult {
     if passes {
         return Ok(());
     }
-    Err(StepError::invalid(format!("the {role} passes no stage")))
+    Err(StepError::invalid(format!("the {role} has no stages")))
 }
 
-/// A fault that suits the call that its stage is bound to.
+/// Returns the fault if its stage supports it.
 pub(crate) fn suitable(manifest: &Manifest, fault: Fault) -> Result<Fault, StepError> {
     if let Point::Stage { stage, .. } = &fault.scope.point {
         check_effect(manifest, stage, &fault.effect)?;
@@ -260,15 +301,17 @@ pub(crate) fn suitable(manifest: &Manifest, fault: Fault) -> Result<Fault, StepE
         let step = manifest.limits.step;
         if delay >= step {
             return Err(StepError::invalid(format!(
-                "a delay of {delay:?} outlasts every step, each of which may take {step:?} (`limits.step`)"
+                "a delay of {delay:?} exceeds the step timeout of {step:?} (`limits.step`)"
             ))
-            .with_help("for a call that never arrives: `loses its request`, or an outage"));
+            .with_help(
+                "to simulate a call that never arrives, use `loses its request` or an outage",
+            ));
         }
     }
     Ok(fault)
 }
 
-/// A fault that could never land where it is declared is refused.
+/// Rejects a fault that could never trigger at its stage.
 fn check_reach(manifest: &Manifest, name: &StageName, fault: &Fault) -> StepResult {
     let stage = &manifest.stages[name];
     if stage.is_nobodys() && fault.scope.whose != Whose::Any {
@@ -280,23 +323,24 @@ fn check_reach(manifest: &Manifest, name: &StageName, fault: &Fault) -> StepResu
     );
     if too_early && stage.is_at_receive(Side::After) {
         return Err(StepError::invalid(format!(
-            "a {} can never be at `{name}`: what is received is known with the reply only",
+            "cannot inject `{}` at `{name}`: the message is not known until the receive returns",
             fault.effect
         ))
         .with_help(
-            "write `loses the reply`, or for every receive an outage of the queue with | only | ReceiveMessage |",
+            "use `loses the reply`, or affect all receives with a queue outage and `| only | \
+             ReceiveMessage |`",
         ));
     }
     Ok(())
 }
 
-/// A stage that is passed with no message is none of a message.
+/// Returns the error for a step that names a message at a global stage.
 pub(super) fn of_nobody(stage: &StageName) -> StepError {
-    StepError::invalid(format!("`{stage}` is passed with no message"))
-        .with_help("write `of any message`, or name a stage that a message passes")
+    StepError::invalid(format!("stage `{stage}` is not associated with a message"))
+        .with_help("use `of any message`, or choose a stage that messages reach")
 }
 
-/// What can be done to a call depends on what it is.
+/// Checks that the stage's call supports the effect.
 fn check_effect(manifest: &Manifest, stage: &StageName, effect: &Effect) -> StepResult {
     if effect.side().is_none() {
         return Ok(());
@@ -308,7 +352,7 @@ fn check_effect(manifest: &Manifest, stage: &StageName, effect: &Effect) -> Step
     } = &manifest.stages[stage].binding
     else {
         return Err(StepError::invalid(format!(
-            "`{stage}` is announced by the process; there is no call that could be interfered with"
+            "this fault requires a network call, but stage `{stage}` is a checkpoint"
         )));
     };
     if *effect == Effect::Duplicate {
@@ -333,15 +377,15 @@ pub(super) fn objected(objection: Objection) -> StepError {
 fn check_call(manifest: &Manifest, dependency: &DependencyName, effect: &Effect) -> StepResult {
     let protocol = manifest.protocol_of(dependency);
     match effect {
-        Effect::RefuseEntry(_) if !protocol.can(Ability::RefuseEntry) => {
-            Err(StepError::invalid("only calls to a queue have entries"))
-        }
+        Effect::RefuseEntry(_) if !protocol.can(Ability::RefuseEntry) => Err(StepError::invalid(
+            "only calls to a queue have batch entries",
+        )),
         Effect::Answer(code) | Effect::RefuseEntry(code) => check_code(protocol, code),
         _ => Ok(()),
     }
 }
 
-/// Whether a dependency of this protocol knows such an error.
+/// Checks that `code` is a valid error in the protocol.
 pub(super) fn check_code(protocol: &'static dyn Protocol, code: &str) -> StepResult {
     let checked = protocol.check_error(code);
     checked.map_err(|what| StepError::invalid(format!("`{code}` is {what}")))

@@ -1,11 +1,11 @@
-//! What a figure may be expected to be: a number or a range.
+//! The `{count}` parameter: an expected number or range.
 
 use std::fmt;
 use std::str::FromStr;
 
 use rehearsal_gherkin::{Row, StepError};
 
-/// An expected figure: `4`, `10 to 20`, `at most 20`, `at least 10`.
+/// An expected count, such as `4`, `10 to 20`, `at most 20` or `at least 10`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Figure {
     least: i64,
@@ -13,47 +13,45 @@ pub(super) struct Figure {
 }
 
 impl Figure {
-    /// This number and no other.
     pub(super) const fn exactly(figure: i64) -> Self {
         let (least, most) = (figure, figure);
         Self { least, most }
     }
 
-    /// Whether a figure in it may be this one.
     pub(super) fn includes(self, seen: i64) -> bool {
         (self.least..=self.most).contains(&seen)
     }
 
-    /// Whether it is this very number.
+    /// Returns whether this is the only accepted value.
     pub(super) fn includes_only(self, seen: i64) -> bool {
         self.least == seen && self.most == seen
     }
 
-    /// Whether what was seen is as expected.
+    /// Returns an error that mentions `name` if the actual value is out of range.
     pub(super) fn judge(self, name: String, seen: impl TryInto<i64>) -> Result<(), StepError> {
         let seen = seen.try_into().unwrap_or(i64::MAX);
         if self.includes(seen) {
             return Ok(());
         }
-        let message = format!("{name}: expected {self}, seen {seen}");
+        let message = format!("{name}: expected {self}, got {seen}");
         Err(StepError::differs(
             message,
             vec![Row::new(name, self, seen)],
         ))
     }
 
-    /// Compares; a figure in its range reads as the range itself.
+    /// Returns a comparison row. For a value within a range, both columns show the range.
     pub(super) fn row(self, name: &str, seen: i64) -> Row {
         if (self.least..=self.most).contains(&seen) && self.least != self.most {
-            return Row::new(format!("{name} (seen: {seen})"), self, self);
+            return Row::new(format!("{name} (actual: {seen})"), self, self);
         }
         Row::new(name, self, seen)
     }
 }
 
-/// Neither a number of things nor a range of such numbers.
+/// The error for a string that is not a valid count.
 #[derive(Debug, thiserror::Error)]
-#[error("neither a whole number nor a range")]
+#[error("expected a non-negative integer or a range")]
 pub(super) struct NoFigure;
 
 impl FromStr for Figure {

@@ -1,4 +1,4 @@
-//! What a judgement says of a scenario: evidence, and the lines of the history that show it.
+//! Converts the checker's result into a scenario's evidence, warnings and history excerpt.
 
 use indexmap::IndexMap;
 use rehearsal_checker::history::{Conclusion, Entry};
@@ -6,7 +6,7 @@ use rehearsal_checker::judge::{Finding, Judgement, Rule, Verdict, Violation};
 use rehearsal_checker::timeline;
 use rehearsal_gherkin::{Evidence, Exit, ScenarioOutcome, Warning};
 
-/// How the history records the verdict of the steps.
+/// Converts the verdict of the steps to its form in the history.
 pub(super) fn conclusion(verdict: Exit) -> Conclusion {
     match verdict {
         Exit::Passed => Conclusion::Passed,
@@ -18,7 +18,7 @@ pub(super) fn conclusion(verdict: Exit) -> Conclusion {
     }
 }
 
-/// What the judgement adds to what the steps found.
+/// Returns the checker's findings that the steps have not already reported.
 pub(super) fn evidence_of(judgement: &Judgement, outcome: &ScenarioOutcome) -> Vec<Evidence> {
     let mut evidence: Vec<Evidence> = counted(&judgement.violations)
         .iter()
@@ -42,7 +42,7 @@ pub(super) fn evidence_of(judgement: &Judgement, outcome: &ScenarioOutcome) -> V
         })
         .collect();
     let errors = judgement.errors.iter();
-    // A doubt explains what seems to be broken: it stands first.
+    // Harness errors come first because they may explain the violations.
     let found = |exit, finding: &Finding| {
         Evidence::new(exit, &finding.text)
             .with_finding(finding.kind.id())
@@ -50,7 +50,7 @@ pub(super) fn evidence_of(judgement: &Judgement, outcome: &ScenarioOutcome) -> V
     };
     let errors = errors.map(|error| found(Exit::Broken, error));
     evidence.splice(0..0, errors);
-    // What did not happen proves nothing only if the scenario was played to its end.
+    // A missing event is only significant if the scenario ran to completion.
     if judgement.verdict == Verdict::Unproven && outcome.verdict == Exit::Passed {
         evidence.extend(
             judgement
@@ -59,13 +59,13 @@ pub(super) fn evidence_of(judgement: &Judgement, outcome: &ScenarioOutcome) -> V
                 .map(|reason| found(Exit::Unproven, reason)),
         );
     }
-    // What ended a step may stand in the history too.
+    // The error that ended a step may also be in the history.
     let told = |message: &str| outcome.evidence.iter().any(|one| one.message == message);
     evidence.retain(|one| !told(&one.message));
     once(evidence)
 }
 
-/// What the judgement says that speaks against nobody.
+/// Returns the checker's warnings.
 pub(super) fn warnings_of(judgement: &Judgement) -> Vec<Warning> {
     let warnings = counted(&judgement.warnings).into_iter();
     warnings
@@ -77,8 +77,7 @@ pub(super) fn warnings_of(judgement: &Judgement) -> Vec<Warning> {
         .collect()
 }
 
-/// What is found in the same words is told once, with how often and with all entries that
-/// show it.
+/// Merges evidence with identical messages, keeping a count and all history entries.
 fn once(evidence: Vec<Evidence>) -> Vec<Evidence> {
     let mut told: IndexMap<(Exit, String), (Evidence, usize)> = IndexMap::new();
     for one in evidence {
@@ -99,8 +98,7 @@ fn once(evidence: Vec<Evidence>) -> Vec<Evidence> {
     counted.collect()
 }
 
-/// Rules that are broken in the same words are told once, with how often and with all
-/// entries that show it.
+/// Merges identical violations, keeping a count and all history entries.
 fn counted(violations: &[Violation]) -> Vec<(Violation, usize)> {
     let mut counted: IndexMap<(Rule, &str), (Violation, usize)> = IndexMap::new();
     for violation in violations {
@@ -115,12 +113,12 @@ fn counted(violations: &[Violation]) -> Vec<(Violation, usize)> {
     first_of_each_rule(counted.into_values())
 }
 
-/// A rule may be broken for each of ten thousand messages: the last that is told of it says
-/// how many follow.
+/// Limits the violations per rule, since every message may violate the same one. The last violation
+/// that is kept says how many were omitted.
 fn first_of_each_rule(all: impl Iterator<Item = (Violation, usize)>) -> Vec<(Violation, usize)> {
     const MOST: usize = 20;
     let mut told = Vec::new();
-    // How many there are, and where the last of them stands that is told.
+    // For each rule: the number of violations, and the index of the last one kept.
     let mut of_rule: IndexMap<Rule, (usize, usize)> = IndexMap::new();
     for one in all {
         let (count, last) = of_rule.entry(one.0.rule).or_default();
@@ -133,13 +131,12 @@ fn first_of_each_rule(all: impl Iterator<Item = (Violation, usize)>) -> Vec<(Vio
     for (count, last) in of_rule.into_values().filter(|(count, _)| *count > MOST) {
         let more = count - MOST;
         let text = &mut told[last].0.text;
-        *text = format!("{text}; and {more} more like it, which `rehearse judge` lists");
+        *text = format!("{text}; {more} more omitted (run `rehearse analyze` to list them)");
     }
     told
 }
 
-/// The lines of the history that convict: those that the gravest findings cite, and what
-/// led there.
+/// Returns the history lines that the most severe findings cite, and the events leading up to them.
 pub(super) fn convicting(
     entries: &[Entry],
     outcome: &ScenarioOutcome,
@@ -183,7 +180,7 @@ mod tests {
     #[test]
     fn what_is_found_again_and_again_is_told_once_with_all_its_entries() {
         let trouble = || Event::Trouble {
-            reason: "a seat is lost".to_owned(),
+            reason: "a connection was lost".to_owned(),
         };
         let story = Story::new().shipped("M1").then(trouble()).then(trouble());
         let story = story.quiet().then(trouble());
@@ -192,10 +189,10 @@ mod tests {
         let evidence = evidence_of(&judgement, &outcome);
         let of_trouble: Vec<_> = evidence
             .iter()
-            .filter(|one| one.message.starts_with("a seat is lost"))
+            .filter(|one| one.message.starts_with("a connection was lost"))
             .collect();
         assert_eq!(of_trouble.len(), 1, "{evidence:?}");
-        assert_eq!(of_trouble[0].message, "a seat is lost (3 times)");
+        assert_eq!(of_trouble[0].message, "a connection was lost (3 times)");
         assert_eq!(of_trouble[0].entries.len(), 3);
     }
 

@@ -1,4 +1,5 @@
-//! Signals to single processes: by name, by what they have in hand, or all of a role.
+//! Steps that send signals to all instances of a process, to a named instance, or to the instance
+//! that holds a message.
 
 use nix::sys::signal::Signal;
 use rehearsal_core::ids::{Incarnation, MessageName};
@@ -10,12 +11,14 @@ pub(super) fn pack() -> Vec<Step> {
     vec![
         Phrase::when("the {process} gets/receives {signal}")
             .known_as("receives sent kill signal")
-            .doc("Sends a signal now: to one instance (`worker-2`), or to every instance of the role.")
+            .doc("Sends the signal to one instance (`worker-2`), or to all instances of the process.")
             .example("When the worker-2 gets SIGSTOP")
             .run(send),
         Phrase::when("the {process} is suspended permanently")
             .known_as("stopped forever hangs freezes frozen paused never continues sigstop stuck ever")
-            .doc("Stops every instance, or the one that is named (SIGSTOP), and never lets it go on: what it has in hand becomes visible at once, as at the end of its visibility, and nothing waits for it. Totals are counted while it stands.")
+            .doc("Sends SIGSTOP to one instance, or to all instances of the process, and never \
+             resumes them. Their in-flight messages become visible immediately, and the system \
+             can be idle while they are suspended.")
             .example("When the worker-1 is suspended permanently")
             .run(async |world: &mut ScenarioWorld, process: ProcessRef| {
                 let standing = world.running().await?.leave_standing(&process.role, process.instance);
@@ -31,16 +34,17 @@ pub(super) fn pack() -> Vec<Step> {
         Phrase::when("the {process} resumes")
             .alias("the {process} is resumed")
             .of_a_fault()
-            .doc("A stopped process continues (SIGCONT).")
+            .doc("Sends SIGCONT to a suspended process.")
             .example("When the worker-1 resumes")
             .run(async |world: &mut ScenarioWorld, process: ProcessRef| send(world, process, Signal::SIGCONT).await),
         Phrase::when("the {process} holding {message} gets/receives {signal}")
-            .doc("Sends a signal to the one instance that has the message in hand.")
+            .doc("Sends the signal to the instance that has the message in flight.")
             .example("When the worker holding M3 gets SIGTERM")
             .run(send_to_holder),
         Phrase::when("the {process} holding {message} is suspended permanently")
             .known_as("stopped forever hangs freezes frozen paused never continues sigstop stuck")
-            .doc("The one instance that has the message in hand is stopped (SIGSTOP) and never goes on, as in `the worker-1 is suspended permanently`.")
+            .doc("Permanently suspends the instance that has the message in flight. See `the \
+             worker-1 is suspended permanently`.")
             .example("When the worker holding M1 is suspended permanently")
             .run(async |world: &mut ScenarioWorld, process: ProcessRef, message: MessageName| {
                 let holder = holder(world, &process, &message).await?;
@@ -49,7 +53,7 @@ pub(super) fn pack() -> Vec<Step> {
             }),
         Phrase::when("the {process} holding {message} is killed")
             .alias("the {process} holding {message} crashes")
-            .doc("SIGKILL hits the one instance that has the message in hand; it is started again.")
+            .doc("Sends SIGKILL to the instance that has the message in flight. The harness restarts it.")
             .example("When the worker holding M3 is killed")
             .run(async |world: &mut ScenarioWorld, process: ProcessRef, message: MessageName| {
                 send_to_holder(world, process, message, Signal::SIGKILL).await
@@ -90,9 +94,9 @@ async fn holder(
     match holder {
         Some(holder) if holder.role == process.role => Ok(holder),
         Some(holder) => Err(StepError::failed(format!(
-            "{message} is in the hand of {holder}, not of a {}",
+            "{message} is held by {holder}, which is not an instance of the {}",
             process.role
         ))),
-        None => Err(StepError::failed(format!("nobody has {message} in hand"))),
+        None => Err(StepError::failed(format!("{message} is not in flight"))),
     }
 }

@@ -1,4 +1,4 @@
-//! Messages: what they carry, and their submission.
+//! Steps that declare and submit messages.
 
 use rehearsal_core::ids::{MessageName, RoleName};
 use rehearsal_engine::rehearsal::{Refusal, Rehearsal, Submission};
@@ -6,7 +6,7 @@ use rehearsal_gherkin::{Phrase, StepError};
 
 use super::{Messages, ScenarioWorld, Step, StepResult};
 
-/// The phrase that declares messages.
+/// The expression of the step that declares messages.
 pub(super) const DECLARES: &str = "the messages {messages}";
 
 pub(super) fn pack() -> Vec<Step> {
@@ -14,17 +14,17 @@ pub(super) fn pack() -> Vec<Step> {
         Phrase::given(DECLARES)
             .alias("the/a message {message}")
             .alias("messages {messages}")
-            .doc("Declares messages. They carry what the manifest lists first under `messages.kinds`.")
+            .doc("Declares messages. By default they have the first kind listed under `messages.kinds`.")
             .example("Given the messages M1 to M5")
             .run(declare),
         Phrase::given("{messages} carry/carries {kind} content")
             .alias("{messages} is/are {kind}")
-            .doc("Says what messages carry, by a kind of the manifest.")
+            .doc("Sets the content of the messages to a kind from `messages.kinds`.")
             .example("Given M3 is poison")
             .run(async |world: &mut ScenarioWorld, messages: Messages, kind: String| {
                 world.check_declared(&messages)?;
                 for message in &messages {
-                    world.plan("what messages carry")?.declare(message, &kind);
+                    world.plan("the content of a message")?.declare(message, &kind);
                 }
                 Ok(())
             }),
@@ -33,24 +33,26 @@ pub(super) fn pack() -> Vec<Step> {
             .alias("I submit all messages")
             .alias("every message is submitted")
             .known_as("submit send post enqueue everything i")
-            .doc("The client submits every declared message: one after the other in their order, and 16 at a time where more than 50 are declared, no queue is FIFO and no fault waits for submissions.")
+            .doc("Submits all declared messages in order. With more than 50 messages, submits 16 at \
+             a time, unless a queue is FIFO or a fault targets submissions.")
             .example("When all messages are submitted")
             .run(async |world: &mut ScenarioWorld| submit(world, &world.declared(), AtATime::AsManyAsMay).await),
         Phrase::when("all messages are submitted one after the other")
             .submission()
             .alias("all messages are submitted in order")
             .known_as("submit send in order sequentially each")
-            .doc("The client submits every declared message in their order, however many there are: each after the answer to the one before.")
+            .doc("Submits all declared messages in order, waiting for each response before sending \
+             the next.")
             .example("When all messages are submitted one after the other")
             .run(async |world: &mut ScenarioWorld| submit(world, &world.declared(), AtATime::Exactly(1)).await),
         Phrase::when("all messages are submitted {int} at a time")
             .submission()
             .known_as("submit send parallel concurrently at once together")
-            .doc("The client submits every declared message, so many at a time.")
+            .doc("Submits all declared messages, N at a time.")
             .example("When all messages are submitted 16 at a time")
             .run(async |world: &mut ScenarioWorld, at_a_time: usize| {
                 if at_a_time == 0 {
-                    return Err(StepError::invalid("0 at a time submits nothing; write 1 or more"));
+                    return Err(StepError::invalid("the number of concurrent submissions must be at least 1"));
                 }
                 submit(world, &world.declared(), AtATime::Exactly(at_a_time)).await
             }),
@@ -58,7 +60,7 @@ pub(super) fn pack() -> Vec<Step> {
             .submission()
             .alias("the client submits {messages}")
             .known_as("submit send sent post posted enqueued")
-            .doc("The client submits these messages, one after the other.")
+            .doc("Submits these messages in order.")
             .example("When M1 and M2 are submitted")
             .run(submit_in_order),
     ]
@@ -68,7 +70,7 @@ pub(crate) async fn declare(world: &mut ScenarioWorld, messages: Messages) -> St
     let kinds = &world.manifest().messages.kinds;
     let kind = kinds.keys().next().cloned().unwrap_or_default();
     for message in &messages {
-        world.plan("messages")?.declare(message, &kind);
+        world.plan("the declared messages")?.declare(message, &kind);
     }
     Ok(())
 }
@@ -77,11 +79,12 @@ pub(crate) async fn submit_in_order(world: &mut ScenarioWorld, messages: Message
     submit(world, &messages, AtATime::Exactly(1)).await
 }
 
-/// How many messages the client submits at a time.
+/// The number of concurrent submissions.
 #[derive(Clone, Copy)]
 enum AtATime {
     Exactly(usize),
-    /// [`MANY_AT_A_TIME`] of more than [`FEW`], where nothing depends on their order.
+    /// [`MANY_AT_A_TIME`] if there are more than [`FEW`] messages and their order does not matter,
+    /// otherwise one.
     AsManyAsMay,
 }
 
@@ -95,8 +98,8 @@ async fn submit(
 ) -> StepResult {
     world.check_declared(messages)?;
     let (Some(first), Some(last)) = (messages.first(), messages.last()) else {
-        return Err(StepError::invalid("there is no message to submit")
-            .with_help("declare some first: `Given the messages M1 to M5`"));
+        return Err(StepError::invalid("there are no messages to submit")
+            .with_help("declare them first: `Given the messages M1 to M5`"));
     };
     let in_order = world.running().await?.submits_in_order();
     let at_a_time = match at_a_time {
@@ -115,7 +118,7 @@ async fn submit(
         "submitting {first} to {last}, {at_a_time} at a time"
     ));
     submit_all(world, messages, at_a_time).await?;
-    // What stopped consumption meanwhile ends the step as it would between two messages.
+    // Fail if consumption stopped in the meantime, as the sequential path does.
     world.running().await.map(drop)
 }
 
@@ -134,7 +137,7 @@ async fn submit_all(
     }
 }
 
-/// What it means that a submission told no job.
+/// Converts a submission that returned no job ID into a step error.
 fn refused(
     rehearsal: &Rehearsal,
     message: &MessageName,
@@ -153,17 +156,22 @@ fn refused(
             ))
         }
         Refusal::Scenario => StepError::unproven(format!(
-            "{message} was not accepted by the scenario's own doing: {reason}; submit it with `the client submits {message} until it gets a job ID`"
+            "{message} was not accepted because of an injected fault: {reason}; to retry, use \
+             `the client submits {message} until it gets a job ID`"
         )),
         Refusal::Harness => StepError::broken(std::io::Error::other(format!(
-            "{message} got no answer ({reason}), and the {role} that was to give it is held by the scenario: say `the client submits {message} and gets no response`{}",
+            "{message} got no response ({reason}) because the scenario is holding the {role}; \
+             use `the client submits {message} and gets no response`{}",
             rehearsal.still_on()
         ))),
         Refusal::Request => StepError::invalid(format!("{message} was not accepted: {reason}"))
             .with_help(format!(
-                "say in the manifest, under `messages.submit`, the request by which the {role} takes a message"
+                "check that `messages.submit` in the manifest describes a request that the \
+                 {role} accepts"
             )),
-        Refusal::Manifest => StepError::invalid(format!("{message} was accepted: {reason}"))
-            .with_help("say in the manifest, under `messages.submit.job`, where the answer holds the job's id"),
+        Refusal::Manifest => StepError::invalid(format!(
+            "{message} was accepted, but its job ID is unknown: {reason}"
+        ))
+        .with_help("set `messages.submit.job` to the location of the job ID in the response"),
     }
 }

@@ -1,4 +1,4 @@
-//! The phrases that features may use. A step translates; what it does lives in
+//! The built-in step definitions. Each one parses its arguments and calls into
 //! [`rehearsal_engine::rehearsal`].
 
 mod ahead;
@@ -52,7 +52,7 @@ pub(crate) type Step = gherkin::Step<ScenarioWorld>;
 type StepResult = Result<(), StepError>;
 type Messages = Vec<MessageName>;
 
-/// All phrases, with the names that this manifest gives, followed by the `custom` steps.
+/// Returns the built-in steps for this manifest, followed by the `custom` steps.
 pub(crate) fn vocabulary(manifest: &Arc<Manifest>, custom: Vec<Step>) -> Vocabulary<ScenarioWorld> {
     let built_in = if custom.is_empty() {
         let names = parameters::of(manifest);
@@ -75,8 +75,8 @@ pub(crate) fn vocabulary(manifest: &Arc<Manifest>, custom: Vec<Step>) -> Vocabul
         })
 }
 
-/// The built-in steps for use beside Rust code. The checks of a whole scenario cannot see what that
-/// code does, so each step is checked against the world just before it runs.
+/// Returns the built-in steps for use with custom Rust code. Static checks cannot see what that
+/// code does, so each step is checked just before it runs.
 pub(crate) fn checked_at_run_time(manifest: &Arc<Manifest>) -> Vocabulary<ScenarioWorld> {
     let steps = steps(manifest).map(|step| {
         step.preceded_by(|world, phrase, arguments, table| {
@@ -93,7 +93,7 @@ pub(crate) fn checked_at_run_time(manifest: &Arc<Manifest>) -> Vocabulary<Scenar
     Vocabulary::new(parameters::of(manifest)).with(steps)
 }
 
-/// The steps under their headings, in the order in which they are listed.
+/// Returns the steps with their group headings, in display order.
 fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
     const ORDER: &str = "order of events";
     let packs = [
@@ -112,7 +112,7 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
         ("client", client::faults(manifest)),
         ("client", client::submissions()),
         ("client", client::answers()),
-        ("foreign messages", foreign::pack()),
+        ("direct queue access", foreign::pack()),
         ("processes", process::control()),
         ("processes", process::deaths()),
         ("processes", faults(partition::pack())),
@@ -146,7 +146,7 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
     })
 }
 
-/// A pack whose phrases are faults, but for those that say otherwise.
+/// Marks the steps as faults, except those that already have a category.
 fn faults(mut pack: Vec<Step>) -> Vec<Step> {
     for step in &mut pack {
         if step.deed == Deed::Plain {
@@ -156,7 +156,7 @@ fn faults(mut pack: Vec<Step>) -> Vec<Step> {
     pack
 }
 
-/// Fails the step with this text unless it holds.
+/// Fails the step with the given message if the condition is false.
 fn demand(holds: bool, failure: impl FnOnce() -> String) -> StepResult {
     if holds {
         return Ok(());

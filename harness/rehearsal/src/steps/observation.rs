@@ -1,4 +1,4 @@
-//! What the system says of one message, read as the manifest says under `observations`.
+//! Steps that read a value about one message, as defined under `observations` in the manifest.
 
 use std::time::Duration;
 
@@ -9,12 +9,13 @@ use rehearsal_gherkin::{Phrase, Row, StepError, StepKind};
 use super::waiting::TICK;
 use super::{ScenarioWorld, Step, StepResult};
 
-/// Looks while things go on.
+/// Returns the steps that read a value while the system is working.
 pub(super) fn in_passing() -> Vec<Step> {
     vec![
         Phrase::then("the {observation} of {message} becomes {string} within {duration}")
             .also(StepKind::When)
-            .doc("Looks again and again until it reads so, for so long from now. That it does so in this time is what the scenario promises.")
+            .doc("Polls the observation until it has this value. Fails if that takes longer than the \
+             duration.")
             .example("Then the client state of M1 becomes \"succeeded\" within 10s")
             .run(async |world: &mut ScenarioWorld, name: String, of: MessageName, expected: String, within: Duration| {
                 let seen = poll(world, &name, &of, &expected, within).await?;
@@ -22,18 +23,18 @@ pub(super) fn in_passing() -> Vec<Step> {
             }),
         Phrase::when("the {observation} of {message} becomes {string}")
             .also(StepKind::Then)
-            .doc("Looks again and again until it reads so, as a client does that polls.")
+            .doc("Polls the observation until it has this value.")
             .example("When the client state of M1 becomes \"succeeded\"")
             .run(async |world: &mut ScenarioWorld, name: String, of: MessageName, expected: String| {
                 let within = world.patience();
                 match poll(world, &name, &of, &expected, within).await? {
                     seen if seen == expected => Ok(()),
-                    seen => Err(StepError::late(format!("the {name} of {of} is {seen:?} after {within:?}"))),
+                    seen => Err(StepError::late(format!("the {name} of {of} is still {seen:?} after {within:?}"))),
                 }
             }),
         Phrase::then("the {observation} of {message} is still {string}")
             .also(StepKind::When)
-            .doc("Reads it at once, while things go on.")
+            .doc("Checks the observation immediately, without waiting for the system to be idle.")
             .example("Then the client state of M1 is still \"pending\"")
             .run(async |world: &mut ScenarioWorld, name: String, of: MessageName, expected: String| {
                 agree(&name, &of, &expected, &look(world, &name, &of).await?, "")
@@ -41,39 +42,39 @@ pub(super) fn in_passing() -> Vec<Step> {
     ]
 }
 
-/// Looks once everything is quiet.
+/// Returns the steps that read a value after the system is idle.
 pub(super) fn at_rest() -> Vec<Step> {
     vec![
         Phrase::then("the {observation} of {message} is {string}")
-            .doc("Reads something about a message, as the manifest says, and compares it.")
+            .doc("Waits until the system is idle, then compares the observation with a string.")
             .example("Then the last stage of M3 is \"processing\"")
             .run(compare),
         Phrase::then("the {observation} of {message} is {int}")
-            .doc("Reads a number about a message, as the manifest says, and compares it.")
+            .doc("Waits until the system is idle, then compares the observation with a number.")
             .example("Then the attempts in quarantine of M3 is 3")
             .run(async |world: &mut ScenarioWorld, name: String, of: MessageName, expected: i64| {
                 compare(world, name, of, expected.to_string()).await
             }),
         Phrase::then("the {observation} of {message} equals the submitted content")
-            .doc("Reads stored content and compares it, byte for byte, with what the message carries.")
+            .doc("Checks that the observation is byte-for-byte equal to the content that was submitted.")
             .example("Then the stored content of M3 equals the submitted content")
             .run(async |world: &mut ScenarioWorld, name: String, of: MessageName| {
                 let carried = world.at_rest().await?.content_of(&of);
                 exactly(world, &name, &of, carried.unwrap_or_default()).await
             }),
         Phrase::then("the {observation} of {message} equals the delivered body")
-            .doc("Reads stored queue content and compares it, byte for byte, with what the queue delivered.")
+            .doc("Checks that the observation is byte-for-byte equal to the body that the queue delivered.")
             .example("Then the stored body of M3 equals the delivered body")
             .run(async |world: &mut ScenarioWorld, name: String, of: MessageName| {
                 let Some(delivered) = world.at_rest().await?.delivered_body(&of) else {
-                    return Err(StepError::failed(format!("no queue ever delivered {of}")));
+                    return Err(StepError::failed(format!("{of} was never delivered by a queue")));
                 };
                 exactly(world, &name, &of, delivered.into_bytes()).await
             }),
     ]
 }
 
-/// What it reads last: as expected, or else when the time is over.
+/// Polls until the value is as expected or the timeout expires, and returns the last value.
 async fn poll(
     world: &mut ScenarioWorld,
     name: &str,
@@ -92,7 +93,8 @@ async fn poll(
     }
 }
 
-/// While things go on, a system that cannot answer has not failed: its error is what it reads.
+/// Reads the current value. If the system returns an error, returns its text instead of failing,
+/// because errors are expected while faults are active.
 async fn look(
     world: &mut ScenarioWorld,
     name: &str,
@@ -125,7 +127,7 @@ fn agree(name: &str, of: &MessageName, expected: &str, seen: &str, when: &str) -
         return Ok(());
     }
     let name = format!("{name} of {of}");
-    let text = format!("the {name}: expected {expected:?}{when}, seen {seen:?}");
+    let text = format!("the {name}: expected {expected:?}{when}, got {seen:?}");
     Err(StepError::differs(
         text,
         vec![Row::new(name, expected, seen)],
@@ -145,7 +147,7 @@ async fn exactly(
     let described =
         |bytes: &[u8]| format!("{} bytes, SHA-256 {}", bytes.len(), Blob::of(bytes).sha256);
     let shown = seen.map_or_else(|| "nothing".to_owned(), |seen| described(&seen));
-    let text = format!("the {observation} of {message} differs");
+    let text = format!("the {observation} of {message} does not match");
     Err(StepError::differs(
         text,
         vec![Row::new(observation, described(&expected), shown)],

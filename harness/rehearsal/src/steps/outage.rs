@@ -1,7 +1,7 @@
-//! Outages: a dependency, or a part of it, is ill from one moment to another.
+//! Outages: periods during which a dependency fails some or all calls.
 //!
-//! What a phrase leaves open stands in a table below it, one row for each: `only`, `of`,
-//! `for`, `one message in`, `from`, `until`, `if`.
+//! An optional table below the step narrows the outage. Its keys are `only`, `of`, `for`, `one
+//! message in`, `from`, `until` and `optional`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,69 +24,112 @@ pub(super) const STOPS_SERVER: [&str; 3] = [
 ];
 const RESTARTS: &str = "the {dependency} is restarted";
 
-/// What a tap does in place of the dependency.
+/// Returns the outages that a proxy simulates.
 pub(super) fn at_the_tap(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        phrase("refuses connections", "Connections are refused by the operating system; those that are there carry one more call at most. Where the scenario counts calls of this dependency they are reset instead, so that each try is seen.")
-            .alias("the {dependency} is down/unavailable/unreachable/offline/stopped")
-            .alias("the {dependency} goes down/away/offline")
-            .alias("the {dependency} becomes unavailable/unreachable")
-            .known_as("down unavailable unreachable offline outage away stopped fails lost disconnected")
-            .example("When the outside refuses connections")
-            .read_and_run(manifest, ill(|()| Effect::Refuse), strike),
-        phrase("resets connections", "Connections that are there are reset at once, further ones at their first call.")
-            .known_as("reset drops broken connection")
-            .example("When the outside resets connections")
-            .read_and_run(manifest, ill(|()| Effect::Reset), strike),
-        phrase("hangs", "Nothing gets through and nothing comes back until it is over; then all goes on.")
-            .alias("the {dependency} stops responding")
-            .alias("the {dependency} is/becomes unresponsive")
-            .known_as("slow stuck unresponsive")
-            .example("When the outside hangs")
-            .read_and_run(manifest, ill(|()| Effect::Hang), strike),
-        phrase("drops all traffic", "Calls never arrive and are never answered, also after it is over.")
-            .alias("the {dependency} times out")
-            .known_as("timeout times timed out silent drops blackhole hangs")
-            .example("When the outside drops all traffic")
-            .read_and_run(manifest, ill(|()| Effect::Swallow), strike),
-        phrase("is/becomes read-only", "What writes is refused with SQLSTATE 25006; what reads is answered.")
-            .known_as("readonly failover replica")
-            .example("When the database is read-only")
-            .read_and_run(manifest, ill(|()| Effect::ReadOnly), strike),
-        phrase("responds/replies/fails with {int}", "Every call is answered with this status and not performed.")
-            .alias("the {dependency} returns {int}")
-            .known_as("returns return responds responding replies error errors fails status throttles")
-            .example("When the outside responds with 503")
-            .read_and_run(manifest, ill(|code| Effect::Answer(status(code))), strike),
-        phrase("responds/replies/fails with {string}", "Every call is answered with this error of its protocol (SQLSTATE, or an error of SQS) and not performed.")
-            .known_as("returns return responds responding replies error errors fails status throttles")
-            .alias("the {dependency} returns {string}")
-            .example("When the database responds with \"53300\"")
-            .read_and_run(manifest, ill(Effect::Answer), strike),
-        phrase("applies requests but drops the connection", "Calls are performed; the connection closes instead of an answer.")
-            .example("When the outside applies requests but drops the connection")
-            .read_and_run(manifest, ill(|()| Effect::LoseReply), strike),
-        phrase("applies requests but does not respond", "Calls are performed; the answer comes when it is over.")
-            .example("When the outside applies requests but does not respond")
-            .read_and_run(manifest, ill(|()| Effect::HoldReply), strike),
-        phrase("applies requests but responds with {int}", "Calls are performed; the answer is this status.")
-            .example("When the outside applies requests but responds with 502")
-            .read_and_run(manifest, ill(|code| Effect::ReplaceReply(status(code))), strike),
-        phrase("applies requests but responds with {string}", "Calls are performed; the answer is this error of the protocol.")
-            .example("When the queue applies requests but responds with \"InternalFailure\"")
-            .read_and_run(manifest, ill(Effect::ReplaceReply), strike),
+        phrase(
+            "refuses connections",
+            "Refuses new connections. Open connections can complete at most one more call. If the \
+         scenario counts calls to this dependency, connections are reset instead so that each \
+         attempt is recorded.",
+        )
+        .alias("the {dependency} is down/unavailable/unreachable/offline/stopped")
+        .alias("the {dependency} goes down/away/offline")
+        .alias("the {dependency} becomes unavailable/unreachable")
+        .known_as(
+            "down unavailable unreachable offline outage away stopped fails lost disconnected",
+        )
+        .example("When the outside refuses connections")
+        .read_and_run(manifest, ill(|()| Effect::Refuse), strike),
+        phrase(
+            "resets connections",
+            "Resets open connections immediately, and new ones at their first call.",
+        )
+        .known_as("reset drops broken connection")
+        .example("When the outside resets connections")
+        .read_and_run(manifest, ill(|()| Effect::Reset), strike),
+        phrase(
+            "hangs",
+            "Holds all requests and replies until the outage ends, then forwards them.",
+        )
+        .alias("the {dependency} stops responding")
+        .alias("the {dependency} is/becomes unresponsive")
+        .known_as("slow stuck unresponsive")
+        .example("When the outside hangs")
+        .read_and_run(manifest, ill(|()| Effect::Hang), strike),
+        phrase(
+            "drops all traffic",
+            "Drops all requests. They get no reply, even after the outage ends.",
+        )
+        .alias("the {dependency} times out")
+        .known_as("timeout times timed out silent drops blackhole hangs")
+        .example("When the outside drops all traffic")
+        .read_and_run(manifest, ill(|()| Effect::Swallow), strike),
+        phrase(
+            "is/becomes read-only",
+            "Rejects writes with SQLSTATE 25006. Reads still succeed.",
+        )
+        .known_as("readonly failover replica")
+        .example("When the database is read-only")
+        .read_and_run(manifest, ill(|()| Effect::ReadOnly), strike),
+        phrase(
+            "responds/replies/fails with {int}",
+            "Responds to every call with this HTTP status instead of forwarding it.",
+        )
+        .alias("the {dependency} returns {int}")
+        .known_as("returns return responds responding replies error errors fails status throttles")
+        .example("When the outside responds with 503")
+        .read_and_run(manifest, ill(|code| Effect::Answer(status(code))), strike),
+        phrase(
+            "responds/replies/fails with {string}",
+            "Responds to every call with this error, such as an SQLSTATE or an SQS error name, \
+         instead of forwarding it.",
+        )
+        .known_as("returns return responds responding replies error errors fails status throttles")
+        .alias("the {dependency} returns {string}")
+        .example("When the database responds with \"53300\"")
+        .read_and_run(manifest, ill(Effect::Answer), strike),
+        phrase(
+            "applies requests but drops the connection",
+            "Forwards each call, then closes the connection without a reply.",
+        )
+        .example("When the outside applies requests but drops the connection")
+        .read_and_run(manifest, ill(|()| Effect::LoseReply), strike),
+        phrase(
+            "applies requests but does not respond",
+            "Forwards each call, but holds the reply until the outage ends.",
+        )
+        .example("When the outside applies requests but does not respond")
+        .read_and_run(manifest, ill(|()| Effect::HoldReply), strike),
+        phrase(
+            "applies requests but responds with {int}",
+            "Forwards each call, but replaces the reply with this HTTP status.",
+        )
+        .example("When the outside applies requests but responds with 502")
+        .read_and_run(
+            manifest,
+            ill(|code| Effect::ReplaceReply(status(code))),
+            strike,
+        ),
+        phrase(
+            "applies requests but responds with {string}",
+            "Forwards each call, but replaces the reply with this error.",
+        )
+        .example("When the queue applies requests but responds with \"InternalFailure\"")
+        .read_and_run(manifest, ill(Effect::ReplaceReply), strike),
     ]
 }
 
-/// What is done to the server itself, and the end of all outages.
+/// Returns the outages that affect the real server, and the step that ends an outage.
 pub(super) fn of_the_server(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        phrase("freezes", "All processes of its server are stopped (SIGSTOP); it gets a server of its own.")
+        phrase("freezes", "Suspends the dependency's server with SIGSTOP. The scenario gets a dedicated server.")
             .alias("the {dependency} is frozen/paused/suspended")
             .known_as("frozen paused pause")
             .example("When the database freezes")
             .read_and_run(manifest, ill(|()| Effect::Freeze), strike),
-        phrase("crashes", "All processes of its server are killed; when it is over it starts again with what it had acknowledged. It gets a server of its own.")
+        phrase("crashes", "Kills the dependency's server. When the outage ends, the server restarts with the data \
+         that it had acknowledged. The scenario gets a dedicated server.")
             .alias("the {dependency} is killed")
             .alias("the {dependency} dies")
             .known_as("crash kill sigkill")
@@ -103,10 +146,11 @@ pub(super) fn of_the_server(manifest: &Arc<Manifest>) -> Vec<Step> {
             }, restart),
         Phrase::given("the {dependency} has a dedicated server")
             .of_a_fault()
-            .doc("No other rehearsal uses its server, so that it may be frozen or killed while the system runs.")
+            .doc("Gives the dependency a server that no other scenario uses. This step is only \
+             needed if Rust code stops the server through `run_steps`.")
             .example("Given the database has a dedicated server")
             .run(async |world: &mut ScenarioWorld, dependency: DependencyName| {
-                world.plan("who has a server of its own")?.own(dependency);
+                world.plan("which servers are dedicated")?.own(dependency);
                 Ok(())
             }),
         Phrase::when("the {dependency} recovers")
@@ -114,7 +158,7 @@ pub(super) fn of_the_server(manifest: &Arc<Manifest>) -> Vec<Step> {
             .alias("the {dependency} is up/available( again)")
             .alias("the {dependency} is restored/started/resumed")
             .of_a_fault()
-            .doc("Ends every outage of a dependency and waits until it can be reached.")
+            .doc("Ends all outages of the dependency and waits until it is reachable.")
             .example("When the outside recovers")
             .run(heal),
     ]
@@ -122,12 +166,12 @@ pub(super) fn of_the_server(manifest: &Arc<Manifest>) -> Vec<Step> {
 
 #[track_caller]
 fn phrase(way: &str, doc: &str) -> Phrase {
-    let table = "A table may say `only`, `of`, `for`, `one message in`, `from`, `until`, and `optional`.";
+    let table = "An optional table can set `only`, `of`, `for`, `one message in`, `from`, `until` and `optional`.";
     let phrase = Phrase::given(format!("the {{dependency}} {way}"));
     phrase.also(StepKind::When).doc(format!("{doc} {table}"))
 }
 
-/// Reads a [`phrase`] whose effect is made of its `Own` value.
+/// Returns the parser for a [`phrase`]. `effect` builds the effect from the step's own parameter.
 fn ill<Own: Argument>(
     effect: fn(Own) -> Effect,
 ) -> impl Fn(&Manifest, DependencyName, Own, Option<Table>) -> Result<Fault, Vec<Objection>> + Clone
@@ -147,7 +191,10 @@ async fn strike(world: &mut ScenarioWorld, outage: Fault) -> StepResult {
     world.strike(outage).await
 }
 
-async fn restart(world: &mut ScenarioWorld, (dependency, crash): (DependencyName, Fault)) -> StepResult {
+async fn restart(
+    world: &mut ScenarioWorld,
+    (dependency, crash): (DependencyName, Fault),
+) -> StepResult {
     world.running().await?;
     world.strike(crash).await?;
     heal(world, dependency).await
@@ -155,7 +202,9 @@ async fn restart(world: &mut ScenarioWorld, (dependency, crash): (DependencyName
 
 pub(crate) async fn heal(world: &mut ScenarioWorld, dependency: DependencyName) -> StepResult {
     if world.running().await?.heal(&dependency).await == 0 {
-        return Err(StepError::invalid(format!("the {dependency} was not ill")));
+        return Err(StepError::invalid(format!(
+            "the {dependency} has no outage to recover from"
+        )));
     }
     Ok(())
 }
@@ -172,11 +221,11 @@ pub(crate) fn unconditional_outage(
 }
 
 fn status(code: i64) -> String {
-    // What is out of range is refused by the check of the step.
+    // `check_reply` rejects a status that is out of range.
     u16::try_from(code).unwrap_or(0).to_string()
 }
 
-/// Whether a dependency can answer so.
+/// Checks that the dependency can return this status or error.
 fn check_reply(
     manifest: &Manifest,
     dependency: &DependencyName,
@@ -189,12 +238,12 @@ fn check_reply(
     match code.parse::<u16>() {
         Ok(200..600) => Ok(()),
         _ => Err(StepError::invalid(
-            "it can answer with no such status; write 200 to 599",
+            "invalid HTTP status: expected a number from 200 to 599",
         )),
     }
 }
 
-/// What the table of an outage says.
+/// The options in an outage's table.
 struct Rows {
     calls: Calls,
     messages: BTreeSet<MessageName>,
@@ -203,8 +252,8 @@ struct Rows {
     may: bool,
 }
 
-/// The outage that a step and its table say, or all that is wrong with them. `is_status`: its
-/// error is written as a number.
+/// Builds an outage from a step and its table, or returns all errors in them. `is_status` is true
+/// if the step gives the error as an HTTP status.
 fn outage(
     manifest: &Manifest,
     dependency: DependencyName,
@@ -230,7 +279,7 @@ fn outage(
     };
     let rows = table.map_or(Some(Vec::new()), Table::pairs);
     if rows.is_none() {
-        let error = StepError::invalid("the table of an outage has two columns");
+        let error = StepError::invalid("an outage table must have two columns");
         wrong.push(error.with_help(ROWS).into());
     }
     for (row, (key, value)) in rows.into_iter().flatten().enumerate() {
@@ -239,10 +288,15 @@ fn outage(
     }
     let nobody_passes =
         outage.calls.of_passer && !matches!(outage.from, Some(Trigger::Passed { .. }));
-    // What `from` says may be wrong itself.
+    // Skip this error if `from` is already reported as invalid.
     if nobody_passes && wrong.is_empty() {
-        let error = StepError::invalid("nobody passes anything: `from` names no stage");
-        wrong.push(error.with_help("write | from | processing of M1 |").into());
+        let error =
+            StepError::invalid("`triggering process` requires a `from` row that names a stage");
+        wrong.push(
+            error
+                .with_help("add a row such as `| from | processing of M1 |`")
+                .into(),
+        );
     }
     if !wrong.is_empty() {
         return Err(wrong);
@@ -274,7 +328,7 @@ fn read_row(
         "one message in" => {
             let count = value.parse().ok().filter(|count| *count > 0);
             outage.calls.one_in = Some(count.ok_or_else(|| {
-                StepError::invalid(format!("`{value}` is no count; write 1 or more"))
+                StepError::invalid(format!("invalid count `{value}`: expected 1 or more"))
             })?);
         }
         "from" => outage.from = Some(moment(manifest, value, names)?),
@@ -287,13 +341,16 @@ fn read_row(
             );
         }
         _ => {
-            return Err(StepError::invalid(format!("an outage has no `{key}`")).with_help(ROWS));
+            return Err(
+                StepError::invalid(format!("unknown outage option `{key}`")).with_help(ROWS)
+            );
         }
     }
     Ok(())
 }
 
-const ROWS: &str = "its rows are `only`, `of`, `for`, `one message in`, `from`, `until` and `optional`";
+const ROWS: &str =
+    "the options are `only`, `of`, `for`, `one message in`, `from`, `until` and `optional`";
 
 fn check_effect(
     manifest: &Manifest,
@@ -320,13 +377,13 @@ fn check_effect(
         return Ok(());
     }
     Err(StepError::invalid(format!(
-        "`{dependency} {}` makes no sense with its protocol",
+        "the protocol of `{dependency}` does not support the outage `{}`",
         effect.as_outage()
     ))
-    .with_help("HTTP answers with a status, PostgreSQL, SQS and Redis with an error of their own"))
+    .with_help("use a status code for HTTP, and a quoted error name for PostgreSQL, SQS or Redis"))
 }
 
-/// The names that moments may use.
+/// Returns the stage and total names that `from` and `until` can refer to.
 pub(super) fn names(manifest: &Manifest) -> TriggerNames {
     TriggerNames {
         stages: manifest.stages.keys().cloned().collect(),
@@ -349,11 +406,12 @@ fn moment(manifest: &Manifest, text: &str, names: &TriggerNames) -> Result<Trigg
             message: Some(_),
             ..
         } if manifest.stages[stage].is_nobodys() => {
-            return Err(
-                StepError::invalid(format!("`{stage}` is passed with no message")).with_help(
-                    format!("write `{stage}` alone, or name a stage that a message passes"),
-                ),
-            );
+            return Err(StepError::invalid(format!(
+                "stage `{stage}` is not associated with a message"
+            ))
+            .with_help(format!(
+                "use `{stage}` without a message, or choose a stage that messages reach"
+            )));
         }
         _ => {}
     }
@@ -370,17 +428,19 @@ fn process(manifest: &Manifest, text: &str) -> Result<(RoleName, Option<u32>), S
         let known = manifest.processes.contains_key(&role);
         known.then_some((role, Some(instance.parse().ok()?)))
     });
-    instance.ok_or_else(|| StepError::invalid(format!("there is no process `{text}`")))
+    instance.ok_or_else(|| StepError::invalid(format!("unknown process `{text}`")))
 }
 
-/// As in a phrase, and a cell may leave out commas and blanks.
+/// Parses a list of messages. Unlike in step text, either commas or spaces can separate them.
 fn messages(text: &str) -> Result<Vec<MessageName>, StepError> {
     let words = text.split([',', ' ']);
     let words: Vec<&str> = words
         .filter(|word| !word.is_empty() && *word != "and")
         .collect();
     read_messages(&words.join(", ").replace(", to, ", " to ")).ok_or_else(|| {
-        StepError::invalid(format!("`{text}` names no messages; write `M1, M2 and M3`"))
+        StepError::invalid(format!(
+            "invalid message list `{text}`: expected a list such as `M1, M2 and M3`"
+        ))
     })
 }
 

@@ -1,5 +1,5 @@
-//! The parameters of phrases that the frame does not know: the names of the manifest, and
-//! `{whose}`, `{times}`, `{figure}` and `{call}`.
+//! The step parameters that this crate adds: names from the manifest, `{target}`, `{times}`,
+//! `{count}` and `{call}`.
 
 use std::sync::LazyLock;
 
@@ -73,7 +73,7 @@ fn forms() -> [Form; 5] {
             kind: "count",
             called: "count",
             pattern: FIGURE.to_owned(),
-            expected: "`4`, `2 to 4` (the smaller first), `at most 4` or `at least 2`",
+            expected: "`4`, `2 to 4` (in ascending order), `at most 4` or `at least 2`",
             read: |text| {
                 let is_figure = IS_FIGURE.is_match(text) && text.parse::<Figure>().is_ok();
                 is_figure.then(|| Value::Text(text.to_owned()))
@@ -103,13 +103,13 @@ fn forms() -> [Form; 5] {
 }
 
 fn whole(pattern: &str) -> Regex {
-    Regex::new(&format!("^(?:{pattern})$")).expect("the patterns of this file are valid")
+    Regex::new(&format!("^(?:{pattern})$")).expect("the pattern is valid")
 }
 
-/// `{times}`: how often a fault acts.
+/// The `{times}` parameter: how often a fault triggers.
 pub(super) struct HowOften {
     times: Times,
-    /// Whether it need not come to it: `once, if it gets there`.
+    /// Whether the scenario can pass if the fault never triggers, as in `once, if reached`.
     may: bool,
 }
 
@@ -127,7 +127,7 @@ impl HowOften {
         })
     }
 
-    /// The fault that acts so often.
+    /// Builds a fault with this frequency.
     pub(super) fn fault(self, effect: Effect, point: Point, whose: Whose) -> Fault {
         Fault::new(effect, point, whose, self.times).optional(self.may)
     }
@@ -149,7 +149,7 @@ impl Argument for Figure {
     }
 }
 
-/// `{call}`, without its quotes.
+/// The `{call}` parameter, without its quotes.
 pub(super) struct CallText(pub(super) String);
 
 impl Argument for CallText {
@@ -170,7 +170,9 @@ fn read_times(text: &str) -> Option<Times> {
         "the second time" => Some(Times::Nth(2)),
         "the third time" => Some(Times::Nth(3)),
         _ => {
-            let rest = text.strip_suffix(" times").or_else(|| text.strip_suffix(" time"))?;
+            let rest = text
+                .strip_suffix(" times")
+                .or_else(|| text.strip_suffix(" time"))?;
             if let Some(first) = count(rest.strip_prefix("the first ").unwrap_or(rest)) {
                 return Some(Times::First(first));
             }

@@ -1,5 +1,5 @@
-//! Partitions: a process that is cut off from everything. From one dependency it is cut
-//! off by an outage of it.
+//! Steps that isolate a process from the whole network. To cut off a single dependency, use an
+//! outage.
 
 use rehearsal_core::ids::RoleName;
 use rehearsal_engine::rehearsal::{ProcessError, RehearsalError};
@@ -11,7 +11,10 @@ pub(super) fn pack() -> Vec<Step> {
     vec![
         Phrase::when("the {process} is partitioned")
             .alias("the {process} is partitioned from the network")
-            .doc("What every instance sends is lost without an answer, and so is what is sent to it. It keeps its address. Needs `--driver containers`; tag such a scenario @containers.")
+            .doc(
+                "Silently drops all traffic to and from every instance of the process. Requires \
+             `--driver containers`, so tag the scenario `@containers`.",
+            )
             .example("When the worker is partitioned")
             .run(async |world: &mut ScenarioWorld, role: RoleName| {
                 world.running().await?.cut_off(&role).await.map_err(refused)
@@ -19,7 +22,7 @@ pub(super) fn pack() -> Vec<Step> {
         Phrase::when("the partition of the {process} heals")
             .alias("the {process} is reconnected")
             .of_a_fault()
-            .doc("Ends such a cut. Connections that lived through it go on.")
+            .doc("Ends the partition. Connections that survived it continue to work.")
             .example("When the partition of the worker heals")
             .run(async |world: &mut ScenarioWorld, role: RoleName| {
                 world.running().await?.join(&role).await.map_err(refused)
@@ -27,7 +30,7 @@ pub(super) fn pack() -> Vec<Step> {
     ]
 }
 
-/// A driver that cannot do it was chosen by the user.
+/// Converts an engine error. A driver that cannot partition is a usage error, not a harness error.
 fn refused(error: RehearsalError) -> StepError {
     match error {
         RehearsalError::Process(ProcessError::Placement(placement)) if placement.is_host() => {

@@ -1,4 +1,4 @@
-//! Which stages messages passed: how often, after what, and with which values.
+//! Assertions on the stages that messages reached: counts, order and captured values.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,17 +14,28 @@ use super::{Messages, ScenarioWorld, Step, StepResult};
 pub(super) fn counts() -> Vec<Step> {
     vec![
         Phrase::then("{messages} reached {stage} {count} time(s)")
-            .doc("Counts passages of a stage, for each of these messages: a figure, or a range like `1 to 3`, `at least 2`, `at most 4`.")
+            .doc(
+                "Counts how often each message reached the stage. Accepts a number or a range such \
+             as `1 to 3`, `at least 2` or `at most 4`.",
+            )
             .example("Then M1 reached accepted at least 2 times")
             .run(passages),
         Phrase::then("{messages} never reached {stage}")
-            .doc("None of these messages ever passed the stage. One that was never submitted leaves the scenario unproven.")
+            .doc(
+                "Checks that none of the messages reached the stage. If one was never submitted, \
+             the scenario is inconclusive.",
+            )
             .example("Then M2 never reached outside-sent")
-            .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName| {
-                passages(world, messages, stage, Figure::exactly(0)).await
-            }),
+            .run(
+                async |world: &mut ScenarioWorld, messages: Messages, stage: StageName| {
+                    passages(world, messages, stage, Figure::exactly(0)).await
+                },
+            ),
         Phrase::then("{messages} did not reach {stage} after {stage}")
-            .doc("Once one of these messages had passed the second stage, it did not pass the first any more. One that never passed the second stage leaves the scenario unproven: nothing came after nothing.")
+            .doc(
+                "Checks that no message reached the first stage after reaching the second. If one \
+             never reached the second stage, the scenario is inconclusive.",
+            )
             .example("Then M1 did not reach accepted after marked")
             .run(not_after),
     ]
@@ -33,7 +44,7 @@ pub(super) fn counts() -> Vec<Step> {
 pub(super) fn captures(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         Phrase::then("{stage} of {message} captured the job ID as {word}")
-            .doc("A value that the manifest captures at the stage is the message's job id.")
+            .doc("Checks that the named capture of the stage equals the message's job ID.")
             .example("Then outside-sent of M1 captured the job ID as key")
             .run(
                 async |world: &mut ScenarioWorld,
@@ -50,7 +61,7 @@ pub(super) fn captures(manifest: &Arc<Manifest>) -> Vec<Step> {
                     }
                     let [job, seen] =
                         [job, seen].map(|value| value.unwrap_or_else(|| "nothing".to_owned()));
-                    let text = format!("{stage} of {message} carried {seen} as {name}");
+                    let text = format!("{stage} of {message} captured {seen} as {name}");
                     Err(StepError::differs(text, vec![Row::new(name, job, seen)]))
                 },
             )
@@ -73,7 +84,7 @@ async fn passages(
     world.snapshot().await?;
     for message in &messages {
         let seen = world.running().await?.passages(message, &stage);
-        let judged = expected.judge(format!("passages of {stage} by {message}"), seen);
+        let judged = expected.judge(format!("hits of {stage} by {message}"), seen);
         judged.map_err(|error| error.shown_by(world.passages(&stage, Some(message))))?;
     }
     Ok(())
@@ -88,13 +99,17 @@ async fn not_after(
     world.check_known(&messages).await?;
     let history = world.at_rest().await?.history();
     let after = history.read(|entries| passed_after(entries, &later, &earlier));
-    messages.iter().try_for_each(|message| match after.get(message).unwrap_or(&After::Never) {
-        After::Nothing => Ok(()),
-        After::Passed(seq) => Err(StepError::failed(format!("{message} passed {later} after {earlier} (history: {seq})"))),
-        After::Never => Err(StepError::unproven(format!(
-            "{message} never passed {earlier}, so that it did not pass {later} after it proves nothing"
-        ))),
-    })
+    messages.iter().try_for_each(
+        |message| match after.get(message).unwrap_or(&After::Never) {
+            After::Nothing => Ok(()),
+            After::Passed(seq) => Err(StepError::failed(format!(
+                "{message} reached {later} after {earlier} (history: {seq})"
+            ))),
+            After::Never => Err(StepError::unproven(format!(
+                "cannot check for {later} after {earlier}: {message} never reached {earlier}"
+            ))),
+        },
+    )
 }
 
 fn check_captured(manifest: &Manifest, stage: &StageName, name: &str) -> StepResult {
@@ -108,23 +123,27 @@ fn check_captured(manifest: &Manifest, stage: &StageName, name: &str) -> StepRes
     let help = match nearest(name, known.iter().copied()) {
         Some(nearest) => format!("did you mean `{nearest}`?"),
         None if known.is_empty() => format!("add `capture` to stage `{stage}` in the manifest"),
-        None => format!("it captures {}", known.join(", ")),
+        None => format!("its captures are: {}", known.join(", ")),
     };
-    Err(StepError::invalid(format!("`{stage}` captures no `{name}`")).with_help(help))
+    Err(
+        StepError::invalid(format!("stage `{stage}` has no capture named `{name}`"))
+            .with_help(help),
+    )
 }
 
-/// What a message did once it had passed a stage.
+/// The result of looking for a later stage after an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum After {
-    /// It never passed the stage.
+    /// The message never reached the earlier stage.
     Never,
-    /// It passed the other one no more.
+    /// The message did not reach the later stage afterwards.
     Nothing,
-    /// It passed the other one here.
+    /// The message reached the later stage at this sequence number.
     Passed(u64),
 }
 
-/// What each message that passed the earlier stage did at the later one, in one reading.
+/// Returns the result for each message that reached the earlier stage, in one pass over the
+/// history.
 fn passed_after(
     entries: &[Entry],
     later: &StageName,

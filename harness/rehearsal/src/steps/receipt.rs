@@ -1,4 +1,4 @@
-//! What was done at queues: sends, receives, and what became of their receipts.
+//! Assertions on queue operations: sends, receives and the use of receipt handles.
 
 use nix::sys::signal::Signal;
 use rehearsal_checker::history::{Entry, Event};
@@ -12,28 +12,33 @@ use super::{Messages, ScenarioWorld, Step};
 pub(super) fn pack() -> Vec<Step> {
     vec![
         Phrase::then("the {process} stopped polling after {signal}")
-            .doc("No receive of the process began after the signal, in any of its incarnations that got it. If none got it, the scenario is unproven.")
+            .doc("Checks that no incarnation of the process started a receive after getting the \
+             signal. If none got the signal, the scenario is inconclusive.")
             .example("Then the worker stopped polling after SIGTERM")
             .run(async |world: &mut ScenarioWorld, role: RoleName, signal: Signal| {
                 let history = world.at_rest().await?.history();
                 match history.read(|entries| received_after(entries, &role, signal.as_str())) {
-                    (0, _) => Err(StepError::unproven(format!("no {role} got {signal}, so nothing was received after it"))),
+                    (0, _) => Err(StepError::unproven(format!("cannot check polling after {signal}: the {role} never got that signal"))),
                     (_, None) => Ok(()),
-                    (_, Some(seq)) => Err(StepError::failed(format!("the {role} began a receive after {signal} (history: {seq})"))),
+                    (_, Some(seq)) => Err(StepError::failed(format!("the {role} started a receive after {signal} (history: {seq})"))),
                 }
             }),
         Phrase::then("no receipt handle was used after a delete or release")
-            .doc("Nobody changed the visibility of a delivery, or deleted it, once it was deleted or given back. If none ever was, the scenario is unproven.")
+            .doc("Checks that no receipt handle was used for a delete or a visibility change after \
+             its message was deleted or released. If no message was deleted or released, the \
+             scenario is inconclusive.")
             .example("Then no receipt handle was used after a delete or release")
             .run(async |world: &mut ScenarioWorld| match world.at_rest().await?.history().read(touched_after_end) {
-                (0, None) => Err(StepError::unproven("no receipt was ever deleted or released, so none was touched after it")),
+                (0, None) => Err(StepError::unproven("no message was deleted or released, so there are no receipt handles to check")),
                 (_, None) => Ok(()),
                 (_, Some((ended, again))) => Err(StepError::failed(format!(
-                    "a receipt whose end stands at {ended} was touched again (history: {again})"
+                    "a receipt handle was used after its message was deleted or released \
+                     (history: {ended}, {again})"
                 ))),
             }),
         Phrase::then("the visibility timeout of {message} was extended {count} time(s)")
-            .doc("Counts how often receivers of the message asked for more time. Never, of a message that was not submitted, leaves the scenario unproven.")
+            .doc("Counts how often the visibility timeout of the message was extended. If 0 is \
+             accepted and the message was never submitted, the scenario is inconclusive.")
             .example("Then the visibility timeout of M1 was extended at least 2 times")
             .run(async |world: &mut ScenarioWorld, wanted: MessageName, expected: Figure| {
                 world.check_countable(std::slice::from_ref(&wanted), expected).await?;
@@ -42,10 +47,11 @@ pub(super) fn pack() -> Vec<Step> {
                     matches!(event, Event::VisibilityChanged { message: Some(message), seconds, .. }
                         if *message == wanted && *seconds > 0)
                 });
-                expected.judge(format!("extensions of the visibility of {wanted}"), seen.len())
+                expected.judge(format!("visibility timeout extensions of {wanted}"), seen.len())
             }),
         Phrase::then("{messages} was/were sent {count} time(s)")
-            .doc("Counts the copies that a queue took of each of these messages: a figure, or a range like `1 to 2`, `at least 2`, `at most 4`.")
+            .doc("Counts the queue messages that queues accepted for each message. Accepts a number \
+             or a range such as `1 to 2`, `at least 2` or `at most 4`.")
             .example("Then M1 was sent 1 to 2 times")
             .run(async |world: &mut ScenarioWorld, messages: Messages, expected: Figure| {
                 world.check_countable(&messages, expected).await?;
@@ -54,14 +60,14 @@ pub(super) fn pack() -> Vec<Step> {
                 world.running().await?.ledger(|ledger| {
                     messages.iter().try_for_each(|message| {
                         let sent = ledger.accounts.get(message).map_or(0, |account| account.sent.len());
-                        expected.judge(format!("copies of {message}"), sent)
+                        expected.judge(format!("sends of {message}"), sent)
                     })
                 })
             }),
     ]
 }
 
-/// How many incarnations got the signal, and the first receive that began after it.
+/// Returns the number of incarnations that got the signal, and the first receive after it.
 fn received_after(entries: &[Entry], role: &RoleName, wanted: &str) -> (usize, Option<u64>) {
     let mut signalled: FxHashSet<&Incarnation> = FxHashSet::default();
     for entry in entries {
@@ -82,8 +88,8 @@ fn received_after(entries: &[Entry], role: &RoleName, wanted: &str) -> (usize, O
     (signalled.len(), None)
 }
 
-/// How many receipts were deleted or released, and the first that was touched again: where
-/// it ended, and where it was touched.
+/// Returns the number of receipt handles that were deleted or released. If one was used again, also
+/// returns the sequence numbers of its release and its reuse.
 fn touched_after_end(entries: &[Entry]) -> (usize, Option<(u64, u64)>) {
     let mut ended: std::collections::BTreeMap<&str, u64> = std::collections::BTreeMap::new();
     for entry in entries {

@@ -1,4 +1,4 @@
-//! How much time lay between two passages of a message.
+//! Assertions on the time between two stages of a message.
 
 use std::time::Duration;
 
@@ -13,18 +13,46 @@ pub(super) fn pack() -> Vec<Step> {
     vec![
         Phrase::then("{messages} reached {stage} within {duration} of {stage}")
             .known_as("soon quickly promptly seconds later deadline latency after time")
-            .doc("Each time one of these messages passed the first stage, it had passed the second at most so long before. One that never passed the second leaves the scenario unproven; one that never passed the first after it fails.")
+            .doc(
+                "Checks that each hit of the first stage came at most this long after the latest \
+             hit of the second. Fails if the first stage never followed. If the second stage \
+             was never reached, the scenario is inconclusive.",
+            )
             .example("Then M1 reached committed within 2s of received")
-            .run(async |world: &mut ScenarioWorld, messages: Messages, later: StageName, limit: Duration, earlier: StageName| {
-                judge(world, &messages, (&earlier, &later), Bound::within(limit)).await
-            }),
+            .run(
+                async |world: &mut ScenarioWorld,
+                       messages: Messages,
+                       later: StageName,
+                       limit: Duration,
+                       earlier: StageName| {
+                    judge(world, &messages, (&earlier, &later), Bound::within(limit)).await
+                },
+            ),
         Phrase::then("{messages} reached {stage} no sooner than {duration} after {stage}")
-            .known_as("waits waited backoff back-off delay delayed pause earliest least sooner later")
-            .doc("Each time one of these messages passed the first stage after the second, at least so long lay between. One that never did leaves the scenario unproven.")
+            .known_as(
+                "waits waited backoff back-off delay delayed pause earliest least sooner later",
+            )
+            .doc(
+                "Checks that each hit of the first stage came at least this long after the latest \
+             hit of the second. If the first stage never followed the second, the scenario is \
+             inconclusive.",
+            )
             .example("Then M1 reached received no sooner than 1s after released")
-            .run(async |world: &mut ScenarioWorld, messages: Messages, later: StageName, limit: Duration, earlier: StageName| {
-                judge(world, &messages, (&earlier, &later), Bound::not_before(limit)).await
-            }),
+            .run(
+                async |world: &mut ScenarioWorld,
+                       messages: Messages,
+                       later: StageName,
+                       limit: Duration,
+                       earlier: StageName| {
+                    judge(
+                        world,
+                        &messages,
+                        (&earlier, &later),
+                        Bound::not_before(limit),
+                    )
+                    .await
+                },
+            ),
     ]
 }
 
@@ -43,7 +71,7 @@ async fn judge(
     })
 }
 
-/// What the time between two passages has to be.
+/// An upper or lower limit on the time between two stage hits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Bound {
     limit: Duration,
@@ -75,7 +103,7 @@ impl Bound {
     }
 }
 
-/// A later passage, and the last of the earlier stage before it.
+/// The interval from the latest hit of the earlier stage to a hit of the later stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Gap {
     from: u64,
@@ -83,10 +111,10 @@ struct Gap {
     length: Duration,
 }
 
-/// What lay between the passages of two stages by one message.
+/// The intervals between two stages for one message.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Between {
-    /// Where and when it passed the earlier stage last.
+    /// The sequence number and time, in microseconds, of the latest hit of the earlier stage.
     earlier: Option<(u64, u64)>,
     gaps: Vec<Gap>,
 }
@@ -134,10 +162,11 @@ impl Between {
         if self.gaps.is_empty() {
             return Err(match self.earlier {
                 Some((at, _)) if rule.at_most => StepError::failed(format!(
-                    "{message} passed {earlier} (history: {at}) and never {later} after it"
+                    "{message} reached {earlier} (history: {at}) but did not reach {later} afterwards"
                 )),
                 _ => StepError::unproven(format!(
-                    "{message} never passed {later} after {earlier}, so nothing lay between them"
+                    "{message} never reached {later} after {earlier}, so there is no interval \
+                     to check"
                 )),
             });
         }
@@ -145,9 +174,9 @@ impl Between {
             return Ok(());
         };
         let (expected, seen) = (rule.words(), seconds(gap.length));
-        let name = format!("from {earlier} to {later} of {message}");
+        let name = format!("time from {earlier} to {later} of {message}");
         let text = format!(
-            "{name}: {expected} expected, seen {seen} (history: {} to {})",
+            "{name}: expected {expected}, got {seen} (history: {} to {})",
             gap.from, gap.to
         );
         Err(StepError::differs(
@@ -168,7 +197,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// One passage after the other, each at its second.
+    /// Checks stage hits, given as second, stage and message, and returns the verdict.
     fn found(passages: &[(u64, &str, &str)], rule: Bound) -> &'static str {
         let mut story = Story::new();
         for (_, stage, message) in passages {
@@ -182,9 +211,9 @@ mod tests {
         let mut all = Between::of_each(&entries, &later, &earlier);
         let between = all.remove(&message).unwrap_or_default();
         match between.judge(&message, &later, &earlier, rule) {
-            Ok(()) => "held",
+            Ok(()) => "passed",
             Err(StepError::Failed { .. }) => "failed",
-            Err(StepError::Unproven(_)) => "unproven",
+            Err(StepError::Unproven(_)) => "inconclusive",
             Err(other) => panic!("{other}"),
         }
     }
@@ -198,9 +227,9 @@ mod tests {
             (9, "shipped", "M2"),
             (10, "shipped", "M1"),
         ];
-        assert_eq!(found(&story, Bound::within(2 * SECOND)), "held");
+        assert_eq!(found(&story, Bound::within(2 * SECOND)), "passed");
         assert_eq!(found(&story, Bound::within(SECOND)), "failed");
-        assert_eq!(found(&story, Bound::not_before(2 * SECOND)), "held");
+        assert_eq!(found(&story, Bound::not_before(2 * SECOND)), "passed");
         let late = Bound::not_before(3 * SECOND);
         assert_eq!(found(&story, late), "failed");
     }
@@ -223,8 +252,8 @@ mod tests {
         let story = [(1, "shipped", "M1"), (2, "tried", "M1")];
         assert_eq!(found(&story, Bound::within(SECOND)), "failed");
         let wait = Bound::not_before(SECOND);
-        assert_eq!(found(&story, wait), "unproven");
+        assert_eq!(found(&story, wait), "inconclusive");
         let other = [(1, "shipped", "M1"), (2, "tried", "M2")];
-        assert_eq!(found(&other, Bound::within(SECOND)), "unproven");
+        assert_eq!(found(&other, Bound::within(SECOND)), "inconclusive");
     }
 }

@@ -1,5 +1,5 @@
-//! Totals and figures of single messages. All are judged from one snapshot, taken once
-//! when everything is quiet.
+//! Assertions on totals and per-message counts. They all use one snapshot, taken when the system is
+//! idle.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,29 +20,33 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
             .alias("the system becomes idle")
             .known_as("wait until done idle finished settled settles calm")
             .also(StepKind::Then)
-            .doc("Waits until nothing more will happen by itself. Steps that compare figures do so by themselves.")
+            .doc("Waits until the system has no work left. Steps that check counts do this automatically.")
             .example("When the system is idle")
             .run(async |world: &mut ScenarioWorld| world.snapshot().await.map(drop)),
         Phrase::then(TOTALS)
             .known_as("there are empty count counts left none no messages jobs number")
-            .doc("Compares totals; a label stands in parentheses: `quarantined (attempt limit)`. Totals may be added: `completed + quarantined`; a figure may be a range: `10 to 20`, `at most 20`, `at least 10`.")
+            .doc("Compares totals with a table. Put a label in parentheses (`quarantined (attempt \
+             limit)`), and add totals with `+` (`completed + quarantined`). Each value is a \
+             number or a range such as `10 to 20`, `at most 20` or `at least 10`.")
             .example("Then the totals are")
             .read_and_run(manifest, |manifest: &Manifest, table: Option<Table>| expected_totals(manifest, table.as_ref()), compare),
         Phrase::then("{messages} has/have {count} {total}")
-            .doc("Compares a total of each of these messages with a figure or a range.")
+            .doc("Compares a total for each message with a number or a range.")
             .example("Then M3 has 3 attempts started")
             .run(of_each)
             .checked(manifest, |manifest: &Manifest, _: Messages, _: Figure, total: String| check_witnessed(manifest, &total)),
         Phrase::then("{messages} was/were received/delivered {count} time(s)")
             .known_as("delivered redelivered delivery retried again attempts redelivery")
-            .doc("Counts deliveries of each of these messages, as witnessed at the queue: a figure, or a range like `2 to 4`, `at least 2`, `at most 4`.")
+            .doc("Counts how often a queue delivered each message. Accepts a number or a range such \
+             as `2 to 4`, `at least 2` or `at most 4`.")
             .example("Then M3 was received 2 to 4 times")
             .run(received),
         Phrase::then("{messages} finished as {state}")
             .alias("{messages} is/are {state}")
             .alias("{messages} has/have finished as {state}")
             .known_as("finished done finally")
-            .doc("Each of these messages has this end, and no other in its series.")
+            .doc("Checks that each message is in this terminal state, and has reached no other since \
+             it was last replayed.")
             .example("Then M4 and M5 finished as completed")
             .run(async |world: &mut ScenarioWorld, messages: Messages, end: String| {
                 world.check_declared(&messages)?;
@@ -51,7 +55,7 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
                     messages.iter().find(|message| !ended.contains(message)).cloned()
                 });
                 other.map_or(Ok(()), |message| {
-                    let error = StepError::failed(format!("{message} did not end as {end}"));
+                    let error = StepError::failed(format!("{message} did not finish as {end}"));
                     Err(error.shown_by(last_of(world, &message)))
                 })
             }),
@@ -107,7 +111,7 @@ async fn of_each(
     Ok(())
 }
 
-/// A copy that was named late counts from its first delivery on.
+/// Checks delivery counts, including deliveries from before the queue message was correlated.
 async fn received(world: &mut ScenarioWorld, messages: Messages, expected: Figure) -> StepResult {
     world.check_countable(&messages, expected).await?;
     world.snapshot().await?;
@@ -126,7 +130,8 @@ async fn received(world: &mut ScenarioWorld, messages: Messages, expected: Figur
     Ok(())
 }
 
-/// A system with a settle time has a broker that nobody sees; one without a queue has nothing left there.
+/// Checks that a queue total is observable. A manifest with `settle` may use a broker that has no
+/// proxy. For a system without any queue, these totals are simply zero.
 fn check_seen(world: &ScenarioWorld, total: &str) -> StepResult {
     let of_queues = [
         built_in_totals::LEFT_IN_QUEUE,
@@ -138,14 +143,14 @@ fn check_seen(world: &ScenarioWorld, total: &str) -> StepResult {
     Ok(())
 }
 
-/// The totals that a table names.
+/// Returns the names of the totals in a table.
 pub(super) fn named_in(manifest: &Manifest, table: Option<&Table>) -> Vec<String> {
     let rows = expected_totals(manifest, table).unwrap_or_default();
     let terms = rows.into_iter().flat_map(|row| row.terms);
     terms.map(|(total, _)| total).collect()
 }
 
-/// A figure of single messages is counted by the harness.
+/// Checks that the harness observes the total, which is required to count it per message.
 fn check_witnessed(manifest: &Manifest, total: &str) -> StepResult {
     let witnessed = [
         built_in_totals::OUTSIDE_REQUESTS,
@@ -160,44 +165,44 @@ fn check_witnessed(manifest: &Manifest, total: &str) -> StepResult {
         return Ok(());
     }
     Err(StepError::invalid(format!(
-        "`{total}` cannot be counted for one message: it has no witness"
+        "cannot count `{total}` per message: the manifest does not define `observed` for it"
     )))
 }
 
 fn not_split(total: &str, label: &str) -> StepError {
     StepError::invalid(format!(
-        "`{total}` is not split, so nothing of it is `{label}`"
+        "cannot select label `{label}`: total `{total}` has no labels"
     ))
     .with_help(format!(
-        "write `{total}` alone, or split it in the manifest: `labels`, and `by` in its witness"
+        "use `{total}` without a label, or add `labels` and `observed.by` to it in the manifest"
     ))
 }
 
-/// One row of the table.
+/// One row of a totals table.
 #[derive(Debug)]
 struct Expected {
-    /// As written.
+    /// The first cell, as written.
     name: String,
-    /// What is added: totals, each with a label of it.
+    /// The totals to add up, each with an optional label.
     terms: Vec<(String, Option<String>)>,
     figure: Figure,
 }
 
-/// The rows of the table, or what is wrong with them: one thing at least.
+/// Parses a totals table. On failure, returns at least one error.
 fn expected_totals(
     manifest: &Manifest,
     table: Option<&Table>,
 ) -> Result<Vec<Expected>, Vec<Objection>> {
     let Some(pairs) = table.and_then(Table::pairs) else {
-        let missing = StepError::invalid("this step needs a table of totals and figures")
-            .with_help("write below it: | completed | 4 |");
+        let missing = StepError::invalid("this step requires a table of totals")
+            .with_help("add a row for each total, such as `| completed | 4 |`");
         return Err(vec![missing.into()]);
     };
     let (mut expected, mut objections) = (Vec::new(), Vec::new());
     let mut names = BTreeSet::new();
     for (row, (name, value)) in pairs.into_iter().enumerate() {
         if !names.insert(name) {
-            let twice = StepError::invalid(format!("`{name}` stands twice in this table"));
+            let twice = StepError::invalid(format!("`{name}` appears twice in this table"));
             objections.push(Objection::from(twice).at(row));
         }
         match expected_total(manifest, name, value) {
@@ -215,9 +220,9 @@ fn expected_totals(
 fn expected_total(manifest: &Manifest, name: &str, value: &str) -> Result<Expected, StepError> {
     let figure = value.parse().map_err(|_| {
         StepError::invalid(format!(
-            "`{value}` is neither a whole number nor a range (total `{name}`)"
+            "invalid value `{value}` for total `{name}`: expected a non-negative integer or a range"
         ))
-        .with_help("write `4`, `10 to 20`, `at most 20` or `at least 10`")
+        .with_help("use a value such as `4`, `10 to 20`, `at most 20` or `at least 10`")
     })?;
     let mut terms = Vec::new();
     for term in name.split(" + ") {
@@ -232,19 +237,19 @@ fn expected_total(manifest: &Manifest, name: &str, value: &str) -> Result<Expect
     })
 }
 
-/// Whether there is such a total, and it may have a label.
+/// Checks that the total and its label, if any, exist.
 pub(super) fn check_total(manifest: &Manifest, total: &str, label: Option<&str>) -> StepResult {
     let built_in = built_in_totals::ALL.contains(&total);
     let of_manifest = manifest.totals.get(total);
     if !built_in && of_manifest.is_none() {
         let names = manifest.totals.keys().map(String::as_str);
         let known: Vec<&str> = names.chain(built_in_totals::ALL.iter().copied()).collect();
-        let known_are = format!("the totals are {}", known.join(", "));
+        let known_are = format!("available totals: {}", known.join(", "));
         let help = match nearest(total, known) {
             Some(nearest) => format!("did you mean `{nearest}`? ({known_are})"),
             None => known_are,
         };
-        return Err(StepError::invalid(format!("there is no total `{total}`")).with_help(help));
+        return Err(StepError::invalid(format!("unknown total `{total}`")).with_help(help));
     }
     let Some(label) = label else {
         return Ok(());
@@ -257,7 +262,7 @@ pub(super) fn check_total(manifest: &Manifest, total: &str, label: Option<&str>)
         return Ok(());
     }
     let known: Vec<&str> = labels.iter().map(String::as_str).collect();
-    let known_are = format!("its labels are {}", known.join(", "));
+    let known_are = format!("available labels: {}", known.join(", "));
     let help = match nearest(label, known) {
         Some(nearest) => format!("did you mean `{total} ({nearest})`? ({known_are})"),
         None => known_are,
@@ -265,7 +270,7 @@ pub(super) fn check_total(manifest: &Manifest, total: &str, label: Option<&str>)
     Err(StepError::invalid(format!("`{total}` has no label `{label}`")).with_help(help))
 }
 
-/// `quarantined (attempt limit)` is a total and a label.
+/// Splits a name such as `quarantined (attempt limit)` into the total and its label.
 fn split_label(name: &str) -> (&str, Option<&str>) {
     match name
         .strip_suffix(')')
@@ -276,8 +281,7 @@ fn split_label(name: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// The entries that these totals were counted from: what the harness counts, and what the
-/// system says.
+/// Returns the history entries that these totals were computed from.
 fn counted(world: &ScenarioWorld, totals: &[String]) -> Vec<u64> {
     let each = totals.iter().map(|total| counted_of(world, total, None));
     each.flatten().collect()
@@ -314,7 +318,7 @@ fn counted_of(world: &ScenarioWorld, total: &str, of: Option<&MessageName>) -> V
     told.into_iter().next_back().into_iter().collect()
 }
 
-/// What is known last of a message.
+/// Returns the latest history entry about the progress of a message.
 fn last_of(world: &ScenarioWorld, message: &MessageName) -> Vec<u64> {
     let is_step = |event: &Event| match event {
         Event::Stage {

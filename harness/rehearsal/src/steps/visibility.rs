@@ -1,4 +1,4 @@
-//! The visibility of messages that are in hand: its extensions, and its end.
+//! Steps for the visibility timeout of in-flight messages.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::{Messages, ScenarioWorld, Step};
 pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         Phrase::when("the visibility timeout of {message} has been extended {int} time(s)")
-            .doc("Waits until receivers of the message asked for more time so often.")
+            .doc("Waits until the visibility timeout of the message has been extended N times.")
             .example("When the visibility timeout of M1 has been extended 2 times")
             .run(async |world: &mut ScenarioWorld, message: MessageName, times: usize| {
                 let within = world.patience();
@@ -22,13 +22,14 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
                 }
                 let seen = rehearsal.extensions(&message);
                 Err(StepError::late(format!(
-                    "the visibility timeout of {message} has been extended {seen} of {times} times after {within:?}"
+                    "the visibility timeout of {message} was extended only {seen} of {times} \
+                     times within {within:?}"
                 )))
             }),
         Phrase::when("the visibility timeout of {messages} expires")
             .a_fault()
             .known_as("timeout expires expired redelivered delivered again over visible")
-            .doc("What its receivers have in hand becomes visible, as it would when the visibility timeout ends.")
+            .doc("Makes the in-flight messages visible again, as if their visibility timeout had expired.")
             .example("When the visibility timeout of M1 expires")
             .run(async |world: &mut ScenarioWorld, messages: Messages| {
                 world.check_declared(&messages)?;
@@ -41,15 +42,16 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
         Phrase::when("the visibility timeout of queue message {int} of {message} expires")
             .a_fault()
             .known_as("first second other duplicate single")
-            .doc("The same for one copy of a message that several queue messages carry. Copies are counted from 1, in the order in which queues took them.")
+            .doc("Expires the visibility timeout of one queue message when a message was sent \
+             several times. Queue messages are numbered from 1 in the order they were sent.")
             .example("When the visibility timeout of queue message 2 of M1 expires")
             .run(async |world: &mut ScenarioWorld, copy: usize, message: MessageName| {
                 world.check_declared([&message])?;
                 let ended = world.running().await?.end_visibility_of_copy(&message, copy).await;
-                ended.map_err(|why| unended(&why, &format!("copy {copy} of {message}")))
+                ended.map_err(|why| unended(&why, &format!("queue message {copy} of {message}")))
             })
             .checked(manifest, |_: &Manifest, copy: usize, _: MessageName| match copy {
-                0 => Err(StepError::invalid("copies are counted from 1")),
+                0 => Err(StepError::invalid("queue messages are numbered from 1")),
                 _ => Ok(()),
             }),
     ]

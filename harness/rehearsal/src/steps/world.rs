@@ -1,5 +1,4 @@
-//! The world of one scenario: first a plan, then, from the first thing that happens on, a
-//! rehearsal.
+//! The state of one scenario. It collects a plan until a step needs the system, and then runs it.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -32,7 +31,7 @@ use super::figure::Figure;
 use super::findings::{conclusion, convicting, evidence_of, warnings_of};
 use super::outage::STOPS_SERVER;
 
-/// The world of a scenario.
+/// The state that the steps of one scenario share.
 pub struct ScenarioWorld {
     environment: Arc<Environment>,
     title: Title,
@@ -43,13 +42,13 @@ pub struct ScenarioWorld {
     last_snapshot: Option<Snapshot>,
     last_answer: Option<OperatorAnswer>,
     client_answers: Vec<ClientAnswer>,
-    /// Dependencies at which some step counts the calls that were tried.
+    /// Dependencies for which a step counts attempted calls.
     counted: BTreeSet<DependencyName>,
     /// Dependencies that refused connections. No proxy saw those attempts.
     refused: BTreeSet<DependencyName>,
-    /// Whether Rust code of the test's author ran, so that the scenario was not fully checked before it started.
+    /// Whether custom Rust code ran, in which case the scenario was not fully checked in advance.
     custom: bool,
-    /// The author's `cucumber::World`, between custom steps.
+    /// The user's `cucumber::World`, kept between custom steps.
     custom_state: Option<Box<dyn Any>>,
 }
 
@@ -58,18 +57,21 @@ impl ScenarioWorld {
         self.environment.manifest()
     }
 
-    /// The plan, while nothing runs yet.
+    /// Returns the plan, or an error about `what` if the system has already started.
     pub(super) fn plan(&mut self, what: &str) -> Result<&mut Plan, StepError> {
         if self.rehearsal.is_some() {
-            return Err(
-                StepError::invalid(format!("{what} cannot change once the system runs"))
-                    .with_help("say it before the first step that makes something happen"),
-            );
+            return Err(StepError::invalid(format!(
+                "cannot change {what} after the system has started"
+            ))
+            .with_help(
+                "move this step before the first step that submits a message or acts on the \
+                     system",
+            ));
         }
         Ok(&mut self.plan)
     }
 
-    /// The messages that were declared.
+    /// Returns the declared messages.
     pub(crate) fn declared(&self) -> Vec<MessageName> {
         self.plan
             .messages()
@@ -77,11 +79,12 @@ impl ScenarioWorld {
             .collect()
     }
 
-    /// Introduces a message that no client submits.
+    /// Registers a message that is put directly on a queue.
     pub(super) fn introduce(&mut self, message: &MessageName) -> Result<(), StepError> {
         if self.declared().contains(message) {
             return Err(StepError::invalid(format!(
-                "{message} is a message that clients submit; give what is put on the queue another name"
+                "{message} is already declared as a client message; use another name for this \
+                 queue message"
             )));
         }
         self.plan.introduce(message);
@@ -112,8 +115,8 @@ impl ScenarioWorld {
         )))
     }
 
-    /// Checks that every attempt to call these dependencies was visible. Steps that run from Rust
-    /// code are not known in advance, so an earlier outage may have hidden attempts.
+    /// Checks that every attempt to call these dependencies was recorded. Steps that run from Rust
+    /// code are not known in advance, so an earlier outage may have refused connections.
     pub(super) fn check_attempts_seen(&self, counted: &[DependencyName]) -> Result<(), StepError> {
         let Some(name) = counted.iter().find(|name| self.refused.contains(*name)) else {
             return Ok(());
@@ -123,18 +126,18 @@ impl ScenarioWorld {
         Err(StepError::invalid(message).with_help("reset the connections instead of refusing them"))
     }
 
-    /// Notes that Rust code of the test's author runs in this scenario.
+    /// Records that custom Rust code runs in this scenario.
     pub(crate) fn mark_custom(&mut self) {
         self.custom = true;
     }
 
-    /// The state that custom steps keep.
+    /// Returns the state of the custom steps.
     pub(crate) fn custom_state(&mut self) -> &mut Option<Box<dyn Any>> {
         &mut self.custom_state
     }
 
-    /// Whether messages came into the system at all: of one that did not, nothing that it
-    /// never did proves anything.
+    /// Checks that the messages were submitted. Otherwise, an assertion that something never
+    /// happened to them would pass trivially.
     pub(super) async fn check_known(&mut self, messages: &[MessageName]) -> Result<(), StepError> {
         self.check_declared(messages)?;
         let history = std::sync::Arc::clone(self.running().await?.history());
@@ -148,13 +151,13 @@ impl ScenarioWorld {
         match stranger {
             None => Ok(()),
             Some(message) => Err(StepError::unproven(format!(
-                "{message} was not submitted before this step, so that it did nothing proves nothing"
+                "{message} was not submitted before this step, so there is nothing to check"
             ))),
         }
     }
 
-    /// Whether a figure of messages can be held against what is expected: nothing proves
-    /// something only of messages that came in.
+    /// Checks that a per-message count is meaningful. If zero is accepted, the messages must have
+    /// been submitted.
     pub(super) async fn check_countable(
         &mut self,
         messages: &[MessageName],
@@ -166,13 +169,13 @@ impl ScenarioWorld {
         self.check_declared(messages)
     }
 
-    /// Where no queue has a tap, a figure of queues is nought whatever happened.
+    /// Checks that a queue has a proxy. Without one, every queue count would be zero.
     pub(super) fn check_queues_are_seen(&self) -> Result<(), StepError> {
         if self.manifest().queues().next().is_some() {
             return Ok(());
         }
         Err(StepError::unproven(
-            "the manifest has no queue with a tap, so nothing is known of what a queue did",
+            "cannot observe queue operations: the manifest defines no proxied queue",
         ))
     }
 
@@ -191,7 +194,7 @@ impl ScenarioWorld {
         }
     }
 
-    /// Expects a process to die by itself, before or while the system runs.
+    /// Allows a process to exit on its own. Works before and after the system starts.
     pub(super) fn expect_death(&mut self, death: ExpectedDeath) {
         match &mut self.rehearsal {
             Some(rehearsal) => rehearsal.expect_death(death),
@@ -204,7 +207,7 @@ impl ScenarioWorld {
         let Some(name) = outage.outage().map(|calls| calls.dependency.clone()) else {
             return self.arm(outage);
         };
-        // No tap sees what the kernel refuses: a storm of retries would count as none.
+        // The proxy cannot count connections that the kernel refuses, so reset them instead.
         if outage.effect == Effect::Refuse && self.counted.contains(&name) {
             outage.effect = Effect::Reset;
         }
@@ -216,17 +219,18 @@ impl ScenarioWorld {
             return self.arm(outage);
         };
         if outage.effect.is_real() && !rehearsal.owns(&name) {
-            return Err(
-                StepError::invalid(format!("others use the server of the {name} too")).with_help(
-                    format!("begin with `Given the {name} has a dedicated server`"),
-                ),
-            );
+            return Err(StepError::invalid(format!(
+                "cannot stop the server of the {name}: other scenarios share it"
+            ))
+            .with_help(format!(
+                "start the scenario with `Given the {name} has a dedicated server`"
+            )));
         }
         rehearsal.strike(outage).await;
         Ok(())
     }
 
-    /// The running system, started if this is the first time it is needed.
+    /// Returns the running system, starting it on first use.
     pub(crate) async fn running(&mut self) -> Result<&mut Rehearsal, StepError> {
         if self.rehearsal.is_none() {
             self.notes.say("starting the system");
@@ -243,49 +247,52 @@ impl ScenarioWorld {
             self.rehearsal = Some(rehearsal);
             self.notes.say("running");
         }
-        let rehearsal = self.rehearsal.as_mut().expect("started above");
+        let rehearsal = self
+            .rehearsal
+            .as_mut()
+            .expect("the system was started above");
         if let Some(stop) = rehearsal.unexpected_stop() {
             return Err(StepError::failed(stop));
         }
         Ok(rehearsal)
     }
 
-    /// The figures of the present moment, once everything is quiet.
+    /// Waits until the system is idle and returns its totals.
     pub(crate) async fn snapshot(&mut self) -> Result<Snapshot, StepError> {
-        self.notes.say("waiting until everything is quiet");
+        self.notes.say("waiting until the system is idle");
         let snapshot = self
             .running()
             .await?
             .snapshot()
             .await
             .map_err(StepError::broken)?;
-        self.notes.say("quiet");
+        self.notes.say("idle");
         let snapshot = snapshot.map_err(|unrest| restless(&unrest))?;
         self.last_snapshot = Some(snapshot.clone());
         Ok(snapshot)
     }
 
-    /// The running system, once everything is quiet and counted.
+    /// Waits until the system is idle, takes a snapshot and returns the system.
     pub(crate) async fn at_rest(&mut self) -> Result<&mut Rehearsal, StepError> {
         self.snapshot().await?;
         self.running().await
     }
 
-    /// How long to wait for what must come: shorter than the step itself, so that what did
-    /// not come is told.
+    /// Returns the timeout for waiting on an event. It is shorter than the step timeout, so that
+    /// the error can name the missing event.
     pub(super) fn patience(&self) -> Duration {
         let limits = &self.manifest().limits;
         limits.quiet.min(limits.step.mul_f64(0.75))
     }
 
-    /// So many different numbers from 1 to `among`, by the scenario's seed.
+    /// Picks `count` distinct numbers from 1 to `among`, using the scenario's seed.
     pub(super) fn choose(&self, count: u64, among: u64) -> Result<BTreeSet<u32>, StepError> {
         let (Ok(count), Ok(among)) = (usize::try_from(count), u32::try_from(among)) else {
-            return Err(StepError::invalid(format!("{among} is too many")));
+            return Err(StepError::invalid(format!("{among} is too large")));
         };
         if count == 0 || count > among as usize {
             return Err(StepError::invalid(format!(
-                "{count} of {among} cannot be chosen; write a number from 1 to {among}"
+                "cannot choose {count} of {among}; use a number from 1 to {among}"
             )));
         }
         let mut random = StdRng::seed_from_u64(self.title.seed);
@@ -300,17 +307,17 @@ impl ScenarioWorld {
         self.client_answers = answers;
     }
 
-    /// What the client was answered last: several answers where it asked several times.
+    /// Returns the responses to the last client step. Concurrent submissions produce several.
     pub(super) fn client_answers(&self) -> Result<&[ClientAnswer], StepError> {
         if self.client_answers.is_empty() {
             return Err(StepError::invalid(
-                "the client asked nothing before this step",
+                "the client has not sent a request before this step",
             ));
         }
         Ok(&self.client_answers)
     }
 
-    /// The entries of the history that a step's finding rests on.
+    /// Returns the sequence numbers of the matching history entries.
     pub(super) fn cite(&self, wanted: impl Fn(&Event) -> bool) -> Vec<u64> {
         let Some(rehearsal) = &self.rehearsal else {
             return Vec::new();
@@ -321,7 +328,7 @@ impl ScenarioWorld {
         })
     }
 
-    /// The entries at which a stage was passed, with this message or with any.
+    /// Returns the sequence numbers of the hits of a stage, optionally for one message only.
     pub(super) fn passages(&self, wanted: &StageName, with: Option<&MessageName>) -> Vec<u64> {
         self.cite(|event| {
             matches!(event, Event::Stage { stage, message, .. }
@@ -340,13 +347,12 @@ impl ScenarioWorld {
     pub(super) fn answer(&self) -> Result<&OperatorAnswer, StepError> {
         self.last_answer
             .as_ref()
-            .ok_or_else(|| StepError::invalid("no operator's command was run before this step"))
+            .ok_or_else(|| StepError::invalid("no operator command has run before this step"))
     }
 
-    /// What happened since the last figures were counted is judged too: waits until
-    /// everything is quiet and counts once more.
+    /// Takes a final snapshot, so that activity after the last step is also checked.
     async fn count_once_more(&mut self, rehearsal: &mut Rehearsal) -> Option<Evidence> {
-        self.notes.say("waiting until everything is quiet");
+        self.notes.say("waiting until the system is idle");
         match rehearsal.snapshot().await {
             Ok(Ok(snapshot)) => {
                 self.last_snapshot = Some(snapshot);
@@ -357,7 +363,7 @@ impl ScenarioWorld {
         }
     }
 
-    /// Keeps what the report draws of this rehearsal, beside its history.
+    /// Writes the timeline data for the HTML report next to the history.
     fn keep_record(
         &self,
         rehearsal: &Rehearsal,
@@ -383,7 +389,7 @@ impl ScenarioWorld {
         std::fs::write(self.directory.join(RECORD), record.compressed()?)
     }
 
-    /// What there is of a system that did not even start: its history as far as it goes.
+    /// Builds the result for a system that failed to start, using its partial history.
     fn unstarted(&self, outcome: &ScenarioOutcome) -> Closing {
         let path = self.directory.join("history.jsonl");
         let Ok((entries, _)) = history::read_as_far(&path) else {
@@ -393,7 +399,7 @@ impl ScenarioWorld {
             manifest: self.manifest(),
             entries: &entries,
         });
-        // The reason stands in the outcome already; the picture is only a help.
+        // The outcome already has the reason, so failing to write the timeline is harmless.
         let packed = record.compressed();
         let _ = packed.and_then(|packed| std::fs::write(self.directory.join(RECORD), packed));
         Closing::quiet()
@@ -412,7 +418,7 @@ impl ScenarioWorld {
             let fixed = self.manifest().totals.get(name);
             let always = fixed.and_then(|fixed| fixed.always);
             for (label, value) in figure {
-                // What is as it always is tells nobody anything.
+                // Omit totals that have their usual `always` value.
                 if always == Some(*value) {
                     continue;
                 }
@@ -440,7 +446,7 @@ impl ScenarioWorld {
         let found = outcome.evidence.iter().chain(&closing.evidence);
         let cited: Vec<u64> = found.flat_map(|one| &one.entries).copied().collect();
         if let Err(error) = self.keep_record(rehearsal, passed, &cited) {
-            let told = format!("cannot keep what the report draws: {error}");
+            let told = format!("cannot write the timeline for the report: {error}");
             closing = closing.with_evidence(Evidence::new(Exit::Broken, told));
         }
         closing
@@ -450,9 +456,10 @@ impl ScenarioWorld {
     }
 }
 
-/// What is not quiet by the scenario's own doing (a call held for good, a fault at work)
-/// proves nothing; a system that was still getting on had too little time; one that stands
-/// has failed.
+/// Converts a failure to become idle into a step error.
+///
+/// The result is inconclusive if the scenario caused it, for example by holding a call. It is a
+/// harness error if the system was still making progress, and a failure if the system is stuck.
 fn restless(unrest: &Unrest) -> StepError {
     match unrest {
         Unrest::NotQuiet(not_quiet) => match not_quiet.blame() {
@@ -525,7 +532,7 @@ impl World for ScenarioWorld {
         }
         if unsettled.is_none() && !rehearsal.manifest().limits.linger.is_zero() {
             rehearsal.history().append(Event::Lingers);
-            self.notes.say("watching what comes later");
+            self.notes.say("observing for late activity");
         }
         self.rehearsal = Some(rehearsal);
         unsettled.into_iter().collect()
@@ -542,8 +549,8 @@ impl World for ScenarioWorld {
 
     async fn close(&mut self, outcome: &ScenarioOutcome) -> Closing {
         let Some(mut rehearsal) = self.rehearsal.take() else {
-            // Nothing ever ran: a scenario of plans alone proves nothing.
-            let nothing = "nothing was rehearsed: no step made anything happen";
+            // The system never started, so a pass would be meaningless.
+            let nothing = "no step started the system, so nothing was tested";
             return if outcome.verdict == Exit::Passed {
                 Closing::quiet().with_evidence(Evidence::new(Exit::Unproven, nothing))
             } else {
@@ -558,11 +565,12 @@ impl World for ScenarioWorld {
             None => outcome.verdict,
         };
         rehearsal.conclude(conclusion(concluded), reasons);
-        self.notes.say("ending");
+        self.notes.say("shutting down");
         rehearsal.end().await;
         let trouble = trouble.or_else(|| rehearsal.history().trouble());
-        let void =
-            trouble.map(|why| format!("the record is not whole, so it judges nobody: {why}"));
+        let void = trouble.map(|why| {
+            format!("cannot check the scenario because its history is incomplete: {why}")
+        });
         self.closing(&rehearsal, outcome).voided(void)
     }
 }

@@ -2,11 +2,11 @@
 
 use std::num::NonZeroUsize;
 
-/// What a test target is asked for.
+/// The parsed libtest options.
 #[derive(Clone, Debug, Default)]
 #[expect(
     clippy::struct_excessive_bools,
-    reason = "each is an option of its own in libtest"
+    reason = "each field is a separate libtest flag"
 )]
 pub(super) struct TestOptions {
     pub(super) list: bool,
@@ -19,16 +19,16 @@ pub(super) struct TestOptions {
     skips: Vec<String>,
 }
 
-/// An argument that no test target takes.
+/// An invalid command-line argument.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ArgumentError {
     #[error("unknown option `{0}`")]
     Unknown(String),
-    #[error("`{0}` needs a value")]
+    #[error("`{0}` requires a value")]
     NoValue(String),
-    #[error("`--test-threads {0}` is no number of threads")]
+    #[error("invalid value `{0}` for `--test-threads`: expected a positive integer")]
     Threads(String),
-    #[error("`--format {0}` is not supported; there are pretty and terse")]
+    #[error("unsupported format `{0}`: expected `pretty` or `terse`")]
     Format(String),
 }
 
@@ -66,7 +66,7 @@ impl TestOptions {
                     let threads = value.parse().map_err(|_| ArgumentError::Threads(value))?;
                     arguments.threads = Some(threads);
                 }
-                // Nothing is captured here, no benchmark is here, and there is no colour.
+                // Accepted for compatibility with libtest, but these have no effect here.
                 "--color" | "-Z" | "--logfile" | "--shuffle-seed" => drop(value()?),
                 "--nocapture" | "--no-capture" | "--show-output" | "--test" | "--bench"
                 | "--report-time" | "--shuffle" => {}
@@ -76,7 +76,8 @@ impl TestOptions {
         Ok(arguments)
     }
 
-    /// Whether a test takes part at all. An ignored one does, so that it is listed.
+    /// Returns whether the filters select a test. Ignored tests are selected so that they are
+    /// listed.
     pub(super) fn choose(&self, name: &str, is_ignored: bool) -> bool {
         let fits = |filter: &String| {
             if self.exact {

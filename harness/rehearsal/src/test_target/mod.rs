@@ -1,5 +1,5 @@
-//! Runs scenarios as tests of `cargo test` and `cargo nextest`, in a target with
-//! `harness = false`. Each scenario, and each row of examples, is one test.
+//! Runs scenarios under `cargo test` and `cargo nextest`, in a target with `harness = false`. Each
+//! scenario and each example row is one test.
 
 mod arguments;
 mod progress;
@@ -23,23 +23,23 @@ use rehearsal_gherkin::{
 use self::arguments::TestOptions;
 use self::progress::Progress;
 
-/// A test target.
+/// The configuration of a test target.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// Its name, as in `cargo test --test NAME`.
+    /// The name, as in `cargo test --test NAME`.
     pub name: String,
-    /// The directory of its features.
+    /// The directory that contains the feature files.
     pub features: PathBuf,
-    /// Where reports go.
+    /// The directory for reports.
     pub reports: PathBuf,
-    /// Every random choice comes from it.
+    /// The seed for all random choices.
     pub seed: u64,
-    /// What a CI system asks for; none: what the environment of [`main`] says.
+    /// The CI integration. If `None`, [`main`] detects it from the environment.
     pub ci: Option<Ci>,
 }
 
 impl Target {
-    /// A target with its reports in `reports`.
+    /// Creates a target that writes its reports to `reports`.
     pub fn new(name: impl Into<String>, features: impl Into<PathBuf>) -> Self {
         Self {
             name: name.into(),
@@ -50,14 +50,14 @@ impl Target {
         }
     }
 
-    /// Puts reports elsewhere.
+    /// Sets the directory for reports.
     #[must_use]
     pub fn reports(mut self, directory: impl Into<PathBuf>) -> Self {
         self.reports = directory.into();
         self
     }
 
-    /// Uses another seed.
+    /// Sets the seed.
     #[must_use]
     pub fn seed(mut self, seed: u64) -> Self {
         self.seed = seed;
@@ -65,8 +65,7 @@ impl Target {
     }
 }
 
-/// The `main` of a test target for any project: reads the process's arguments, writes to its standard
-/// streams, and listens to Ctrl-C.
+/// Runs a test target with the process's arguments and standard streams, and handles Ctrl-C.
 pub fn main<P: Project>(
     target: &Target,
     project: impl FnOnce() -> Result<P, miette::Report>,
@@ -90,14 +89,14 @@ pub fn main<P: Project>(
             &mut io::stderr(),
         ),
         Err(error) => {
-            let _ = writeln!(io::stderr(), "cannot listen to signals: {error}");
+            let _ = writeln!(io::stderr(), "cannot install signal handlers: {error}");
             Exit::Broken
         }
     };
     exit.into()
 }
 
-/// As [`main`], with everything given.
+/// Runs a test target with explicit arguments and streams.
 pub fn run<P: Project>(
     target: &Target,
     arguments: impl Iterator<Item = String>,
@@ -129,7 +128,12 @@ fn attempt<P: Project>(
     err: &mut dyn Write,
 ) -> Result<Exit, (Exit, miette::Report)> {
     let invalid = |report: miette::Report| (Exit::Invalid, report);
-    let broken = |error: io::Error| (Exit::Broken, miette::miette!("cannot write: {error}"));
+    let broken = |error: io::Error| {
+        (
+            Exit::Broken,
+            miette::miette!("cannot write test output: {error}"),
+        )
+    };
     let selection = Selection {
         places: vec![Selector::Path(target.features.clone())],
         ..Selection::default()
@@ -244,8 +248,8 @@ pub(crate) fn wanted(target: &Target, repeat: Repeat) -> Wanted {
     }
 }
 
-/// Scenarios with these tags are tests that only run when asked for. Those that need
-/// containers are among them: `cargo test` asks nobody for an engine.
+/// Returns whether a scenario is an ignored test. This includes `@containers`, because a plain
+/// `cargo test` must not require a container engine.
 fn is_ignored(tags: &[String]) -> bool {
     tags.iter()
         .any(|tag| ["ignore", "ignored", "containers"].contains(&tag.as_str()))

@@ -1,4 +1,4 @@
-//! What a test target prints while it runs.
+//! Prints test progress and results in libtest's format.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -81,7 +81,7 @@ impl<'a> Progress<'a> {
                 let name = self.names[number].clone();
                 if !outcome.ran {
                     self.ignored += 1;
-                    self.line(&name, "ignored, the run ended before it", "i")
+                    self.line(&name, "ignored, the run stopped early", "i")
                 } else if outcome.verdict == Exit::Passed {
                     self.passed += 1;
                     self.line(&name, "ok", ".")

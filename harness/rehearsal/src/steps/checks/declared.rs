@@ -1,5 +1,4 @@
-//! Every message that a step names was declared before it, or put on a queue. Found before
-//! anything is started.
+//! Checks that each message is declared or put on a queue before a step refers to it.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +11,7 @@ pub(in crate::steps) fn check(scenario: &Scenario, steps: &[(&str, &Arguments)])
     let mut known = Known::default();
     let mut complaints = Vec::new();
     for (step, (phrase, arguments)) in steps.iter().enumerate() {
-        // A custom step may declare messages. `check_now` takes over from here.
+        // A custom step may declare messages. Later steps are checked at run time.
         if arguments.is_custom() {
             break;
         }
@@ -56,7 +55,7 @@ pub(in crate::steps) fn check_now(
     rows.try_for_each(|(_, message)| world.check_declared([&message]))
 }
 
-/// The messages that were declared, by their numbers.
+/// The declared messages, keyed by number.
 #[derive(Default)]
 struct Known<'a>(BTreeMap<Option<u32>, &'a MessageName>);
 
@@ -86,8 +85,8 @@ fn named(arguments: &Arguments) -> impl Iterator<Item = &MessageName> {
     })
 }
 
-/// Messages in the rows of a step: `| from | processing of M1 |`. The first cell of a row
-/// says what the others mean.
+/// Returns the messages in a step's table, such as `| from | processing of M1 |`, with their row
+/// indexes. The first cell of each row is a key and is skipped.
 fn in_rows(table: &Table) -> impl Iterator<Item = (usize, MessageName)> {
     table.rows.iter().enumerate().flat_map(|(number, row)| {
         let words = row.iter().skip(1).flat_map(|cell| cell.split([' ', ',']));
@@ -108,9 +107,9 @@ fn complaint(
     let nearest = number(message).and_then(|wanted| known.nearest(wanted));
     let help = match nearest {
         Some(nearest) => format!(
-            "did you mean `{nearest}`? Else declare it in a step before this one: `Given the message {message}`"
+            "did you mean `{nearest}`? Otherwise, declare it first: `Given the message {message}`"
         ),
-        None => format!("declare it in a step before this one: `Given the message {message}`"),
+        None => format!("declare it first: `Given the message {message}`"),
     };
     Complaint {
         step: Some(step),

@@ -1,4 +1,4 @@
-//! A step that names an instance names one that runs: found before anything is started.
+//! Checks that each process instance that a step refers to exists in the scenario.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ pub(in crate::steps) fn check(
     let mut running: BTreeMap<RoleName, i64> = BTreeMap::new();
     let mut complaints = Vec::new();
     for (step, (phrase, arguments)) in steps.iter().enumerate() {
-        // A custom step may add instances. `check_now` takes over from here.
+        // A custom step may add instances. Later steps are checked at run time.
         if arguments.is_custom() {
             break;
         }
@@ -45,9 +45,11 @@ pub(in crate::steps) fn check(
                 step: Some(step),
                 row,
                 line: None,
-                message: format!("there is no `{role}-{instance}`: of the {role}, {count} run"),
+                message: format!(
+                    "there is no `{role}-{instance}`: the number of `{role}` instances is {count}"
+                ),
                 help: Some(format!(
-                    "`Given {instance} instances of the {role} run` makes it one"
+                    "add `Given {instance} instances of the {role} run`"
                 )),
             });
         }
@@ -65,7 +67,7 @@ pub(in crate::steps) fn check_now(
         .try_for_each(|(_, role, instance)| world.check_instance(&role, instance))
 }
 
-/// The instances that a step names, each with its table row if it has one.
+/// Returns the instances that a step refers to, each with its table row if it has one.
 fn named(
     arguments: &Arguments,
     table: Option<&Table>,
@@ -77,7 +79,7 @@ fn named(
     values.chain(table.into_iter().flat_map(in_rows))
 }
 
-/// Instances in the rows of a step: `| of | worker-2 |`.
+/// Returns the instances in a step's table, such as `| of | worker-2 |`.
 fn in_rows(table: &Table) -> impl Iterator<Item = (Option<usize>, RoleName, u32)> {
     let rows = table.rows.iter().enumerate();
     let values = rows.filter_map(|(number, row)| match row.as_slice() {

@@ -1,4 +1,4 @@
-//! What is checked of a scenario as a whole, before anything is started.
+//! Checks of a whole scenario that run before the system starts.
 
 pub(super) mod declared;
 pub(super) mod instances;

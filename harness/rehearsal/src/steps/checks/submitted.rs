@@ -1,16 +1,18 @@
-//! A scenario submits something, or puts it on a queue: else it rehearses nothing. Found
-//! before anything is started.
+//! Checks that a scenario submits a message or puts one on a queue.
 
 use rehearsal_gherkin::{Arguments, Complaint, Value};
 
 use crate::steps::DECLARES;
 
-/// Checks a scenario. `submissions` are the expressions of the steps marked as [`Deed::Submission`](rehearsal_gherkin::Deed).
-pub(in crate::steps) fn check(submissions: &[String], steps: &[(&str, &Arguments)]) -> Vec<Complaint> {
+/// Checks a scenario. `submissions` lists the expressions of the steps that submit messages.
+pub(in crate::steps) fn check(
+    submissions: &[String],
+    steps: &[(&str, &Arguments)],
+) -> Vec<Complaint> {
     let submits = |phrase: &str| submissions.iter().any(|it| it == phrase);
     let mut declared = false;
     for (step, (phrase, arguments)) in steps.iter().enumerate() {
-        // A custom step may submit. The world checks at the end that a message came in.
+        // A custom step may submit messages. The world verifies that at the end of the scenario.
         if arguments.is_custom() {
             return Vec::new();
         }
@@ -22,11 +24,8 @@ pub(in crate::steps) fn check(submissions: &[String], steps: &[(&str, &Arguments
                 step: Some(step),
                 row: None,
                 line: None,
-                message: "there is no message to submit".to_owned(),
-                help: Some(
-                    "declare some in a step before this one: `Given the messages M1 to M5`"
-                        .to_owned(),
-                ),
+                message: "there are no messages to submit".to_owned(),
+                help: Some("declare them first: `Given the messages M1 to M5`".to_owned()),
             }];
         }
     }
@@ -37,8 +36,7 @@ pub(in crate::steps) fn check(submissions: &[String], steps: &[(&str, &Arguments
         step: None,
         row: None,
         line: None,
-        message: "the scenario submits nothing, so nothing of the system would be rehearsed"
-            .to_owned(),
-        help: Some("add `When all messages are submitted` behind the messages".to_owned()),
+        message: "the scenario submits no messages, so it tests nothing".to_owned(),
+        help: Some("add `When all messages are submitted` after declaring the messages".to_owned()),
     }]
 }

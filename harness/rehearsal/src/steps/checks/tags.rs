@@ -1,5 +1,5 @@
-//! A tag that reads like one of those with a meaning has none: the scenario would run where
-//! it cannot.
+//! Rejects tags that look like a misspelled driver tag, which would run the scenario with the wrong
+//! driver.
 
 use rehearsal_gherkin::{Complaint, Scenario};
 use rehearsal_manifest::nearest;
@@ -18,16 +18,16 @@ pub(in crate::steps) fn check(scenario: &Scenario) -> Vec<Complaint> {
                 step: None,
                 row: None,
                 line: line_of(scenario, tag),
-                message: format!("the tag `@{tag}` means nothing here"),
+                message: format!("unknown tag `@{tag}`"),
                 help: Some(format!(
-                    "did you mean `@{meant}`? It says how processes must be run; else choose a tag that cannot be taken for it"
+                    "did you mean `@{meant}`, which selects a driver? If not, use a less similar tag"
                 )),
             })
         })
         .collect()
 }
 
-/// The last line with this tag up to the scenario, or up to its row.
+/// Returns the number of the last line with this tag, at or before the scenario or its example row.
 fn line_of(scenario: &Scenario, tag: &str) -> Option<usize> {
     let lines = scenario.text.text.lines().take(scenario.line);
     let tagged = |line: &str| {
