@@ -1,4 +1,4 @@
-//! Checks the verdicts that the Rust API gives, and that the guide shows the code of this crate.
+//! Checks the verdicts of the Rust API, and that the guide's code matches this crate.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 

@@ -65,7 +65,7 @@ fn accepts_natural_variants() {
         "When the API recovers",
         "When the queue stops responding",
         "When the worker stops responding",
-        "When the outside returns 503",
+        "When the partner returns 503",
         "Given the worker is killed 3 times at processing of M3",
         "Given the worker is killed at processing of M3 twice",
         "Given the worker is killed at processing of M3",
