@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use rehearsal::internal::suite::Suite;
+use rehearsal_gherkin::report::terminal::ending::plural;
 use rehearsal_gherkin::{
     Exit, Plan, Project as _, RunOptions, Scenario, Selection, SelectionError, Selector, Shard,
 };
@@ -246,9 +247,9 @@ pub(super) fn prove<A: Application>(
     }
     let request = request(arguments, conclusion.list_so_far()?);
     surroundings.say(&format!(
-        "mutation testing {}: {} scenarios, {} in parallel, seed {}\n",
+        "mutation testing {}: {}, {} in parallel, seed {}\n",
         suite.manifest().name,
-        scenarios.len(),
+        plural(scenarios.len(), "scenario"),
         request.jobs,
         info.seed,
     ));
@@ -355,7 +356,10 @@ fn request(arguments: &ProveArguments, accepted: Option<List>) -> Request {
 fn told(progress: &Progress<'_>) -> String {
     match progress {
         Progress::Suite { scenarios } => {
-            format!("running {scenarios} scenarios without mutations\n")
+            format!(
+                "running {} without mutations\n",
+                plural(*scenarios, "scenario")
+            )
         }
         Progress::NotGreen { scenario, outcome } => {
             let cause = outcome.cause().and_then(|it| it.message.lines().next());
@@ -367,7 +371,11 @@ fn told(progress: &Progress<'_>) -> String {
             )
         }
         Progress::Trying { tries, variants } => {
-            format!("testing {variants} mutants in {tries} runs\n")
+            format!(
+                "testing {} in {}\n",
+                plural(*variants, "mutant"),
+                plural(*tries, "run")
+            )
         }
         Progress::Tried {
             variant,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use comfy_table::Table;
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use rehearsal_gherkin::Exit;
+use rehearsal_gherkin::report::terminal::ending::plural;
 
 use super::results::{Results, VariantResult};
 use super::variant::{Mark, VariantKind};
@@ -78,7 +79,11 @@ impl Answer<'_> {
                 let _ = writeln!(text, "    {}: {words}", best.scenario);
             }
             if !one.kind.is_control() && one.mark != Mark::Untold {
-                let _ = writeln!(text, "    tested with {} scenarios", one.tried.len());
+                let _ = writeln!(
+                    text,
+                    "    tested with {}",
+                    plural(one.tried.len(), "scenario")
+                );
             }
         }
         text
