@@ -1,5 +1,7 @@
-//! Putting into a manifest what it does not say yet. What a person wrote stays as it is:
-//! text is put between it, in the style of its surroundings, and the whole is read again.
+//! Adds keys and list items to a manifest without reformatting it.
+//!
+//! New text follows the style of the surrounding YAML. The result is parsed again to verify that no
+//! existing content changed.
 
 mod flow;
 
@@ -10,66 +12,67 @@ use crate::old_keys;
 use crate::yaml::node::{Node, Value};
 use crate::yaml::source::Source;
 
-/// Something that is put under a key.
+/// A value to insert under a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Put {
-    /// A value on its line: `{ body: $.id }`.
+    /// A value that fits on one line, such as `{ body: $.id }`.
     Line(String),
-    /// A table, each entry on a line of its own, with a word about it where there is one.
+    /// A mapping with one entry per line.
     Table(Vec<Entry>),
 }
 
-/// A line of a table.
+/// One entry of an inserted mapping.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its key, as it is to be written.
+    /// The key, as YAML source text.
     pub key: String,
-    /// Its value, on one line.
+    /// The value, as one line of YAML source text.
     pub value: String,
-    /// What is said about it, behind it.
+    /// A comment for the end of the line.
     pub comment: Option<String>,
 }
 
-/// A manifest into which nothing can be put at this place.
+/// The error returned when an edit cannot be made safely.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("nothing can be put under `{place}` without touching what stands there: {reason}")]
+#[error("cannot add to `{place}` automatically: {reason}")]
 pub struct NotEditable {
     pub place: String,
     pub reason: &'static str,
 }
 
-/// The text of a manifest that is being added to.
+/// An append-only editor for the text of a manifest.
+///
+/// Paths use the current key names, even if the file uses an old spelling.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Editor {
     text: String,
 }
 
-/// How a value is written.
+/// The YAML style of a mapping or list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Style {
-    /// In brackets, which begin here.
+    /// Flow style, with the byte offset of the opening bracket.
     Flow(usize),
-    /// On lines of its own, deeper than this column (none: the file itself).
+    /// Block style, with the column of the parent key, or `None` at the top level.
     Block(Option<usize>),
 }
 
 impl Editor {
-    /// Of this text.
     pub fn new(text: impl Into<String>) -> Self {
         Self { text: text.into() }
     }
 
-    /// The text as it is by now.
+    /// Returns the text, including all edits so far.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Whether something stands under these keys.
+    /// Returns whether `path` exists.
     pub fn has(&self, path: &[&str]) -> bool {
         self.tree().is_some_and(|tree| find(&tree, path).is_some())
     }
 
-    /// The keys of the table that stands under these.
+    /// Returns the keys of the mapping at `path`.
     pub fn keys(&self, path: &[&str]) -> Vec<String> {
         let tree = self.tree();
         let Some(Value::Table(entries)) = tree
@@ -85,7 +88,7 @@ impl Editor {
         keys.collect()
     }
 
-    /// The text that stands under these keys.
+    /// Returns the string at `path`.
     pub fn text_at(&self, path: &[&str]) -> Option<String> {
         match &find(&self.tree()?, path)?.value {
             Value::Text(text) => Some(text.clone()),
@@ -93,18 +96,17 @@ impl Editor {
         }
     }
 
-    /// Whether a list without elements stands under these keys.
+    /// Returns whether the value at `path` is an empty list.
     pub fn is_empty_list(&self, path: &[&str]) -> bool {
         let tree = self.tree();
         let node = tree.as_ref().and_then(|tree| find(tree, path));
         matches!(node.map(|node| &node.value), Some(Value::List(elements)) if elements.is_empty())
     }
 
-    /// Puts a value under a new key of the table that stands under `path`; above it what is
-    /// said about it, where its lines are its own.
+    /// Adds a key to the mapping at `path`. The comment is omitted if the mapping is in flow style.
     ///
     /// # Errors
-    /// When what stands there cannot be added to.
+    /// Fails if `path` is not a mapping, or if the edit would change existing content.
     pub fn put(
         &mut self,
         path: &[&str],
@@ -116,21 +118,23 @@ impl Editor {
             place: path.join("."),
             reason,
         };
-        let tree = self.tree().ok_or_else(|| refused("it is no YAML"))?;
-        let node = find(&tree, path).ok_or_else(|| refused("there is no such key"))?;
+        let tree = self
+            .tree()
+            .ok_or_else(|| refused("the file is not valid YAML"))?;
+        let node = find(&tree, path).ok_or_else(|| refused("the key does not exist"))?;
         let (entries, empty) = match &node.value {
             Value::Table(entries) => (entries.as_slice(), entries.is_empty()),
             Value::Null => (&[][..], true),
-            _ => return Err(refused("a value stands there, and no table")),
+            _ => return Err(refused("it is not a mapping")),
         };
         let style = self
             .style(node, path.is_empty())
-            .ok_or_else(|| refused("it is written with an anchor, an alias or a tag"))?;
+            .ok_or_else(|| refused("it uses an anchor, an alias or a tag"))?;
         let mut text = self.text.clone();
         match style {
             Style::Flow(open) => {
                 let close =
-                    closing(&text, open).ok_or_else(|| refused("its bracket never ends"))?;
+                    closing(&text, open).ok_or_else(|| refused("it has an unclosed bracket"))?;
                 put_in_flow(&mut text, open, close, &format!("{key}: {}", put.in_flow()));
             }
             Style::Block(parent) => {
@@ -152,32 +156,34 @@ impl Editor {
         })
     }
 
-    /// Adds an element to the list that stands under `path`.
+    /// Appends an item to the list at `path`.
     ///
     /// # Errors
-    /// When what stands there cannot be added to.
+    /// Fails if `path` is not a list, or if the edit would change existing content.
     pub fn append(&mut self, path: &[&str], element: &str) -> Result<(), NotEditable> {
         let refused = |reason| NotEditable {
             place: path.join("."),
             reason,
         };
-        let tree = self.tree().ok_or_else(|| refused("it is no YAML"))?;
-        let node = find(&tree, path).ok_or_else(|| refused("there is no such key"))?;
+        let tree = self
+            .tree()
+            .ok_or_else(|| refused("the file is not valid YAML"))?;
+        let node = find(&tree, path).ok_or_else(|| refused("the key does not exist"))?;
         let Value::List(elements) = &node.value else {
-            return Err(refused("a value stands there, and no list"));
+            return Err(refused("it is not a list"));
         };
         let mut text = self.text.clone();
         match self.style(node, false) {
             Some(Style::Flow(open)) => {
                 let close =
-                    closing(&text, open).ok_or_else(|| refused("its bracket never ends"))?;
+                    closing(&text, open).ok_or_else(|| refused("it has an unclosed bracket"))?;
                 put_in_flow(&mut text, open, close, element);
             }
             Some(Style::Block(Some(parent))) => {
                 let Some(first) = elements.first() else {
-                    return Err(refused("an empty list without brackets"));
+                    return Err(refused("it is an empty list without brackets"));
                 };
-                // Behind `- `, wherever the element itself begins.
+                // Align the new item with the dash of the first one.
                 let line = self.text[..first.span.offset]
                     .rfind('\n')
                     .map_or(0, |at| at + 1);
@@ -187,7 +193,7 @@ impl Editor {
                 let lines = format!("{:dash$}- {element}{}", "", self.newline());
                 self.insert_lines(&mut text, at, &lines, false);
             }
-            _ => return Err(refused("it is written with an anchor, an alias or a tag")),
+            _ => return Err(refused("it uses an anchor, an alias or a tag")),
         }
         let count = elements.len();
         self.take(text, &tree, path, |editor| {
@@ -202,7 +208,7 @@ impl Editor {
         }
     }
 
-    /// Writes lines at the end of the file.
+    /// Appends lines to the end of the file.
     pub fn add_lines(&mut self, lines: &str) {
         if !self.text.is_empty() && !self.text.ends_with('\n') {
             self.text += self.newline();
@@ -210,8 +216,9 @@ impl Editor {
         self.text += lines;
     }
 
-    /// Takes a new text if nothing that stood in the old one is gone from it, and what was
-    /// put in is there: behind a comment nothing is.
+    /// Accepts the edited text if it keeps all old content and contains the new value.
+    ///
+    /// The second check catches a value that was inserted inside a comment.
     fn take(
         &mut self,
         text: String,
@@ -224,7 +231,7 @@ impl Editor {
         if !kept || !is_there(&after) {
             return Err(NotEditable {
                 place: path.join("."),
-                reason: "it is written in a way that cannot be added to",
+                reason: "its YAML formatting is not supported",
             });
         }
         *self = after;
@@ -246,7 +253,7 @@ impl Editor {
         }
     }
 
-    /// In which column something begins, in characters from 0.
+    /// Returns the zero-based column of a byte offset, in characters.
     fn column(&self, offset: usize) -> usize {
         let line = self.text[..offset].rfind('\n').map_or(0, |at| at + 1);
         self.text[line..offset].chars().count()
@@ -273,23 +280,24 @@ impl Editor {
         }
     }
 
-    /// Where the lines end that stand deeper than a column, below the line at `from`.
+    /// Returns the offset of the end of the block whose key is at `from` and in column `parent`.
     fn end_of_block(&self, from: usize, parent: Option<usize>) -> usize {
-        // A file of YAML may say where it ends.
+        // `...` marks the end of the YAML content.
         self.end_of(from, parent.is_some(), |column, line| match parent {
             Some(parent) => column > parent,
             None => column > 0 || line != "...",
         })
     }
 
-    /// The same of a list, whose dashes may stand below its key.
+    /// Returns the offset of the end of a block list, whose dashes may be in the same column as its
+    /// key.
     fn end_of_list(&self, from: usize, parent: usize, dash: usize) -> usize {
         self.end_of(from, true, |column, line| {
             column > parent || (column == dash && line.starts_with('-'))
         })
     }
 
-    fn end_of(&self, from: usize, skip: bool, belongs: impl Fn(usize, &str) -> bool) -> usize {
+    fn end_of(&self, from: usize, skip: bool, applies_to: impl Fn(usize, &str) -> bool) -> usize {
         let mut at = from;
         if skip {
             at += self.text[from..]
@@ -304,7 +312,7 @@ impl Editor {
             if content.is_empty() || content.starts_with('#') {
                 continue;
             }
-            if !belongs(column, content) {
+            if !applies_to(column, content) {
                 break;
             }
             end = at;
@@ -380,7 +388,7 @@ fn find<'n>(tree: &'n Node, path: &[&str]) -> Option<&'n Node> {
     })
 }
 
-/// Whether all that stands in `before` stands in `after` too, in its order.
+/// Returns whether `after` contains everything in `before`, in the same order.
 fn keeps(after: &Node, before: &Node) -> bool {
     match (&after.value, &before.value) {
         (Value::Table(after), Value::Table(before)) => {

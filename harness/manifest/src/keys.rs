@@ -119,16 +119,16 @@ impl Shape {
 ///
 /// ```text
 /// keys! {
-///     LimitsKeys: "limits", "How long things may take";
+///     LimitsKeys: "limits", "Timeouts";
 ///
-///     /// One step.
+///     /// The timeout for one step.
 ///     STEP("step") { shape: Duration, default: Literal("30s"), example: "10s" }
 /// }
 /// ```
 ///
 /// This defines `LimitsKeys::ALL`, a [`Keys`], and `LimitsKeys::STEP`, the name of the key.
 /// If several tables share a reader, one of them spells the name and the others refer to it,
-/// as in `QUERY(ClaimKeys::QUERY)`.
+/// as in `QUERY(QueryKeys::QUERY)`.
 macro_rules! keys {
     (
         $owner:ident: $table:literal, $title:literal;

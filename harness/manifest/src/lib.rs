@@ -6,6 +6,7 @@
 //! | modules | job |
 //! |---|---|
 //! | `suggestion`, `keys`, `yaml` | spelling suggestions, the `keys!` macro, YAML with spans |
+//! | `old_keys` | support for the old spellings of renamed keys |
 //! | `values` | templates, JSON paths, command lines and other value types |
 //! | `protocol`, `lookup` | protocol descriptions; finding IDs in message content |
 //! | `error` | every error that a manifest can have |
@@ -29,7 +30,7 @@ mod values;
 mod yaml;
 
 pub use edit::{Editor, Entry, NotEditable, Put};
-pub use error::problem::{Defect, Mistake};
+pub use error::problem::{Defect, Expected, Mistake};
 pub use error::tls::TlsFault;
 pub use error::{Invalid, ManifestError};
 pub use manifest::Manifest;
@@ -67,4 +68,5 @@ pub use values::template::{
     BodyError, Lookup, Template, TemplateFault, TemplatePart, UnknownPlaceholder, render_json,
     render_table,
 };
+pub use yaml::node::ValueKind;
 pub use yaml::source::{Span, Spot};

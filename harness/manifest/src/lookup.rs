@@ -1,5 +1,4 @@
-//! Where a job's id or a message's name stands in a call, looked up: in bodies and
-//! attributes, as they are or encoded.
+//! Extracts job IDs and message names from bodies and attributes, decoding them if necessary.
 
 pub mod decoding;
 
@@ -9,16 +8,13 @@ pub use self::decoding::{form, unbase64, unpack};
 
 use crate::{PathStep, Place};
 
-/// What a JSON value holds at `path`: a string as it is, a number or a truth value as
-/// JSON writes it. Nothing for null, for objects and arrays, and where the path leads
-/// nowhere.
+/// Returns the scalar at `path` as text, or `None` if it is missing, null, an object or an array.
 pub fn lookup_body(body: &Value, path: &[PathStep]) -> Option<String> {
     let found = decoding::lookup_all(body, path).into_iter().next();
     found.and_then(decoding::scalar)
 }
 
-/// What a queue message holds at a place: in its body (`Body` of a received one,
-/// `MessageBody` of one that is sent) or in an attribute.
+/// Returns the values that a selector finds in the body or attributes of an SQS message.
 pub fn lookup_message(place: &Place, message: &Value) -> Vec<String> {
     match place {
         Place::Body(pipeline) => message_body(message)
@@ -37,8 +33,8 @@ pub fn lookup_message(place: &Place, message: &Value) -> Vec<String> {
     }
 }
 
-/// What a content holds for a place that is there by itself: an element of a list, the
-/// value of a field.
+/// Returns the values that a selector finds in raw content, such as a Redis list element or hash
+/// field.
 pub fn lookup_content(place: &Place, content: &[u8]) -> Vec<String> {
     match place {
         Place::Attribute(_, pipeline) if pipeline.0.is_empty() => {
@@ -49,13 +45,13 @@ pub fn lookup_content(place: &Place, content: &[u8]) -> Vec<String> {
     }
 }
 
-/// The body of a queue message.
+/// Returns the body of a received (`Body`) or sent (`MessageBody`) SQS message.
 pub fn message_body(message: &Value) -> Option<&str> {
     let mut bodies = ["Body", "MessageBody"].iter();
     bodies.find_map(|member| message.get(member)?.as_str())
 }
 
-/// All message attributes by name, as bytes.
+/// Returns the name and decoded bytes of each message attribute.
 pub fn attributes(message: &Value) -> Vec<(&str, Vec<u8>)> {
     let all = message.get("MessageAttributes").and_then(Value::as_object);
     let names = all.into_iter().flat_map(|all| all.keys());
@@ -72,8 +68,9 @@ pub fn attributes(message: &Value) -> Vec<(&str, Vec<u8>)> {
         .collect()
 }
 
-/// An attribute's value, and whether it is base64 of bytes. The queue's own attributes
-/// (`MessageGroupId`) are found where no message attribute has the name.
+/// Returns an attribute's value and whether it is base64-encoded binary data.
+///
+/// Message attributes take precedence over system attributes such as `MessageGroupId`.
 fn attribute<'m>(message: &'m Value, name: &str) -> Option<(&'m str, bool)> {
     let own = message
         .get("MessageAttributes")

@@ -122,7 +122,7 @@ mod tests {
     use crate::manifest::RootKeys;
     use crate::{Defect, Editor, Manifest, Put};
 
-    /// A valid manifest that uses the new spelling of every entry in the table exactly once.
+    /// A valid manifest that uses the new spelling of every renamed key.
     const CURRENT: &str = include_str!("old_keys/current.yaml");
 
     fn parse(text: &str) -> Result<Manifest, crate::ManifestError> {
@@ -170,7 +170,8 @@ mod tests {
         debug.split_once(" queries: [").unwrap().0.to_owned()
     }
 
-    /// Returns the table for a key, or for `*` in a map.
+    /// Returns the types that are declared for the key `part`, or for the values of a map if `part`
+    /// is `*`.
     fn children(shape: &'static Shape, part: &str) -> Vec<&'static Shape> {
         let find = |keys: &Keys| keys.entries.iter().find(|key| key.name == part);
         match shape {

@@ -1,8 +1,8 @@
-//! The nearest valid name, and lists of names for messages.
+//! Spelling suggestions and name lists for error messages.
 
 use std::fmt::Write as _;
 
-/// The one of `known` that was probably meant by `written`.
+/// Returns the known name that is most similar to the given one, if any is similar enough.
 pub fn nearest<'k>(written: &str, known: impl IntoIterator<Item = &'k str>) -> Option<String> {
     let folded = written.to_lowercase().replace(['_', ' '], "-");
     let limit = (folded.chars().count() / 4).max(1);
@@ -17,7 +17,7 @@ pub fn nearest<'k>(written: &str, known: impl IntoIterator<Item = &'k str>) -> O
         .map(|(_, name)| name.to_owned())
 }
 
-/// `a`, `b` or `c`, with each name in code marks.
+/// Formats names as `` `a`, `b` or `c` ``.
 pub(crate) fn any_of<S: AsRef<str>>(names: &[S]) -> String {
     let mut text = String::new();
     for (index, name) in names.iter().enumerate() {
@@ -26,7 +26,6 @@ pub(crate) fn any_of<S: AsRef<str>>(names: &[S]) -> String {
             _ if index + 1 == names.len() => " or ",
             _ => ", ",
         };
-        // Writing to a String cannot fail.
         let _ = write!(text, "{joint}`{}`", name.as_ref());
     }
     text

@@ -1,6 +1,6 @@
-//! Tables and lists that stand in brackets.
+//! Edits YAML mappings and lists in flow style: `{ a: 1 }` and `[a]`.
 
-/// Puts something before the bracket that ends at `close`.
+/// Inserts `element` as the last item between the brackets at `open` and `close`.
 pub(super) fn put_in_flow(text: &mut String, open: usize, close: usize, element: &str) {
     let inside = text[open + 1..close].trim_end();
     let end = open + 1 + inside.len();
@@ -18,7 +18,7 @@ pub(super) fn put_in_flow(text: &mut String, open: usize, close: usize, element:
     }
 }
 
-/// Where the bracket ends that begins at `open`.
+/// Returns the offset of the bracket that closes the one at `open`.
 pub(super) fn closing(text: &str, open: usize) -> Option<usize> {
     let mut depth = 0_usize;
     let mut quote: Option<char> = None;
@@ -33,7 +33,7 @@ pub(super) fn closing(text: &str, open: usize) -> Option<usize> {
             Some(end) if c == end => quote = None,
             Some(_) => {}
             None => match c {
-                // Within a word they are a part of it.
+                // A quote inside a word, as in `it's`, does not start a string.
                 '"' | '\'' if !before.is_alphanumeric() => quote = Some(c),
                 '#' if before.is_whitespace() => comment = true,
                 '{' | '[' => depth += 1,

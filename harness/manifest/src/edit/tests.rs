@@ -1,3 +1,5 @@
+//! Tests for the manifest editor.
+
 use super::*;
 
 fn put(text: &str, path: &[&str], key: &str, value: &str) -> String {

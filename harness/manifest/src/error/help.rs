@@ -1,14 +1,16 @@
-//! How a mistake is mended, where that depends on its particulars.
+//! Builds the hints that depend on the details of an error.
 
-use super::problem::{TOO_LARGE, yaml_message};
+use super::problem::{Expected, TOO_LARGE, yaml_message};
 use crate::protocol::Protocol;
 use crate::values::command_line::CommandLineFault;
 use crate::values::noun::Noun;
 use crate::values::pipeline::{DECODERS, PipelineFault};
 use crate::values::route::RouteFault;
 use crate::values::template::TemplateFault;
+use crate::yaml::node::ValueKind;
+use rehearsal_core::duration::DurationError;
 
-pub(crate) fn meant<S: AsRef<str>>(
+pub(crate) fn suggest<S: AsRef<str>>(
     nearest: Option<&str>,
     known: &[S],
     introduction: &str,
@@ -19,149 +21,161 @@ pub(crate) fn meant<S: AsRef<str>>(
     }
 }
 
-fn list<S: AsRef<str>>(names: &[S], most: usize) -> String {
+fn list<S: AsRef<str>>(names: &[S], max: usize) -> String {
     let shown: Vec<_> = names
         .iter()
-        .take(most)
+        .take(max)
         .map(|name| format!("`{}`", name.as_ref()))
         .collect();
-    let more = if names.len() > most { ", …" } else { "" };
+    let more = if names.len() > max { ", …" } else { "" };
     format!("{}{more}", shown.join(", "))
 }
 
-pub(crate) fn of_yaml(error: &serde_yaml::Error) -> &'static str {
-    let said = yaml_message(error);
-    if said == TOO_LARGE || said.contains("recursion limit") {
-        "this is larger or deeper than a manifest can be; nest no more than 16 levels"
-    } else if said.contains("multiple found") {
-        "keep one of the parts that `---` divides"
-    } else if said.contains("tabs") {
-        "indent with blanks, not with tabs"
+pub(crate) fn for_yaml(error: &serde_yaml::Error) -> &'static str {
+    let message = yaml_message(error);
+    if message == TOO_LARGE || message.contains("recursion limit") {
+        "make the file smaller, and nest values at most 16 levels deep"
+    } else if message.contains("multiple found") {
+        "remove the `---` separator, or move the text after it to another file"
+    } else if message.contains("tabs") {
+        "indent with spaces instead of tabs"
     } else {
-        "look at the indentation, and put texts with `: `, ` #`, `{` or `}` in them in quotes"
+        "check the indentation, and quote any string that contains `: `, ` #`, `{` or `}`"
     }
 }
 
-pub(crate) fn of_type(what: &str, expected: &str, found: &str) -> String {
+pub(crate) fn for_type(expected: Expected, found: ValueKind) -> String {
     match (expected, found) {
-        _ if what == "the manifest" => {
-            "describe the system in it: `rehearse init` writes a first one, \
-                                        `rehearse help manifest` explains each key"
-                .to_owned()
-        }
-        (wanted, "a text") if wanted.starts_with("true or false") => {
+        (Expected::Boolean, ValueKind::String) => {
             "write `true` or `false` without quotes".to_owned()
         }
-        (wanted, "a number" | "a truth value") if wanted.starts_with("a text") => {
-            "put it in quotes".to_owned()
+        (Expected::String, ValueKind::Number | ValueKind::Boolean) => {
+            "put the value in quotes".to_owned()
         }
-        ("a whole number", "a text") => "write a whole number, without quotes".to_owned(),
-        (_, "nothing") => format!("write {expected} behind the colon"),
-        _ => format!("write {expected}"),
+        (Expected::Integer, ValueKind::String) => "write an integer without quotes".to_owned(),
+        (_, ValueKind::Null) => "add a value after the colon".to_owned(),
+        _ => format!("change the value to {expected}"),
     }
 }
 
-pub(crate) fn of_route(fault: &RouteFault) -> String {
-    match fault {
-        RouteFault::Shape => "write it like `GET /items/{message}`",
-        RouteFault::Method(_) => "write the method in capitals: `GET`, `POST`",
-        RouteFault::NotGet(_) => {
-            "observe with a request that changes nothing: `GET /jobs/${message.job}`"
+pub(crate) fn duration_reason(error: &DurationError) -> &'static str {
+    match error {
+        DurationError::NoUnit | DurationError::UnknownUnit => {
+            "expected a unit such as `ms`, `s` or `m`"
         }
-        RouteFault::NoSlash => "begin the path with `/`",
-        RouteFault::Query => "leave the query out",
-        RouteFault::Segment(_) => "a whole segment can be `{message}`, `{job}` or `*`",
+        DurationError::NoNumber => "expected a number followed by a unit",
+        DurationError::Zero => "it must be greater than zero",
+        DurationError::TooLong => "it must be at most one year",
+    }
+}
+
+pub(crate) fn for_route(error: &RouteFault) -> String {
+    match error {
+        RouteFault::Shape => "use a method and a path, such as `GET /items/{message}`",
+        RouteFault::Method(_) => "use an uppercase method, such as `GET` or `POST`",
+        RouteFault::NotGet(_) => "use a read-only request, such as `GET /jobs/${message.job}`",
+        RouteFault::NoSlash => "add `/` at the start of the path",
+        RouteFault::Query => "remove everything from the `?` or `#` on",
+        RouteFault::Segment(_) => "a wildcard must be a whole segment: `{message}`, `{job}` or `*`",
     }
     .to_owned()
 }
 
-pub(crate) fn of_pipeline(fault: &PipelineFault) -> String {
-    match fault {
-        PipelineFault::Empty => "take the `|` away, or name a decoder beside it".to_owned(),
+pub(crate) fn for_pipeline(error: &PipelineFault) -> String {
+    match error {
+        PipelineFault::Empty => "remove the extra `|`, or add a decoder next to it".to_owned(),
         PipelineFault::Unknown { nearest, .. } => {
-            meant(nearest.as_deref(), DECODERS, "decoders are")
+            suggest(nearest.as_deref(), DECODERS, "available decoders")
         }
         PipelineFault::JsonPath { .. } => {
-            "write it like `$.order.id`, or with decoders like `$.Message | json | $.id`".to_owned()
-        }
-        PipelineFault::NotJson { path, decoder } => {
-            format!("read it as JSON first: `{decoder} | json | {path}`")
-        }
-        PipelineFault::Text { path } => format!("read it as JSON first: `| json | {path}`"),
-        PipelineFault::Table { decoder } => {
-            format!("name a field first: `form | $.id | {decoder}`")
-        }
-    }
-}
-
-pub(crate) fn of_attribute(name: &str, nearest: Option<&str>) -> String {
-    match (name, nearest) {
-        ("RedrivePolicy", _) => {
-            "write it as `dead_letter: { queue: …, max_receives: … }` beside `attributes`"
+            "use a path such as `$.order.id`, or add decoders as in `$.Message | json | $.id`"
                 .to_owned()
         }
-        (_, nearest) => meant(nearest, crate::protocol::sqs::QUEUE_ATTRIBUTES, "SQS has"),
+        PipelineFault::NotJson { path, decoder } => {
+            format!("parse the bytes as JSON first: `{decoder} | json | {path}`")
+        }
+        PipelineFault::Text { path } => {
+            format!("parse the string as JSON first: `| json | {path}`")
+        }
+        PipelineFault::Table { decoder } => {
+            format!("select a field first: `form | $.id | {decoder}`")
+        }
     }
 }
 
-pub(crate) const OF_QUERY: &str =
-    "write one statement of PostgreSQL that reads and gives what is asked for";
+pub(crate) fn for_attribute(name: &str, nearest: Option<&str>) -> String {
+    match (name, nearest) {
+        ("RedrivePolicy", _) => {
+            "use `dead_letter: { queue: …, max_receives: … }` next to `attributes` instead"
+                .to_owned()
+        }
+        (_, nearest) => suggest(
+            nearest,
+            crate::protocol::sqs::QUEUE_ATTRIBUTES,
+            "valid attributes",
+        ),
+    }
+}
 
-pub(crate) fn of_missing(key: &str) -> String {
+pub(crate) const FOR_QUERY: &str =
+    "use a single read-only PostgreSQL statement, such as `select count(*) from jobs`";
+
+pub(crate) fn for_missing_key(key: &str) -> String {
     let value = if key == "version" { "1" } else { "…" };
     format!("add `{key}: {value}`")
 }
 
-pub(crate) fn of_name(noun: Noun, nearest: Option<&str>, known: &[String]) -> String {
+pub(crate) fn for_unknown_name(noun: Noun, nearest: Option<&str>, known: &[String]) -> String {
     if known.is_empty() {
-        return format!("the manifest has no {noun} yet: add it");
+        return format!("the manifest does not define any {noun} yet; add one");
     }
-    meant(nearest, known, "there are")
+    suggest(nearest, known, "expected one of")
 }
 
-pub(crate) fn of_bad_name(blanks: bool) -> &'static str {
-    if blanks {
-        "use letters, digits, `-`, `_` and single blanks, with a letter or digit at both ends"
+pub(crate) fn for_invalid_name(allows_spaces: bool) -> &'static str {
+    if allows_spaces {
+        "use letters, digits, `-`, `_` and single spaces; start and end with a letter or digit"
     } else {
-        "use letters, digits, `-` and `_`, with a letter first"
+        "use letters, digits, `-` and `_`; start with a letter"
     }
 }
 
-pub(crate) fn of_template(fault: TemplateFault) -> &'static str {
-    match fault {
-        TemplateFault::Unclosed => "close it with `}`, or write `$$` for a dollar",
-        TemplateFault::Empty => "name a value between the braces",
+pub(crate) fn for_template(error: TemplateFault) -> &'static str {
+    match error {
+        TemplateFault::Unclosed => "add the closing `}`, or write `$$` for a literal `$`",
+        TemplateFault::Empty => "put a name between the braces, as in `${root}`",
         TemplateFault::LoneDollar => {
-            "write `$$` for a dollar, or `${name}` for a value; there is no shell here"
+            "write `${name}` for a placeholder or `$$` for a literal `$`; shell variables are \
+             not expanded"
         }
     }
 }
 
-pub(crate) fn of_placeholder(nearest: Option<&str>, known: &[String]) -> String {
+pub(crate) fn for_placeholder(nearest: Option<&str>, known: &[String]) -> String {
     match nearest {
         Some(nearest) => format!("did you mean `${{{nearest}}}`?"),
-        None if known.is_empty() => "no placeholder has a value here".to_owned(),
-        None => format!("these have a value here: {}", list(known, 12)),
+        None if known.is_empty() => "placeholders are not supported in this value".to_owned(),
+        None => format!("available placeholders: {}", list(known, 12)),
     }
 }
 
-pub(crate) fn of_command_line(fault: &CommandLineFault) -> &'static str {
-    match fault {
-        CommandLineFault::Empty => "write a program with its arguments",
-        CommandLineFault::OpenQuote => "close the quote, or write `\\'` for the character",
+pub(crate) fn for_command_line(error: &CommandLineFault) -> &'static str {
+    match error {
+        CommandLineFault::Empty => "give a program and its arguments",
+        CommandLineFault::OpenQuote => "close the quote, or write `\\'` for a literal quote",
         CommandLineFault::Shell(_) => {
-            "write one command, or start a shell: `[sh, -c, \"first && second\"]`"
+            "use a single command, or run a shell explicitly: `[sh, -c, \"first && second\"]`"
         }
     }
 }
 
-pub(crate) fn of_url(protocol: &dyn Protocol) -> String {
-    format!("write it like `{}`", protocol.grammar().example_url)
+pub(crate) fn for_url(protocol: &dyn Protocol) -> String {
+    format!("use a URL such as `{}`", protocol.grammar().example_url)
 }
 
-pub(crate) fn of_capture(stage: &str, name: &str, captured: &[String]) -> String {
+pub(crate) fn for_capture(stage: &str, name: &str, captured: &[String]) -> String {
     if captured.is_empty() {
         return format!("add `capture: {{ {name}: … }}` to stage `{stage}`");
     }
-    format!("it captures {}", list(captured, 12))
+    format!("the stage captures {}", list(captured, 12))
 }

@@ -1,4 +1,4 @@
-//! Everything that is wrong with one manifest, ready to be shown.
+//! The error returned when a manifest cannot be loaded, and its rendering.
 
 pub(crate) mod help;
 pub(crate) mod problem;
@@ -13,23 +13,18 @@ use miette::{Diagnostic, LabeledSpan, NamedSource, SourceCode, SourceSpan};
 use self::problem::Mistake;
 use crate::yaml::source::Spot;
 
-/// A manifest cannot be used.
+/// The error returned when a manifest cannot be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum ManifestError {
-    /// The file cannot be read.
     #[error("cannot read the manifest `{}`: {source}", .path.display())]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        source: io::Error,
-    },
-    /// The file holds mistakes: all of them.
+    Unreadable { path: PathBuf, source: io::Error },
+    /// The file has one or more errors.
     #[error(transparent)]
     Invalid(Box<Invalid>),
 }
 
 impl ManifestError {
-    /// The mistakes in the file, in the order of their places.
+    /// Returns the errors in the file, sorted by location.
     pub fn problems(&self) -> &[Mistake] {
         match self {
             Self::Unreadable { .. } => &[],
@@ -37,15 +32,13 @@ impl ManifestError {
         }
     }
 
-    /// All of it as plain text. Each mistake is one line: file, line and column, what is
-    /// wrong, how to mend it.
+    /// Formats the errors as plain text, one per line: `file:line:column: error; hint`.
     pub fn plain(&self) -> String {
         let mut text = self.to_string();
         if let Self::Invalid(invalid) = self {
             for problem in &invalid.problems {
                 let Spot { line, column, .. } = problem.spot;
                 let (name, help) = (&invalid.name, problem.defect.help());
-                // Writing to a String cannot fail.
                 let _ = write!(text, "\n{name}:{line}:{column}: {problem}; {help}");
             }
         }
@@ -58,12 +51,12 @@ impl Diagnostic for ManifestError {
         match self {
             Self::Unreadable { source, .. } => Some(Box::new(match source.kind() {
                 io::ErrorKind::NotFound => {
-                    "go to the directory that has it, or give its path; docs/manifest.md shows \
-                     what belongs in it"
+                    "run the command in the directory that contains the manifest, or pass its \
+                     path; `rehearse init` creates a new one"
                 }
-                io::ErrorKind::InvalidData => "save it as UTF-8",
-                io::ErrorKind::PermissionDenied => "make it readable for this user",
-                _ => "give the path of a readable file",
+                io::ErrorKind::InvalidData => "save the file as UTF-8",
+                io::ErrorKind::PermissionDenied => "check the file's permissions",
+                _ => "pass the path of a readable file",
             })),
             Self::Invalid(invalid) => invalid.help(),
         }
@@ -84,17 +77,17 @@ impl Diagnostic for ManifestError {
     }
 }
 
-/// The mistakes in a manifest, with its text.
+/// All errors in a manifest, together with its source text.
 #[derive(Debug)]
 pub struct Invalid {
-    /// The mistakes, in the order of their places. Never empty.
+    /// The errors, sorted by location. Never empty.
     pub problems: Vec<Mistake>,
     name: String,
     text: NamedSource<String>,
 }
 
 impl Invalid {
-    /// `text` must be safe to show.
+    /// Collects the errors of one file. Secrets in `text` must already be masked.
     pub(crate) fn new(name: String, text: String, mut problems: Vec<Mistake>) -> Self {
         problems.sort_by_key(|problem| problem.spot);
         let text = NamedSource::new(&name, text).with_language("yaml");
@@ -112,8 +105,8 @@ impl fmt::Display for Invalid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = &self.name;
         match self.problems.len() {
-            1 => write!(f, "`{name}` has a mistake"),
-            count => write!(f, "`{name}` has {count} mistakes"),
+            1 => write!(f, "`{name}` has 1 error"),
+            count => write!(f, "`{name}` has {count} errors"),
         }
     }
 }
@@ -152,7 +145,7 @@ impl Diagnostic for Mistake {
         };
         let earlier = self.earlier.map(|spot| {
             let span = SourceSpan::new(spot.span.offset.into(), spot.span.length);
-            LabeledSpan::new_with_span(Some("first".to_owned()), span)
+            LabeledSpan::new_with_span(Some("conflicts with this".to_owned()), span)
         });
         Some(Box::new(
             std::iter::once(label(self.spot, "here")).chain(earlier),

@@ -1,6 +1,6 @@
-//! What can be wrong with a manifest. Each kind of mistake is a variant of its own and
-//! knows how it is mended.
+//! Every kind of error that a manifest can have, each with its message and hint.
 
+use std::fmt;
 use std::path::PathBuf;
 
 use rehearsal_core::duration::DurationError;
@@ -15,19 +15,20 @@ use crate::values::noun::Noun;
 use crate::values::pipeline::PipelineFault;
 use crate::values::route::RouteFault;
 use crate::values::template::TemplateFault;
+use crate::yaml::node::ValueKind;
 use crate::yaml::source::Spot;
 
-/// One mistake and where it stands.
+/// One error in a manifest, with its location.
 #[derive(Debug)]
 pub struct Mistake {
     pub spot: Spot,
     pub defect: Defect,
-    /// Where the thing stands that it clashes with, if there is one.
+    /// The location of the earlier entry that this one conflicts with, if any.
     pub earlier: Option<Spot>,
 }
 
 impl Defect {
-    /// How it is mended.
+    /// Returns a hint on how to fix the error.
     pub fn help(&self) -> String {
         miette::Diagnostic::help(self)
             .map(|help| help.to_string())
@@ -35,25 +36,59 @@ impl Defect {
     }
 }
 
-/// What is wrong, and how it is mended.
+/// The type that a value should have had.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expected {
+    Boolean,
+    Integer,
+    String,
+    /// Any other type, described by a noun phrase such as "a list".
+    Other(&'static str),
+}
+
+impl From<&'static str> for Expected {
+    fn from(description: &'static str) -> Self {
+        Self::Other(description)
+    }
+}
+
+impl fmt::Display for Expected {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Boolean => "a boolean",
+            Self::Integer => "an integer",
+            Self::String => "a string",
+            Self::Other(description) => description,
+        })
+    }
+}
+
+/// The kinds of manifest error.
+///
+/// The `table` and `key_path` fields are formatted for display, as in `` `processes.worker` ``.
 #[derive(Debug, thiserror::Error, miette::Diagnostic)]
 pub enum Defect {
-    #[error("not readable as YAML: {}", yaml_message(.0))]
-    #[diagnostic(help("{}", help::of_yaml(_0)))]
+    #[error("invalid YAML: {}", yaml_message(.0))]
+    #[diagnostic(help("{}", help::for_yaml(_0)))]
     Yaml(#[source] Box<serde_yaml::Error>),
-    #[error("version `{0}` of the manifest is not known")]
-    #[diagnostic(help("write `version: 1`"))]
+    #[error("expected a mapping at the top level of the manifest, found {0}")]
+    #[diagnostic(help(
+        "run `rehearse init` to create a manifest, or `rehearse help manifest` to list its keys"
+    ))]
+    RootType(ValueKind),
+    #[error("unsupported manifest version `{0}`")]
+    #[diagnostic(help("use `version: 1`"))]
     Version(String),
     #[error("unknown key `{key}` in {table}")]
-    #[diagnostic(help("{}", help::meant(nearest.as_deref(), known, "known here")))]
+    #[diagnostic(help("{}", help::suggest(nearest.as_deref(), known, "expected one of")))]
     UnknownKey {
         key: String,
         table: String,
         nearest: Option<String>,
         known: &'static [&'static str],
     },
-    #[error("`{key}` stands twice in {table}")]
-    #[diagnostic(help("keep one of the two"))]
+    #[error("duplicate key `{key}` in {table}")]
+    #[diagnostic(help("remove one of them"))]
     DuplicateKey { key: String, table: String },
     #[error("both `{new}` and its old name `{old}` are set")]
     #[diagnostic(help("remove `{old}`"))]
@@ -61,281 +96,291 @@ pub enum Defect {
         old: &'static str,
         new: &'static str,
     },
-    #[error("{table} has no `{key}`")]
-    #[diagnostic(help("{}", help::of_missing(key)))]
+    #[error("missing key `{key}` in {table}")]
+    #[diagnostic(help("{}", help::for_missing_key(key)))]
     MissingKey { key: &'static str, table: String },
-    #[error("{table} has none of {}", any_of(.keys))]
+    #[error("a required key is missing in {table}")]
     #[diagnostic(help("add {}", any_of(keys)))]
     MissingOneOf {
         keys: Vec<&'static str>,
         table: String,
     },
-    #[error("{table} has both `{first}` and `{second}`")]
-    #[diagnostic(help("keep one of the two"))]
+    #[error("`{first}` and `{second}` cannot be used together in {table}")]
+    #[diagnostic(help("remove one of them"))]
     Excluding {
         first: &'static str,
         second: &'static str,
         table: String,
     },
-    #[error("`{key}` means nothing in {table}: it belongs to {belongs}")]
-    #[diagnostic(help("remove `{key}`, or make this {belongs}"))]
+    #[error("`{key}` is not allowed in {table}")]
+    #[diagnostic(help("it only applies to {applies_to}"))]
     KeyDoesNotFit {
         key: &'static str,
         table: String,
-        belongs: &'static str,
+        applies_to: &'static str,
     },
-    #[error("{what} must be {expected}, and this is {found}")]
-    #[diagnostic(help("{}", help::of_type(what, expected, found)))]
+    #[error("{key_path}: expected {expected}, found {found}")]
+    #[diagnostic(help("{}", help::for_type(*expected, *found)))]
     WrongType {
-        what: String,
-        expected: &'static str,
-        found: &'static str,
+        key_path: String,
+        expected: Expected,
+        found: ValueKind,
     },
-    #[error("{what} is empty")]
-    #[diagnostic(help("put something in it"))]
-    Empty { what: String },
-    #[error("{what} must be a whole number from {least} to {most}, and this is `{written}`")]
-    #[diagnostic(help("write a number from {least} to {most}"))]
+    #[error("{key_path} must not be empty")]
+    #[diagnostic(help("add a value"))]
+    Empty { key_path: String },
+    #[error("{key_path}: expected an integer from {min} to {max}, found `{written}`")]
+    #[diagnostic(help("use a value in that range"))]
     OutOfRange {
-        what: String,
+        key_path: String,
         written: String,
-        least: u64,
-        most: u64,
+        min: u64,
+        max: u64,
     },
-    #[error("{what} cannot be `{written}`")]
-    #[diagnostic(help("{}", help::meant(nearest.as_deref(), known, "known here")))]
+    #[error("{key_path}: invalid value `{written}`")]
+    #[diagnostic(help("{}", help::suggest(nearest.as_deref(), known, "expected one of")))]
     UnknownChoice {
-        what: String,
+        key_path: String,
         written: String,
         nearest: Option<String>,
         known: Vec<&'static str>,
     },
-    #[error("there is no {noun} `{name}`")]
-    #[diagnostic(help("{}", help::of_name(*noun, nearest.as_deref(), known)))]
+    #[error("unknown {noun} `{name}`")]
+    #[diagnostic(help("{}", help::for_unknown_name(*noun, nearest.as_deref(), known)))]
     UnknownName {
         noun: Noun,
         name: String,
         nearest: Option<String>,
         known: Vec<String>,
     },
-    #[error("`{name}` cannot be the name of {}", .noun.with_article())]
-    #[diagnostic(help("{}", help::of_bad_name(*blanks)))]
+    #[error("invalid {noun} name `{name}`")]
+    #[diagnostic(help("{}", help::for_invalid_name(*allows_spaces)))]
     BadName {
         name: String,
         noun: Noun,
-        blanks: bool,
+        allows_spaces: bool,
     },
-    #[error("`{name}` cannot be the name of {}: it has a meaning of its own", .noun.with_article())]
+    #[error("the {noun} name `{name}` is reserved")]
     #[diagnostic(help("choose another name"))]
     ReservedName { name: String, noun: Noun },
-    #[error("`{written}` is no duration: it {fault}")]
-    #[diagnostic(help("write a number with `ms`, `s`, `m` or `h`: `150ms`, `2s`, `15m`"))]
+    #[error("invalid duration `{written}`: {}", help::duration_reason(.error))]
+    #[diagnostic(help("use a value such as `150ms`, `2s`, `15m` or `1h`"))]
     Duration {
         written: String,
-        fault: DurationError,
+        error: DurationError,
     },
-    #[error("`{written}` is no JSON path: it {fault}")]
-    #[diagnostic(help("write it like `$.order.lines[0].id`"))]
+    #[error("invalid JSON path `{written}`: {error}")]
+    #[diagnostic(help("use a path such as `$.order.lines[0].id`"))]
     JsonPath {
         written: String,
-        fault: JsonPathFault,
+        error: JsonPathFault,
     },
-    #[error("`{written}` does not say where an id stands: it {fault}")]
-    #[diagnostic(help("{}", help::of_pipeline(fault)))]
+    #[error("invalid selector `{written}`: {error}")]
+    #[diagnostic(help("{}", help::for_pipeline(error)))]
     Pipeline {
         written: String,
-        fault: PipelineFault,
+        error: PipelineFault,
     },
-    #[error("{what} must be one value, and `{written}` finds several")]
-    #[diagnostic(help("name one element: `[0]` instead of `[*]`"))]
-    SeveralValues { what: String, written: String },
-    #[error("`{written}` is no request: it {fault}")]
-    #[diagnostic(help("{}", help::of_route(fault)))]
-    Route { written: String, fault: RouteFault },
-    #[error("{fault} in `{written}`")]
-    #[diagnostic(help("{}", help::of_template(*fault)))]
+    #[error("{key_path} must select a single value, but `{written}` can match several")]
+    #[diagnostic(help("select one element, such as `[0]`, instead of `[*]`"))]
+    SeveralValues { key_path: String, written: String },
+    #[error("invalid request `{written}`: {error}")]
+    #[diagnostic(help("{}", help::for_route(error)))]
+    Route { written: String, error: RouteFault },
+    #[error("{error} in `{written}`")]
+    #[diagnostic(help("{}", help::for_template(*error)))]
     Template {
         written: String,
-        fault: TemplateFault,
+        error: TemplateFault,
     },
-    #[error("`${{{name}}}` has no value here")]
-    #[diagnostic(help("{}", help::of_placeholder(nearest.as_deref(), known)))]
+    #[error("unknown placeholder `${{{name}}}`")]
+    #[diagnostic(help("{}", help::for_placeholder(nearest.as_deref(), known)))]
     UnknownPlaceholder {
         name: String,
         nearest: Option<String>,
         known: Vec<String>,
     },
-    #[error("`settle` stands in `background` twice")]
-    #[diagnostic(help("keep one of them"))]
+    #[error("`background` has more than one `settle`")]
+    #[diagnostic(help("keep only one"))]
     SettleTwice,
-    #[error("`${{{name}}}` has no value: process `{process}` does not listen")]
-    #[diagnostic(help("add `listens: true`"))]
+    #[error("`${{{name}}}` is not available because process `{process}` does not listen on a port")]
+    #[diagnostic(help("add `listens: true` to `{process}`"))]
     PortWithoutListening { name: String, process: String },
-    #[error("the command line {fault}")]
-    #[diagnostic(help("{}", help::of_command_line(fault)))]
-    CommandLine { fault: CommandLineFault },
-    #[error("`{name}` cannot be the name of an environment variable")]
-    #[diagnostic(help("use letters, digits and `_`, not a digit first"))]
+    #[error("invalid command: {error}")]
+    #[diagnostic(help("{}", help::for_command_line(error)))]
+    CommandLine { error: CommandLineFault },
+    #[error("invalid environment variable name `{name}`")]
+    #[diagnostic(help("use letters, digits and `_`; do not start with a digit"))]
     VariableName { name: String },
-    #[error("`{name}` cannot be the name of a header")]
+    #[error("invalid header name `{name}`")]
     #[diagnostic(help("use letters, digits and `-`"))]
     HeaderName { name: String },
-    #[error("there is no queue attribute `{name}`")]
-    #[diagnostic(help("{}", help::of_attribute(name, nearest.as_deref())))]
+    #[error("unknown queue attribute `{name}`")]
+    #[diagnostic(help("{}", help::for_attribute(name, nearest.as_deref())))]
     QueueAttribute {
         name: String,
         nearest: Option<String>,
     },
-    #[error("`{name}` means nothing at `{queue}`, which is a standard queue")]
-    #[diagnostic(help("add `FifoQueue: true`, or end the queue's name in `.fifo`"))]
+    #[error("`{name}` requires a FIFO queue, but `{queue}` is a standard queue")]
+    #[diagnostic(help("add `FifoQueue: true`, or add `.fifo` to the queue name"))]
     FifoAttribute { name: String, queue: String },
     #[error("`FifoQueue` can only be `true`")]
-    #[diagnostic(help("write `FifoQueue: true`; a queue without it is a standard queue"))]
-    QueueType,
-    #[error("`{queue}` and its dead-letter queue `{target}` are of different types")]
     #[diagnostic(help(
-        "make both FIFO queues, or none: SQS takes dead letters of the same type only"
+        "use `FifoQueue: true` for a FIFO queue, or remove the attribute for a standard queue"
     ))]
+    QueueType,
+    #[error("queue `{queue}` and its dead-letter queue `{target}` have different types")]
+    #[diagnostic(help("SQS requires both to be FIFO queues or both to be standard queues"))]
     DeadLetterType { queue: String, target: String },
-    #[error("queue `{queue}` is its own dead-letter queue")]
-    #[diagnostic(help("name another queue"))]
+    #[error("queue `{queue}` cannot be its own dead-letter queue")]
+    #[diagnostic(help("use a different queue"))]
     OwnDeadLetter { queue: String },
-    #[error("nothing says how a message is put on the table of queue `{queue}`")]
+    #[error("cannot submit messages to queue `{queue}`: it has no `insert` statement")]
     #[diagnostic(help(
-        "give the queue `insert: insert into … values ($1::jsonb) returning id`, or let a process of the system submit"
+        "add `insert: insert into … values ($1::jsonb) returning id` to the queue, or submit \
+         through a process"
     ))]
     NoPut { queue: String },
-    #[error("what becomes of a row is known once it did")]
-    #[diagnostic(help("write `after`, or bind it to the `statement` that does it"))]
+    #[error("`row` cannot be used with `before`: a row change is only visible after it happens")]
+    #[diagnostic(help("use `after`, or match the `statement` that changes the row"))]
     RowBefore,
-    #[error("`{written}` is no `COLUMN = VALUE`")]
-    #[diagnostic(help("write it like `status = succeeded`"))]
+    #[error("invalid condition `{written}`: expected `COLUMN = VALUE`")]
+    #[diagnostic(help("use a condition such as `status = succeeded`"))]
     Becomes { written: String },
-    #[error("queue profile `{uses}`: {why}")]
-    #[diagnostic(help(
-        "write the name of one that is built in, or `FILE#NAME` for one of your own"
-    ))]
-    QueueProfile { uses: String, why: String },
-    #[error("a dependency that speaks {protocol} cannot be `{provide}`")]
-    #[diagnostic(help("it can be {}", any_of(protocol.grammar().provisions)))]
+    #[error("cannot load queue profile `{uses}`: {reason}")]
+    #[diagnostic(help("use the name of a built-in profile, or `FILE#NAME` for your own"))]
+    QueueProfile { uses: String, reason: String },
+    #[error("`provide: {provide}` is not supported for {protocol} dependencies")]
+    #[diagnostic(help("use {}", any_of(protocol.grammar().provisions)))]
     ProvideDoesNotFit {
         provide: &'static str,
         protocol: &'static dyn Protocol,
     },
-    #[error("`{key}` does not fit `{dependency}`, which speaks {protocol}")]
-    #[diagnostic(help("use {} here", any_of(protocol.grammar().patterns)))]
+    #[error("`{key}` cannot be used with `{dependency}`, whose protocol is {protocol}")]
+    #[diagnostic(help("use {} instead", any_of(protocol.grammar().patterns)))]
     PatternDoesNotFit {
         key: &'static str,
         dependency: String,
         protocol: &'static dyn Protocol,
     },
-    #[error("{what} needs a dependency that speaks {needed}, and `{dependency}` speaks {protocol}")]
-    #[diagnostic(help("name a dependency with `protocol: {}`", needed.key()))]
+    #[error("{key_path} requires protocol {needed}, but `{dependency}` uses {protocol}")]
+    #[diagnostic(help("use a dependency with `protocol: {}`", needed.key()))]
     WrongProtocol {
-        what: String,
+        key_path: String,
         needed: &'static dyn Protocol,
         dependency: String,
         protocol: &'static dyn Protocol,
     },
-    #[error("{what} cannot be a `{key}`: {holder} has none")]
-    #[diagnostic(help("name a place that is there"))]
+    #[error("{key_path}: cannot select `{key}` from {holder}")]
+    #[diagnostic(help("use a different selector, such as `body`"))]
     PlaceDoesNotFit {
-        what: String,
+        key_path: String,
         key: &'static str,
         holder: &'static str,
     },
-    #[error("no route of `{dependency}` has a segment `{{{segment}}}`")]
-    #[diagnostic(help("name it in a route: `on: GET /items/{}`", format_args!("{{{segment}}}")))]
+    #[error("no route of `{dependency}` contains the path segment `{{{segment}}}`")]
+    #[diagnostic(help("add the segment to a route, as in `on: GET /items/{}`", format_args!("{{{segment}}}")))]
     SegmentNowhere { dependency: String, segment: String },
-    #[error("this route cannot answer with a message: it does not say which one it is about")]
+    #[error("cannot reply with `body: message`: this route does not identify a message")]
     #[diagnostic(help(
         "{}",
-        "name the message in the path (`{message}` or `{job}`), or add `job:`"
+        "add `{message}` or `{job}` to the path, or add `job` to the route"
     ))]
     ReplyWithoutMessage,
-    #[error("{what} is no address of a dependency that speaks {protocol}")]
-    #[diagnostic(help("{}", help::of_url(*protocol)))]
+    #[error("{key_path} is not a valid {protocol} URL")]
+    #[diagnostic(help("{}", help::for_url(*protocol)))]
     Url {
-        what: String,
+        key_path: String,
         protocol: &'static dyn Protocol,
     },
-    #[error("`{asked}` {fault}")]
-    #[diagnostic(help("{}", fault.help()))]
-    Encryption { asked: String, fault: TlsFault },
-    #[error("dependency `{dependency}` is at `{host}`, which is not this machine")]
+    #[error("`{option}` {error}")]
+    #[diagnostic(help("{}", error.help()))]
+    Encryption { option: String, error: TlsFault },
+    #[error("dependency `{dependency}` points to the remote host `{host}`")]
     #[diagnostic(help(
-        "the harness kills processes and purges queues: add `allow_external: true` only if it may do so there"
+        "rehearse kills processes and purges queues; add `allow_external: true` only if that is \
+         safe on this host"
     ))]
     NotLoopback { dependency: String, host: String },
-    #[error("{what} asks process `{process}`, which does not listen")]
-    #[diagnostic(help("add `listens: true` to `{process}`, or ask another process"))]
-    NotListening { what: String, process: String },
-    #[error("`{written}` is not a queue")]
-    #[diagnostic(help("write the dependency and its queue: `queue/jobs`"))]
+    #[error("{key_path} requires process `{process}` to listen on a port")]
+    #[diagnostic(help("add `listens: true` to `{process}`, or use another process"))]
+    NotListening { key_path: String, process: String },
+    #[error("invalid queue reference `{written}`")]
+    #[diagnostic(help("use the form `DEPENDENCY/QUEUE`, such as `queue/jobs`"))]
     Consumes { written: String },
-    #[error("the key `{written}` has `{part}`, which is not known")]
-    #[diagnostic(help("{}", "use `{job}` or `{message}` for the id, `*` for anything"))]
-    KeyPattern { written: String, part: String },
-    #[error("there is no file `{}`", .path.display())]
-    #[diagnostic(help("create it, or correct the path; it is relative to the manifest"))]
-    NoFile { path: PathBuf },
-    #[error("there is no program `{}`", .path.display())]
+    #[error("the Redis key pattern `{written}` does not contain an ID")]
+    #[diagnostic(help("{}", "mark the position of the ID with `{job}` or `{message}`"))]
+    KeyWithoutId { written: String },
+    #[error("invalid placeholder `{part}` in the Redis key pattern `{written}`")]
     #[diagnostic(help(
-        "correct the path (it is relative to the manifest), or add the command that builds it to `build`"
+        "{}",
+        "use `{job}` or `{message}` to match the ID, and `*` to match any text"
+    ))]
+    KeyPattern { written: String, part: String },
+    #[error("file `{}` does not exist", .path.display())]
+    #[diagnostic(help("create the file or fix the path, which is relative to the manifest"))]
+    NoFile { path: PathBuf },
+    #[error("program `{}` does not exist", .path.display())]
+    #[diagnostic(help(
+        "fix the path, which is relative to the manifest, or add a `build` command that creates \
+         the program"
     ))]
     NoProgram { path: PathBuf },
-    #[error("`{written}` is no media type")]
-    #[diagnostic(help("write it like `text/plain`"))]
+    #[error("invalid media type `{written}`")]
+    #[diagnostic(help("use a media type such as `text/plain`"))]
     MediaType { written: String },
     #[error("stage `{stage}` does not capture `{name}`")]
-    #[diagnostic(help("{}", help::of_capture(stage, name, captured)))]
+    #[diagnostic(help("{}", help::for_capture(stage, name, captured)))]
     NotCaptured {
         stage: String,
         name: String,
         captured: Vec<String>,
     },
-    #[error("total `{total}` has no witness")]
-    #[diagnostic(help("add a `witness` to the total, or name one that has it"))]
+    #[error("total `{total}` has no `observed` key")]
+    #[diagnostic(help("add `observed` to the total, or use a total that has it"))]
     NotWitnessed { total: String },
-    #[error("stage `{stage}` is passed before its call, so nothing is durable there")]
-    #[diagnostic(help(
-        "bind the stage of an end to `after`: the job has ended once the call took effect"
-    ))]
+    #[error(
+        "stage `{stage}` cannot be terminal because it is reached before its call takes effect"
+    )]
+    #[diagnostic(help("define the stage with `after` instead of `before`"))]
     EndBefore { stage: String },
-    #[error("{what} is named for two subscribers")]
+    #[error("{key_path} belongs to two subscribers")]
     #[diagnostic(help(
-        "ends are of one subscriber if `of` begins with the same queue; give each subscriber stages of its own, and leave a queue that they share out of `of`"
+        "give each subscriber its own stages and do not list shared queues; the first queue in \
+         `subscriber` identifies the subscriber"
     ))]
-    OfTwoSubscribers { what: String },
-    #[error("`{name}` is the only subscriber, so its end would answer for the whole job")]
-    #[diagnostic(help("give the ends of the job's other queue an `of` too, or leave `of` out"))]
+    OfTwoSubscribers { key_path: String },
+    #[error("`{name}` is the only subscriber, but a fan-out needs at least two")]
+    #[diagnostic(help(
+        "add `subscriber` to the terminal states of the other queues, or remove it"
+    ))]
     OnlySubscriber { name: String },
-    #[error("the query of {title} {fault}")]
-    #[diagnostic(help("{}", help.as_deref().unwrap_or(help::OF_QUERY)))]
+    #[error("the query in {title} {error}")]
+    #[diagnostic(help("{}", help.as_deref().unwrap_or(help::FOR_QUERY)))]
     Query {
         title: String,
-        fault: String,
+        error: String,
         help: Option<String>,
     },
-    #[error("no route of any dependency is a write")]
+    #[error("`requires_write` is set, but no route is a write")]
     #[diagnostic(help(
-        "add `write: true` to the route that takes the outside write, or remove `requires_write`"
+        "add `write: true` to the route that receives the external write, or remove `requires_write`"
     ))]
     NoWriteRoute,
 }
 
-/// What is said of a file beyond what a manifest needs.
-pub(crate) const TOO_LARGE: &str = "it holds more than a manifest can";
+/// The message for YAML that exceeds the parser's size limits.
+pub(crate) const TOO_LARGE: &str = "the file is too large";
 
-/// What the parser says, without the place.
+/// Returns the parser's error message without its location.
 pub(crate) fn yaml_message(error: &serde_yaml::Error) -> String {
     use serde_yaml::MessageFormatter as _;
-    let said = serde_yaml::UserMessageFormatter.format_message(error.without_snippet());
-    // Its own words show the inside of a value.
-    if said.starts_with("YAML ") && said.contains(" too large") {
+    let message = serde_yaml::UserMessageFormatter.format_message(error.without_snippet());
+    // The parser's message for this case exposes its internal data structures.
+    if message.starts_with("YAML ") && message.contains(" too large") {
         return TOO_LARGE.to_owned();
     }
-    said.into_owned()
+    message.into_owned()
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Reads ids out of contents as a pipeline of the manifest says.
+//! Runs a decoding [`Pipeline`] on message content to extract IDs.
 
 use std::io::Read as _;
 
@@ -11,18 +11,19 @@ use serde_json::{Map, Value};
 
 use crate::{PathStep, Pipeline, Reading};
 
-/// More is never unpacked: a few bytes can stand for gigabytes.
+/// The limit on decompressed size in bytes, which guards against compression bombs.
 const MOST_UNPACKED: u64 = 16 * 1024 * 1024;
 
-/// What stands between two steps of a pipeline.
+/// The intermediate value between two pipeline steps.
 #[derive(Clone, Debug, PartialEq)]
 enum Content {
     Bytes(Vec<u8>),
     Json(Value),
 }
 
-/// The values that a pipeline finds in a content: scalars as text, those of an array each
-/// for itself. Nothing where a step finds nothing.
+/// Runs a pipeline and returns the resulting scalars as text.
+///
+/// Arrays are flattened. The result is empty if any step fails.
 pub fn read(content: &[u8], pipeline: &Pipeline) -> Vec<String> {
     let mut contents = vec![Content::Bytes(content.to_vec())];
     for reading in &pipeline.0 {
@@ -34,7 +35,7 @@ pub fn read(content: &[u8], pipeline: &Pipeline) -> Vec<String> {
     contents.into_iter().flat_map(texts).collect()
 }
 
-/// The same for a content that is a plain text: it is what it is, also where it looks
+/// Runs a pipeline on a string. An empty pipeline returns the string unchanged, even if it looks
 /// like JSON.
 pub fn read_text(text: &str, pipeline: &Pipeline) -> Vec<String> {
     if pipeline.0.is_empty() {
@@ -62,7 +63,8 @@ fn unpacked(content: Content, unpack: impl FnOnce(Vec<u8>) -> Option<Vec<u8>>) -
     unpacked.map(Content::Bytes).into_iter().collect()
 }
 
-/// `$` alone is the content as it stands; a JSON string stands for its text.
+/// Applies a JSON path. The path `$` returns the content unchanged, except that it unquotes a JSON
+/// string.
 fn select(content: Content, path: &[PathStep]) -> Vec<Content> {
     let value = match content {
         Content::Json(value) => value,
@@ -78,7 +80,7 @@ fn select(content: Content, path: &[PathStep]) -> Vec<Content> {
         .collect()
 }
 
-/// All values at a path.
+/// Returns all values that match `path`.
 pub(super) fn lookup_all<'v>(value: &'v Value, path: &[PathStep]) -> Vec<&'v Value> {
     let mut found = vec![value];
     for step in path {
@@ -96,7 +98,7 @@ pub(super) fn lookup_all<'v>(value: &'v Value, path: &[PathStep]) -> Vec<&'v Val
     found
 }
 
-/// A scalar as text: a string as it is, a number or a truth value as JSON writes it.
+/// Formats a string, number or boolean as text. Strings are not quoted.
 pub(super) fn scalar(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
@@ -110,7 +112,7 @@ fn texts(content: Content) -> Vec<String> {
     match content {
         Content::Json(Value::Array(elements)) => elements.iter().filter_map(scalar).collect(),
         Content::Json(value) => scalar(&value).into_iter().collect(),
-        // `$` alone: a body that is a bare value of JSON reads like one.
+        // The path `$` does not parse the body, so it may still be JSON.
         Content::Bytes(bytes) => match serde_json::from_slice(&bytes) {
             Ok(value @ (Value::Array(_) | Value::Object(_) | Value::Null)) => {
                 texts(Content::Json(value))
@@ -140,7 +142,7 @@ fn bytes(content: Content) -> Option<Vec<u8>> {
     }
 }
 
-/// Base64 of either alphabet, folded over lines or not, padded or not.
+/// Decodes standard or URL-safe base64. Whitespace and padding are optional.
 pub fn unbase64(text: &[u8]) -> Option<Vec<u8>> {
     let plain = |alphabet| {
         let config = GeneralPurposeConfig::new()
@@ -169,7 +171,7 @@ fn inflate(packed: impl std::io::Read) -> Option<Vec<u8>> {
     whole.then_some(unpacked)
 }
 
-/// What gzip or zlib packed; nothing where it is neither.
+/// Detects gzip or zlib data and decompresses it. Returns `None` for other formats.
 pub fn unpack(packed: &[u8]) -> Option<(Reading, Vec<u8>)> {
     match packed {
         [0x1f, 0x8b, ..] => Some((Reading::Gzip, inflate(MultiGzDecoder::new(packed))?)),
@@ -180,7 +182,7 @@ pub fn unpack(packed: &[u8]) -> Option<(Reading, Vec<u8>)> {
     }
 }
 
-/// Fields of a form; one that stands several times is an array.
+/// Parses a URL-encoded form into a JSON object. A repeated field becomes an array.
 pub fn form(bytes: &[u8]) -> Value {
     let text = String::from_utf8_lossy(bytes);
     let mut fields = Map::new();

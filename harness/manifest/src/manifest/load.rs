@@ -1,4 +1,4 @@
-//! From a file to a checked [`Manifest`].
+//! Declares the top-level keys and builds a validated [`Manifest`] from a file.
 
 use std::path::{Path, PathBuf};
 
@@ -20,7 +20,7 @@ use crate::sections::attempts::{AttemptsKeys, read_attempts};
 use crate::sections::background::{BackgroundKeys, read_background};
 use crate::sections::command::{COMMAND_LIST, CommandKeys, read_commands};
 use crate::sections::consumption::{ConsumptionKeys, read_consumption};
-use crate::sections::defects::{DefectsKeys, OwnDefect, read_defects, read_named_defects};
+use crate::sections::defects::{MutantsKeys, OwnDefect, read_defects, read_named_defects};
 use crate::sections::dependencies::{DependencyKeys, read_dependencies};
 use crate::sections::explore::{ExploreKeys, read_explore};
 use crate::sections::findings::{FindingsKeys, read_findings};
@@ -44,7 +44,9 @@ pub(super) fn read_defects_file(path: &Path) -> Result<IndexMap<String, OwnDefec
         path: path.to_owned(),
         source,
     })?;
-    read_file(path, &content, old_keys::MUTANTS_FILE, read_named_defects)
+    read_file(path, &content, old_keys::MUTANTS_FILE, |cx, node| {
+        read_named_defects(cx, node, "the mutants file")
+    })
 }
 
 /// Returns the warnings about old spellings in a mutants file.
@@ -58,109 +60,114 @@ fn mutants_file_warnings(path: &Path) -> Option<Vec<String>> {
     Some(found.iter().map(|it| it.warning(path, &source)).collect())
 }
 
-/// The version of the manifest that is read here.
+/// The supported version of the manifest format.
 const VERSION: &str = "1";
 
 keys! {
-    RootKeys: "manifest", "The whole file";
+    RootKeys: "manifest", "Top-level keys";
 
-    /// The version of this format.
+    /// The version of the manifest format.
     VERSION("version") { shape: AnyOf(&[Integer, Word("1")]), default: Required, example: "1" }
-    /// The system's name.
+    /// The name of the system under test.
     NAME("name") { shape: Text, default: Required, example: "shop" }
-    /// Commands that build the system, once per run, in order. See `command`.
+    /// Commands that build the system. They run in order, once per run. See `command`.
     BUILD("build") {
         shape: COMMAND_LIST,
         default: Described("none"),
         example: "[cargo build --quiet]",
     }
-    /// Commands that prepare a fresh database, once per run; every rehearsal gets a copy. See
-    /// `command`.
+    /// Commands that set up a new database, such as migrations. They run once per run, and each
+    /// rehearsal gets its own copy of the database. See `command`.
     PREPARE("prepare") {
         shape: COMMAND_LIST,
         default: Described("none"),
         example: r#"[{ command: [bin/shop, migrate], environment: { DATABASE_URL: "${database.url}" } }]"#,
     }
-    /// What processes talk to, by name. See `dependency`.
+    /// The databases, queues and services that your processes connect to, by name. See
+    /// `dependency`.
     DEPENDENCIES("dependencies") { shape: Map(&Table(DependencyKeys::ALL)), default: Required }
-    /// The system's processes by name, in the order in which they start. See `process`.
+    /// The processes of your system, by name. They start in the order listed. See `process`.
     PROCESSES("processes") { shape: Map(&Table(ProcessKeys::ALL)), default: Required }
-    /// Values that a scenario may set, by name. See `setting`.
+    /// Values that a scenario can override, by name. See `setting`.
     SETTINGS("settings") {
         shape: Map(&Table(SettingKeys::ALL)),
         default: Described("none"),
         example: "attempt limit: { default: 3 }",
     }
-    /// How a message is submitted and recognised. See `messages`.
+    /// Defines how to submit a message and how to find its ID in later calls. See `messages`.
     MESSAGES("messages") { shape: Table(MessagesKeys::ALL), default: Required }
-    /// Named points in the handling of a message. See `stage`. `rehearse explore` needs none.
+    /// Named points in the processing of a message, which scenarios can refer to. `rehearse
+    /// explore` does not need them. See `stage`.
     STAGES("stages") { shape: Map(&Table(StageKeys::ALL)), default: Described("none") }
-    /// How figures are counted, by name. See `total`.
+    /// Counts that scenarios can check, by name. See `total`.
     TOTALS("totals") { shape: Map(&Table(TotalKeys::ALL)), default: Described("none") }
-    /// What ends a job for good, by name; at least one where it stands. See `terminal`. Without it
-    /// nothing but `rehearse explore` tells whether a message is lost, and every run warns.
+    /// The terminal states of a job, by name. Without them, only `rehearse explore` can detect a
+    /// lost message, and every run prints a warning. See `terminal`.
     TERMINAL("terminal") {
         shape: Map(&Table(TerminalKeys::ALL)),
         default: Described("none"),
         example: "completed: { stage: packed }",
     }
-    /// The stage whose passage begins a new series for its message: an operator's replay. A job may
-    /// end once in each series.
+    /// The stage that is reached when an operator replays a job. After each replay, the job may
+    /// reach a terminal state once more.
     REPLAY("replay") { shape: Text, default: Described("none"), example: "replay: replayed" }
-    /// Stages that need another one before them, for each message. See `order`.
+    /// Pairs of stages that each message must reach in a fixed order. See `order`.
     ORDER("order") {
         shape: List(&Table(OrderKeys::ALL)),
         default: Described("none"),
         example: "[{ stage: marked, after: accepted }]",
     }
-    /// Stages with which a job comes to rest outside of all queues, where a person sees it: nothing
-    /// is lost then, and its message may be deleted. An inbox that a process works off is a queue
-    /// in a table (docs/queues.md).
+    /// Stages at which a job leaves all queues and waits for an operator. A parked job does not
+    /// count as lost, and its queue message may be deleted. If a process picks such jobs up from a
+    /// table, declare that table as a queue instead (docs/reference/queues.md).
     PARKED("parked") { shape: List(&Text), default: Described("none"), example: "[unsendable]" }
-    /// What is known of attempts, and what a record at their limit must hold. See `attempts`.
+    /// Defines how attempts are counted, and what must be stored when a job runs out of attempts.
+    /// See `attempts`.
     ATTEMPTS("attempts") {
         shape: Table(AttemptsKeys::ALL),
-        default: Described("not judged"),
+        default: Described("not checked"),
         example: "{ started: attempts started }",
     }
-    /// What an operator can do, by name: commands. See `command`.
+    /// Operator commands that scenarios can run, by name. See `command`.
     OPERATOR("operator") {
         shape: Map(&Table(CommandKeys::ALL)),
         default: Described("none"),
         example: r#"show: { command: [bin/shop, show, "${message.job}"] }"#,
     }
-    /// What can be read about one message, by name. See `observation`.
+    /// Values that scenarios can look up for a single message, by name. See `observation`.
     OBSERVATIONS("observations") {
         shape: Map(&Table(ObservationKeys::ALL)),
         default: Described("none"),
     }
-    /// Timers that must tick before the system counts as quiet: a list. See `background`.
+    /// Background tasks, such as an outbox publisher, that must run before the system counts as
+    /// idle. See `background`.
     BACKGROUND("background") {
         shape: AnyOf(&[Table(BackgroundKeys::ALL), List(&Table(BackgroundKeys::ALL))]),
         default: Described("none"),
     }
-    /// What consumers may do at a time. See `consumption`.
+    /// Defines a consumer's concurrency limit and how it pauses. See `consumption`.
     CONSUMPTION("consumption") {
         shape: Table(ConsumptionKeys::ALL),
-        default: Described("not known"),
+        default: Described("not checked"),
     }
-    /// What is told, or convicts, although a system may do it and be right. See `findings`.
+    /// Sets the severity (`off`, `warn` or `fail`) of checks that a correct system can also
+    /// trigger, such as redelivery. See `findings`.
     FINDINGS("findings") {
         shape: Table(FindingsKeys::ALL),
-        default: Described("each is told"),
+        default: Described("see `findings`"),
         example: "{ two_owners: fail }",
     }
-    /// What exploring takes as it is. See `explore`.
-    EXPLORE("explore") { shape: Table(ExploreKeys::ALL), default: Described("nothing") }
-    /// Defects of one's own, for `rehearse prove`. See `defects`.
-    MUTANTS("mutants") { shape: Table(DefectsKeys::ALL), default: Described("none") }
-    /// How long things may take. See `limits`.
-    LIMITS("limits") { shape: Table(LimitsKeys::ALL), default: Described("see there") }
-    /// How processes are run: `processes` of this machine or `containers`. `--driver` says
-    /// otherwise.
+    /// Differences that `rehearse explore` should accept. See `explore`.
+    EXPLORE("explore") { shape: Table(ExploreKeys::ALL), default: Described("none") }
+    /// Deliberate bugs that `rehearse mutate` uses to test your scenarios. See `mutants`.
+    MUTANTS("mutants") { shape: Table(MutantsKeys::ALL), default: Described("none") }
+    /// Timeouts. See `limits`.
+    LIMITS("limits") { shape: Table(LimitsKeys::ALL), default: Described("see `limits`") }
+    /// Runs your processes directly on this machine (`processes`) or in containers (`containers`).
+    /// `--driver` overrides this.
     DRIVER("driver") { shape: Words(DRIVERS), default: Literal("processes"), example: "containers" }
-    /// Options of a run by the name of a profile, which `--profile` or `$REHEARSE_PROFILE` chooses.
-    /// See `profile`.
+    /// Named sets of run options. Select one with `--profile` or `$REHEARSE_PROFILE`. See
+    /// `profile`.
     PROFILES("profiles") {
         shape: Map(&Table(ProfileKeys::ALL)),
         default: Described("none"),
@@ -277,21 +284,26 @@ fn add_warnings<'n>(cx: &mut Context<'n>, table: &Table<'n>, manifest: &mut Mani
     manifest.objections = unbacked_totals(cx, table, manifest);
 }
 
-/// The keys of the file, if it is of this version.
+/// Reads the top-level mapping and checks the format version.
 fn read_root<'n>(cx: &mut Context<'n>, file: &'n Node) -> Option<Table<'n>> {
     let version = version_of(file);
     if let Some((node, written)) = version
         && written != VERSION
     {
-        // Another version may have other keys: complaining of them would mislead.
+        // Stop here. Another version may have different keys, so further errors would be
+        // misleading.
         cx.report(node.span, Defect::Version(written.to_owned()));
+        return None;
+    }
+    if !matches!(file.value, Value::Table(_)) {
+        cx.report(file.span, Defect::RootType(file.kind()));
         return None;
     }
     let table = Table::read(cx, file, RootKeys::ALL, "the manifest")?;
     if let Some(node) = table.need(cx, RootKeys::VERSION)
         && !matches!(&node.value, Value::Number(written) | Value::Text(written) if written == VERSION)
     {
-        wrong_type::<()>(cx, node, table.what(RootKeys::VERSION), "the number 1");
+        wrong_type::<()>(cx, node, table.key_path(RootKeys::VERSION), "the number 1");
     }
     Some(table)
 }
@@ -300,12 +312,12 @@ fn read_driver<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<&'static s
     let Some(node) = table.get(RootKeys::DRIVER) else {
         return Some(RootKeys::ALL.key(RootKeys::DRIVER).default_literal());
     };
-    let what = table.what(RootKeys::DRIVER);
-    let written = text(cx, node, &what)?;
-    choice(cx, node.span, what, written, DRIVERS)
+    let key_path = table.key_path(RootKeys::DRIVER);
+    let written = text(cx, node, &key_path)?;
+    choice(cx, node.span, key_path, written, DRIVERS)
 }
 
-/// The value under `version`, if the file has one.
+/// Returns the `version` node and its text, if present.
 fn version_of(file: &Node) -> Option<(&Node, &str)> {
     let Value::Table(entries) = &file.value else {
         return None;
@@ -371,7 +383,7 @@ mod tests {
     #[test]
     fn a_file_of_defects_is_read_and_its_mistakes_have_places() {
         let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("defects.yaml");
+        let path = directory.path().join("mutants.yaml");
         let good = "no-brake:\n  rules: [29, brake]\n  description: It never stops.\n  scenarios: [\"brake: full\"]\n\
                     other: { environment: { X: 1 }, scenarios: features/a.feature }\n";
         std::fs::write(&path, good).unwrap();
@@ -379,17 +391,17 @@ mod tests {
         assert_eq!(defects["no-brake"].rules, ["29", "brake"]);
         assert_eq!(defects["other"].scenarios, ["features/a.feature"]);
         let all = Defects {
-            environment: BTreeMap::from([("DEFECT".to_owned(), "${mutant}".to_owned())]),
+            environment: BTreeMap::from([("MUTANT".to_owned(), "${mutant}".to_owned())]),
             ..Defects::default()
         };
         let chosen = all.variables("no-brake", &defects["no-brake"]);
-        assert_eq!(chosen["DEFECT"], "no-brake");
+        assert_eq!(chosen["MUTANT"], "no-brake");
         assert_eq!(all.variables("other", &defects["other"])["X"], "1");
         std::fs::write(&path, "no-brake: { rule: 29 }\n").unwrap();
         let error = read_defects_file(&path).unwrap_err();
         let first = &error.problems()[0];
         assert!(matches!(&first.defect, Defect::UnknownKey { key, .. } if key == "rule"));
         assert_eq!(first.spot.line, 1);
-        assert!(read_defects_file(Path::new("/nowhere.yaml")).is_err());
+        assert!(read_defects_file(Path::new("/missing.yaml")).is_err());
     }
 }

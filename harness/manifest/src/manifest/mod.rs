@@ -42,86 +42,75 @@ use crate::sections::subscribers::Subscriber;
 use crate::sections::totals::{Order, Terminal, Total, Witness};
 use crate::yaml::source::Source;
 
-/// A whole manifest, checked.
+/// A validated manifest.
 #[derive(Clone, Debug)]
 pub struct Manifest {
-    /// The file it was read from.
+    /// The path of the manifest file.
     pub path: PathBuf,
-    /// The directory that relative paths and commands start from: the file's own.
+    /// The manifest's directory. Commands run here, and relative paths are resolved against it.
     pub root: PathBuf,
-    /// The system's name.
     pub name: String,
-    /// Commands that build the system, run once per run, in order.
+    /// Commands that build the system. They run in order, once per run.
     pub build: Vec<Command>,
-    /// Commands that prepare a fresh database (migrations). Run once per run against
-    /// the template that every rehearsal's database is copied from.
+    /// Commands that set up the template database, once per run. Each rehearsal gets a copy of it.
     pub prepare: Vec<Command>,
-    /// What processes talk to.
     pub dependencies: IndexMap<DependencyName, Dependency>,
-    /// The system's processes, in the order in which they are started.
+    /// The system's processes, in start order.
     pub processes: IndexMap<RoleName, Process>,
-    /// Named values that a scenario may set, with their defaults.
+    /// Values that a scenario can override, with their defaults.
     pub settings: IndexMap<String, Setting>,
-    /// How a message is submitted and recognised.
     pub messages: Messages,
-    /// Named points in a process's handling of a message.
     pub stages: IndexMap<StageName, Stage>,
-    /// How the totals are counted.
     pub totals: IndexMap<String, Total>,
-    /// What ends a job for good, and which stage witnesses it. Without any, what becomes of
-    /// a message is judged by exploring alone.
+    /// The terminal states of a job. If this is empty, only `explore` can detect a lost message.
     pub terminal: IndexMap<String, Terminal>,
-    /// Those that `terminal` names, in their order there.
+    /// The subscribers named in `terminal`, in order of first appearance.
     pub subscribers: Vec<Subscriber>,
-    /// The stage whose passage begins a new series for its message: an operator's replay.
+    /// The stage that is reached when an operator replays a job.
     pub replay: Option<StageName>,
-    /// Stages that a message must have passed before others.
+    /// Ordering constraints between stages.
     pub order: Vec<Order>,
-    /// Stages with which a job comes to rest outside of all queues, where a person sees it.
+    /// Stages at which a job leaves all queues and waits for an operator.
     pub resting: Vec<StageName>,
-    /// What is known of attempts, if the system has them.
     pub attempts: Option<Attempts>,
-    /// What an operator can do, by name.
+    /// Operator commands, by name.
     pub operator: IndexMap<String, OperatorCommand>,
-    /// What can be read about one message, by name.
+    /// Values that can be looked up for a single message, by name.
     pub observations: IndexMap<String, Observation>,
-    /// Timers of the system that must tick before it counts as quiet.
+    /// Background tasks that must run before the system counts as idle.
     pub background: Vec<Background>,
-    /// How long nothing may have had an effect before it counts as quiet.
+    /// The time without any side effect after which the system counts as idle.
     pub settle: Option<Duration>,
-    /// What consumers may do at a time, if the system says so.
     pub consumption: Option<Consumption>,
-    /// What is told of a system that may be right all the same.
+    /// The severity of checks that a correct system can also trigger.
     pub findings: Findings,
-    /// What exploring takes as it is.
     pub explore: Explore,
-    /// Defects that the team builds in on purpose, to prove its suite.
     pub defects: Defects,
-    /// How long things may take.
     pub limits: Limits,
-    /// How processes are run, unless the command line says otherwise.
+    /// The default driver, which `--driver` overrides.
     pub driver: &'static str,
-    /// Options of a run that `--profile` chooses, by name.
+    /// Named sets of run options for `--profile`.
     pub profiles: Vec<Profile>,
-    /// Settings that nothing uses: a scenario that sets one would change nothing.
+    /// Settings that no placeholder refers to. Overriding one in a scenario would have no effect.
     pub unused_settings: Vec<String>,
-    /// What is no mistake and yet probably not meant, each with its place.
+    /// Warnings about the manifest, each prefixed with its location.
     pub remarks: Vec<String>,
-    /// What can run and cannot be vouched for, each with its place: `check` refuses it.
+    /// Problems that `rehearse check` rejects although a run is still possible, each prefixed with
+    /// its location.
     pub objections: Vec<String>,
     /// The names of the values that logs and reports must not contain.
     secrets: Secrets,
-    /// All queries, for a database to look at.
+    /// All SQL queries, kept so that a database can validate them.
     queries: Vec<Query>,
-    /// The file's text, safe to show.
+    /// The source text, with secrets masked.
     text: String,
 }
 
 impl Manifest {
-    /// Reads and checks a manifest. Nothing is started or changed.
+    /// Reads and validates a manifest file.
     ///
     /// # Errors
-    /// The file cannot be read, or holds mistakes: all of them are reported together.
+    /// Fails if the file is unreadable or invalid. All validation errors are returned together.
     pub fn load(path: &Path) -> Result<Self, ManifestError> {
         let text =
             rehearsal_core::text::read(path).map_err(|source| ManifestError::Unreadable {
@@ -131,10 +120,11 @@ impl Manifest {
         Self::parse(path, &text)
     }
 
-    /// Checks the text of a manifest that stands, or would stand, at `path`.
+    /// Validates manifest text. `path` is used in messages and to resolve relative paths, and need
+    /// not exist.
     ///
     /// # Errors
-    /// The text holds mistakes: all of them are reported together.
+    /// Returns all validation errors together.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ManifestError> {
         read_file(path, text, old_keys::MANIFEST, |cx, file| {
             read_manifest(cx, file, path)
@@ -174,7 +164,8 @@ impl Manifest {
         }
     }
 
-    /// `${root}`: the manifest's directory as its commands find it, which run there.
+    /// Returns the value of `${root}`. Commands run in the manifest's directory, so a relative root
+    /// becomes `.`.
     pub fn root_for_commands(&self) -> String {
         if self.root.is_absolute() {
             self.root.display().to_string()
@@ -183,29 +174,30 @@ impl Manifest {
         }
     }
 
-    /// Whether passing this stage ends a message.
+    /// Returns whether reaching `stage` puts a job in a terminal state.
     pub fn is_end(&self, stage: &StageName) -> bool {
         self.terminal.values().any(|end| end.stage == *stage)
     }
 
-    /// Ends that rest on what a wire shows alone, each as a warning: what another statement
-    /// takes away later, or a trigger prevents, is seen by asking the system only.
+    /// Returns a warning for each terminal state that is only inferred from network traffic.
+    ///
+    /// Traffic does not show whether a trigger blocked the write or a later statement undid it.
     pub fn unclaimed_ends(&self) -> Vec<String> {
         self.terminal
             .iter()
             .filter(|(_, end)| !self.is_backed(&end.stage))
             .map(|(name, end)| {
                 format!(
-                    "nothing but the stage `{}` tells of the end `{name}`: name an `observation` \
-                     of the end, or put a `claim` behind a total that counts it, so that what was \
-                     written and is gone again is found",
+                    "terminal state `{name}` (stage `{}`) is never verified against stored \
+                     data; add an `observation` to it, or `reported` to a total that counts it",
                     end.stage
                 )
             })
             .collect()
     }
 
-    /// Ends that require a write where there are several, each as a warning.
+    /// Returns a warning for each terminal state whose required write could be any of several
+    /// routes.
     pub fn vague_ends(&self) -> Vec<String> {
         let routes = self.dependencies.values().flat_map(Dependency::routes);
         let writes: Vec<String> = routes.filter(|it| it.may_write()).map(Route::on).collect();
@@ -214,28 +206,28 @@ impl Manifest {
         let ends = self.terminal.iter().filter(|(_, end)| vague(end));
         ends.map(|(name, _)| {
             format!(
-                "the end `{name}` requires a write, and any one of {} will do: name those that \
-                 it needs under `writes`",
+                "terminal state `{name}` accepts a write to any of {}; list the required routes \
+                 under `writes`",
                 writes.join(", ")
             )
         })
         .collect()
     }
 
-    /// Whether the system itself is asked for what ends at a stage: for each message, or for
-    /// their number.
+    /// Returns whether a terminal stage is verified against the system's data, by an observation or
+    /// a reported total.
     pub fn is_backed(&self, stage: &StageName) -> bool {
         self.is_observed(stage) || self.is_claimed(stage)
     }
 
-    /// Whether it is read of each message that ended at a stage.
+    /// Returns whether `stage` is terminal and all of its terminal states have an observation.
     pub fn is_observed(&self, stage: &StageName) -> bool {
         let mut ends = self.terminal.values().filter(|end| end.stage == *stage);
         ends.next().is_some_and(|end| end.observed.is_some())
             && ends.all(|end| end.observed.is_some())
     }
 
-    /// Whether the system's own claim is compared with the passages of a stage.
+    /// Returns whether hits of `stage` are compared with a total that the system reports.
     pub fn is_claimed(&self, stage: &StageName) -> bool {
         self.totals.values().any(|total| {
             let counts = |witness: &Witness| witness.add.contains(stage);
@@ -243,14 +235,15 @@ impl Manifest {
         })
     }
 
-    /// How attempts that start are counted, if the manifest says so.
+    /// Returns the stage count for started attempts, if one is configured.
     pub fn attempts_witness(&self) -> Option<&Witness> {
         let total = self.attempts.as_ref()?.started.as_ref()?;
         self.totals.get(total)?.witness.as_ref()
     }
 
-    /// Whether a request, as a line, passes a stage of the fleet that some total counts: it
-    /// concerns no single message, and is held to that total.
+    /// Returns whether a request line matches a global stage that a total counts.
+    ///
+    /// Such a request belongs to no message and is checked through that total.
     pub fn is_the_fleets(&self, dependency: &DependencyName, request: &str) -> bool {
         let Some((method, path)) = request.split_once(' ') else {
             return false;
@@ -282,7 +275,8 @@ impl Manifest {
         stages.any(|(name, stage)| stage.fleet && passes(stage) && counted(name))
     }
 
-    /// Which protocol is spoken with a dependency, or with a process that listens.
+    /// Returns the protocol of a dependency. Any other name is a listening process, which uses
+    /// HTTP.
     pub fn protocol_of(&self, dependency: &DependencyName) -> &'static dyn Protocol {
         let known = self.dependencies.get(dependency);
         known.map_or(HTTP, |known| known.protocol)
@@ -300,14 +294,14 @@ impl Manifest {
         )
     }
 
-    /// Returns the method and the [`path_shape`](Self::path_shape) of a request line.
+    /// Returns the method and the normalized path of a request line.
     pub fn request_shape(&self, dependency: &DependencyName, request: &str) -> String {
         let (method, path) = request.split_once(' ').unwrap_or((request, ""));
         let path = path.split('?').next().unwrap_or_default();
         format!("{method} {}", self.path_shape(dependency, path))
     }
 
-    /// The queues that take what was given up, as `dependency/queue`.
+    /// Returns all dead-letter queues as `dependency/queue`.
     pub fn dead_letter_queues(&self) -> Vec<String> {
         self.queues()
             .filter(|(name, queue)| self.dependencies[*name].config.is_dead_letter(queue))
@@ -315,7 +309,7 @@ impl Manifest {
             .collect()
     }
 
-    /// All queues, each with its dependency.
+    /// Returns all queues, each with its dependency.
     pub fn queues(&self) -> impl Iterator<Item = (&DependencyName, &String)> {
         self.dependencies.iter().flat_map(|(name, dependency)| {
             let queues = dependency.config.queues().into_iter();
@@ -323,34 +317,34 @@ impl Manifest {
         })
     }
 
-    /// What its author can do about a call of this wire whose message cannot be told.
+    /// Returns a hint for a call to `dependency` that could not be correlated with a message.
     pub fn how_to_recognise(&self, dependency: &DependencyName) -> String {
         if self.messages.recognise.contains_key(dependency) {
             format!(
-                "what `messages.correlate.{dependency}` names held no known id there: name the \
-                 place in that call that does, or have the call carry the id"
+                "the selectors in `messages.correlate.{dependency}` found no known ID; add a \
+                 selector that matches this call, or include the ID in the call"
             )
         } else {
-            format!("say under `messages.correlate.{dependency}` where the id stands")
+            format!("set `messages.correlate.{dependency}` to the location of the job ID")
         }
     }
 
-    /// The same of the calls that a stage is bound to.
+    /// Returns a hint for a hit of `stage` that could not be correlated with a message.
     pub fn how_to_recognise_at(&self, stage: &StageName) -> String {
         match self.stages.get(stage).map(|stage| &stage.binding) {
             Some(Binding::Boundary { dependency, .. }) => self.how_to_recognise(dependency),
             Some(Binding::Checkpoint(_)) | None => {
-                "announce it with an id of the message".to_owned()
+                "include the message ID in the checkpoint request".to_owned()
             }
         }
     }
 
-    /// All queries, in the order in which they stand in the file's sections.
+    /// Returns all SQL queries in the manifest, in the order they were read.
     pub fn queries(&self) -> &[Query] {
         &self.queries
     }
 
-    /// Where a query stands in the file, and what asks it: `rehearsal.yaml:12, …`.
+    /// Returns the location and key path of a query, for use in messages.
     pub fn where_asked(&self, dependency: &DependencyName, sql: &str) -> Option<String> {
         let mut queries = self.queries.iter();
         let query = queries.find(|query| query.dependency == *dependency && query.sql == sql)?;
@@ -359,8 +353,9 @@ impl Manifest {
         Some(format!("{path}:{line}, {}", query.title))
     }
 
-    /// The mistakes that databases found in queries, each given by its position among
-    /// [`Manifest::queries`], at their places in the file.
+    /// Converts database errors into manifest errors with source locations.
+    ///
+    /// Each error is paired with the index of its query in [`Manifest::queries`].
     pub fn refused(&self, refusals: &[(usize, Refusal)]) -> ManifestError {
         let source = Source::new(&self.text);
         let problems = refusals.iter().map(|(query, refusal)| {
@@ -381,10 +376,10 @@ impl Manifest {
         ManifestError::Invalid(Box::new(Invalid::new(name, self.text.clone(), problems)))
     }
 
-    /// All defects, those of the file too.
+    /// Returns the mutants from both the manifest and the mutants file.
     ///
     /// # Errors
-    /// The file cannot be read, or holds mistakes.
+    /// Fails if the mutants file is unreadable or invalid.
     pub fn all_defects(&self) -> Result<IndexMap<String, OwnDefect>, ManifestError> {
         let mut all = self.defects.named.clone();
         if let Some(file) = &self.defects.file {
@@ -393,14 +388,13 @@ impl Manifest {
         Ok(all)
     }
 
-    /// The place of the subscriber whose end this stage is said to be.
+    /// Returns the index of the subscriber that a terminal stage is declared for.
     pub fn subscriber_ending_at(&self, stage: &StageName) -> Option<usize> {
         let mut ends = self.terminal.values();
         ends.find(|end| end.stage == *stage)?.subscriber
     }
 
-    /// The queue that a history calls so: by its name at the server, which may begin with the
-    /// rehearsal's own prefix.
+    /// Finds a queue by its name on the server, which may start with a per-rehearsal prefix.
     pub fn queue_called(
         &self,
         of: Option<&DependencyName>,
@@ -422,8 +416,9 @@ impl Manifest {
         })
     }
 
-    /// Why nobody can tell when the system is done, if that is so. Who consumes an SQS queue is
-    /// seen without being said.
+    /// Returns a warning if the manifest gives no way to detect that the system is idle.
+    ///
+    /// SQS needs no configuration for this, because its consumers are detected from their polling.
     pub fn blind_to_quiet(&self) -> Option<&'static str> {
         let is_polled = |it: &Dependency| it.protocol.receiving() == Some(Receiving::Polled);
         let sees = self.settle.is_some()
@@ -431,9 +426,8 @@ impl Manifest {
             || self.processes.values().any(|it| !it.consumes.is_empty())
             || self.dependencies.values().any(is_polled);
         (!sees).then_some(
-            "nothing tells when the system is done, so quiet is not believed: say which process \
-             `consumes` which queue, or, for a broker without a tap, give `background` a \
-             `backlog` or `settle: 3s`",
+            "cannot detect when the system is idle; add `consumes` to each worker, or add \
+             `backlog` or `settle: 3s` to `background` if the broker has no proxy",
         )
     }
 }

@@ -19,7 +19,7 @@ pub(super) fn declared_names(file: &Node) -> DeclaredNames<'_> {
         .collect();
     let processes = entries(child(file, RootKeys::ALL, RootKeys::PROCESSES))
         .map(|(name, node)| {
-            // A value that is no flag is reported elsewhere, and probably meant as `true`.
+            // A non-boolean value is reported elsewhere. Assume `true` to avoid follow-up errors.
             let listens = child(node, ProcessKeys::ALL, ProcessKeys::LISTENS)
                 .is_some_and(|listens| !matches!(listens.value, Value::Flag(false, _)));
             (name, ProcessNames { listens })
@@ -129,9 +129,8 @@ fn dependency_names(node: &Node) -> DependencyNames<'_> {
     names
 }
 
-/// The value under a key, if the node is a table that has it; where it has not, the value
-/// under the key that was probably meant, as [`Table::read`](super::table::Table::read)
-/// takes it.
+/// Returns the value of a key in a mapping. Like `Table::read`, this falls back to a likely
+/// misspelling of the key.
 fn child<'n>(node: &'n Node, keys: &Keys, wanted: &str) -> Option<&'n Node> {
     let Value::Table(entries) = &node.value else {
         return None;
@@ -145,7 +144,8 @@ fn child<'n>(node: &'n Node, keys: &Keys, wanted: &str) -> Option<&'n Node> {
     under(&|key| key == wanted).or_else(|| under(&|key| keys.suggest(key) == Some(wanted)))
 }
 
-/// The entries of a table whose keys are names. What is not is reported elsewhere.
+/// Returns the entries of a mapping. Invalid nodes are skipped, because the section readers report
+/// them.
 fn entries(node: Option<&Node>) -> impl Iterator<Item = (&str, &Node)> {
     let entries = match node.map(|node| &node.value) {
         Some(Value::Table(entries)) => entries.as_slice(),

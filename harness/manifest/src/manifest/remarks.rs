@@ -1,5 +1,5 @@
-//! What is no mistake and yet probably not meant: settings and dependencies that nothing
-//! uses, queues that nobody consumes.
+//! Warnings about valid but suspicious manifests, such as an unused setting or a queue without a
+//! consumer.
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, RoleName, StageName};
@@ -16,7 +16,7 @@ use crate::sections::stages::Binding;
 use crate::sections::subscribers::Subscriber;
 use crate::yaml::source::{Span, Spot};
 
-/// What is remarked, and the settings that nothing uses.
+/// Returns the warnings about unused declarations, and the names of the unused settings.
 pub(crate) fn remarks<'n>(
     cx: &Context<'n>,
     table: &Table<'n>,
@@ -35,7 +35,8 @@ pub(crate) fn remarks<'n>(
             remark(
                 span,
                 format!(
-                    "nothing uses the setting `{name}`: put `${{setting.{name}}}` where it is to be, or remove it"
+                    "setting `{name}` is never used; refer to it as `${{setting.{name}}}`, or \
+                     remove it"
                 ),
             );
             unused_settings.push(name.to_owned());
@@ -48,7 +49,8 @@ pub(crate) fn remarks<'n>(
             remark(
                 span,
                 format!(
-                    "no process is given the address of `{name}`, so nothing of it is seen: put `${{{name}.url}}` into an environment, or remove it"
+                    "dependency `{name}` is never used; pass `${{{name}.url}}` to a process in \
+                     its `environment`, or remove it"
                 ),
             );
         }
@@ -58,7 +60,8 @@ pub(crate) fn remarks<'n>(
             remark(
                 span,
                 format!(
-                    "no process `consumes` `{dependency}/{queue}`: name the process that receives from it"
+                    "queue `{dependency}/{queue}` has no consumer; add it to `consumes` of the \
+                     process that receives from it"
                 ),
             );
         }
@@ -66,9 +69,10 @@ pub(crate) fn remarks<'n>(
     (remarks, unused_settings)
 }
 
-/// Totals that count an end which SQL writes, while the database is never asked for that end.
-/// The wire cannot tell whether such a row is there, or whose it is, so nobody can vouch for
-/// the figure.
+/// Returns an error for each total that counts a terminal SQL write without querying the database.
+///
+/// Traffic alone cannot show that the row exists or which job it belongs to, so the total would be
+/// unreliable.
 pub(crate) fn unbacked_totals<'n>(
     cx: &Context<'n>,
     table: &Table<'n>,
@@ -90,45 +94,50 @@ pub(crate) fn unbacked_totals<'n>(
         })?;
         let Spot { line, column, .. } = cx.source.spot(span);
         Some(format!(
-            "{}:{line}:{column}: the total `{name}` counts the stage `{end}`, which ends messages, \
-             and nothing shows that its rows are there: give the total a `claim` that counts \
-             them, or name an `observation` of the end",
+            "{}:{line}:{column}: total `{name}` counts the terminal stage `{end}`, but is never \
+             verified against the database; add `reported` to the total, or an `observation` to \
+             the terminal state",
             manifest.path.display()
         ))
     });
     unbacked.collect()
 }
 
-/// Ends whose processes consume the queue of another subscriber, and none of their own.
+/// Returns a warning for each terminal state whose processes only consume another subscriber's
+/// queue.
 pub(crate) fn misplaced_ends<'n>(
     cx: &Context<'n>,
     table: &Table<'n>,
     manifest: &Manifest,
 ) -> Vec<String> {
-    let misplaced = table.keys_of(RootKeys::TERMINAL).into_iter().filter_map(|(name, span)| {
-        let end = manifest.terminal.get(name)?;
-        let own = &manifest.subscribers[end.subscriber?];
-        let roles = &manifest.stages.get(&end.stage)?.roles;
-        let is_consumed = |subscriber: &Subscriber| {
-            let processes = roles.iter().filter_map(|role| manifest.processes.get(role));
-            let mut consumed = processes.flat_map(|process| &process.consumes);
-            consumed.any(|queue| subscriber.queues.contains(queue))
-        };
-        let other = manifest.subscribers.iter().find(|it| is_consumed(it));
-        let other = other.filter(|_| !is_consumed(own))?;
-        let Spot { line, column, .. } = cx.source.spot(span);
-        Some(format!(
-            "{}:{line}:{column}: the end `{name}` is of `{}`, and whoever passes its stage consumes `{}` \
-             instead: look at its `of`",
-            manifest.path.display(),
-            own.name,
-            other.name
-        ))
-    });
+    let misplaced = table
+        .keys_of(RootKeys::TERMINAL)
+        .into_iter()
+        .filter_map(|(name, span)| {
+            let end = manifest.terminal.get(name)?;
+            let own = &manifest.subscribers[end.subscriber?];
+            let roles = &manifest.stages.get(&end.stage)?.roles;
+            let is_consumed = |subscriber: &Subscriber| {
+                let processes = roles.iter().filter_map(|role| manifest.processes.get(role));
+                let mut consumed = processes.flat_map(|process| &process.consumes);
+                consumed.any(|queue| subscriber.queues.contains(queue))
+            };
+            let other = manifest.subscribers.iter().find(|it| is_consumed(it));
+            let other = other.filter(|_| !is_consumed(own))?;
+            let Spot { line, column, .. } = cx.source.spot(span);
+            Some(format!(
+                "{}:{line}:{column}: terminal state `{name}` has subscriber `{}`, but the process \
+             that reaches it consumes `{}`; check its `subscriber` key",
+                manifest.path.display(),
+                own.name,
+                other.name
+            ))
+        });
     misplaced.collect()
 }
 
-/// The queues that nobody consumes and nothing is sent to by the redrive policy of another.
+/// Returns the SQS queues that have no consumer, except for dead-letter queues and those marked
+/// `consumed: false`.
 fn idle_queues<'d>(
     dependency: &'d str,
     dependencies: &'d IndexMap<DependencyName, Dependency>,

@@ -1,38 +1,38 @@
-//! What a manifest may say of a dependency that speaks a protocol, and what it did say.
+//! The manifest syntax that a protocol allows, and the configuration that is read for a dependency.
 
 use std::any::Any;
 use std::fmt::Debug;
 
 use crate::{Holder, Noun, Template};
 
-/// What a manifest may say of a dependency and of its calls.
+/// The keys and values that a manifest may use with a protocol.
 #[derive(Clone, Copy, Debug)]
 pub struct Grammar {
-    /// The values of `provide`.
+    /// The allowed values of `provide`.
     pub provisions: &'static [&'static str],
-    /// The schemes of `url`.
+    /// The allowed schemes of `url`.
     pub schemes: &'static [&'static str],
     /// The default port of each scheme, unless it is HTTP or HTTPS.
     pub default_ports: &'static [(&'static str, u16)],
     pub example_url: &'static str,
-    /// The port in a container, unless the manifest gives one.
+    /// The default port in a container.
     pub port: Option<u16>,
-    /// Whether the harness builds an image for it where the manifest names none.
+    /// Whether the harness can build an image if the manifest does not name one.
     pub has_image: bool,
-    /// The keys that describe its calls.
+    /// The keys that select its calls, such as `statement` or `action`.
     pub patterns: &'static [&'static str],
-    /// What its actions are called.
+    /// The term for its actions in error messages.
     pub action: Noun,
-    /// Where ids stand in its calls; none: in bind values.
+    /// The kind of content that carries IDs, or `None` if they are SQL bind values.
     pub holder: Option<Holder>,
-    /// Its placeholders, `${dependency.…}`, beyond `url`, `host` and `port`.
+    /// Its `${dependency.…}` placeholders, in addition to `url`, `host` and `port`.
     pub placeholders: &'static [&'static str],
-    /// Those of each queue, `${dependency.queue.…}`.
+    /// Its `${dependency.queue.…}` placeholders.
     pub queue_placeholders: &'static [&'static str],
 }
 
 impl Grammar {
-    /// Of a server that somebody else runs, whose calls are named by `action`.
+    /// Returns the defaults for an external server whose calls are selected by `action`.
     pub const fn new(schemes: &'static [&'static str], example_url: &'static str) -> Self {
         Self {
             provisions: &["external"],
@@ -50,17 +50,17 @@ impl Grammar {
     }
 }
 
-/// The ways to provide a server that the harness can start.
+/// The values of `provide` for a server that the harness can start.
 pub(super) const STARTED: &[&str] = &["embedded", "container", "external"];
 
-/// What a protocol read from its own keys of one dependency. Queues go by their names in the
-/// manifest.
+/// The protocol-specific configuration of one dependency. Queues are identified by their manifest
+/// names.
 pub trait Config: Any + Debug + Send + Sync {
     fn queues(&self) -> Vec<&String> {
         Vec::new()
     }
 
-    /// Whether another of its queues gives up to this one.
+    /// Returns whether this queue is the dead-letter queue of another queue.
     fn is_dead_letter(&self, _queue: &str) -> bool {
         false
     }
@@ -70,23 +70,23 @@ pub trait Config: Any + Debug + Send + Sync {
         None
     }
 
-    /// Whether the manifest says that no process takes messages from this queue.
+    /// Returns whether this queue is marked `consumed: false`.
     fn is_unconsumed(&self, _queue: &str) -> bool {
         false
     }
 
-    /// Whether the harness can take a message of this queue from a living owner. The queue may
-    /// also be named as at its server.
+    /// Returns whether the harness can expire a delivery while its consumer is still running. Also
+    /// accepts the queue's name on the server.
     fn has_visibility(&self, _queue: &str) -> bool {
         false
     }
 
-    /// Whether one of its queues promises the order in which messages were sent.
+    /// Returns whether any queue guarantees FIFO delivery.
     fn keeps_order(&self) -> bool {
         false
     }
 
-    /// The queue that has this name at the server, where the manifest gives it that name.
+    /// Returns the manifest name of a queue whose server name is set in the manifest.
     fn queue_called(&self, _at_server: &str) -> Option<&String> {
         None
     }
@@ -99,24 +99,24 @@ pub struct DeadLetter {
     pub queue: String,
     /// `maxReceiveCount`.
     pub max_receives: Template,
-    /// How many failed attempts the system allows before it gives a message up itself.
+    /// The number of failed attempts after which the system itself gives up on a message.
     pub attempts: Option<Template>,
-    /// How many receives beyond those are to be expected.
+    /// The number of receives to allow for in addition to `attempts`.
     pub setbacks: Option<Template>,
 }
 
-/// Of a protocol without keys of its own.
+/// The configuration of a protocol that has no keys of its own.
 impl Config for () {}
 
 impl dyn Config {
-    /// What was read, if it is a `T`.
+    /// Downcasts to `T`.
     pub fn get<T: Config>(&self) -> Option<&T> {
         (self as &dyn Any).downcast_ref()
     }
 
-    /// What was read, for the protocol that read it.
+    /// Downcasts to `T`. Panics if the configuration belongs to another protocol.
     pub fn own<T: Config>(&self) -> &T {
         self.get()
-            .expect("a dependency has the config of its protocol")
+            .expect("the config type should match the dependency's protocol")
     }
 }

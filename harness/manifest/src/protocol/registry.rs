@@ -4,7 +4,8 @@ use std::sync::OnceLock;
 
 use super::{Movement, Protocol, amqp, http, postgres, redis, sqs};
 
-/// In the order in which messages list them. The first takes any text for one of its calls.
+/// The built-in protocols, in the order that error messages list them. PostgreSQL must be first: it
+/// accepts any call pattern, and patterns are tried in reverse order.
 const BUILT_IN: &[&dyn Protocol] = &[
     postgres::POSTGRES,
     sqs::SQS,
@@ -13,7 +14,7 @@ const BUILT_IN: &[&dyn Protocol] = &[
     amqp::AMQP,
 ];
 
-/// A list that only grows, so that calls read it without a lock.
+/// A node of an append-only linked list, which can be read without a lock.
 struct Registered {
     protocol: &'static dyn Protocol,
     next: OnceLock<Box<Registered>>,
@@ -21,15 +22,15 @@ struct Registered {
 
 static REGISTERED: OnceLock<Box<Registered>> = OnceLock::new();
 
-/// Another protocol has this key.
+/// The error returned when a protocol key is registered twice.
 #[derive(Debug, thiserror::Error)]
-#[error("there is a protocol `{0}` already")]
+#[error("protocol `{0}` is already registered")]
 pub struct KeyTaken(&'static str);
 
-/// Adds a protocol for this process. Call it before a manifest is read.
+/// Registers a protocol for the current process. Call this before loading a manifest.
 ///
 /// # Errors
-/// When another protocol has its key.
+/// Fails if another protocol has the same key.
 pub fn register(protocol: &'static dyn Protocol) -> Result<(), KeyTaken> {
     if BUILT_IN.contains(&protocol) {
         return Err(KeyTaken(protocol.key()));
@@ -48,19 +49,19 @@ pub fn register(protocol: &'static dyn Protocol) -> Result<(), KeyTaken> {
     }
 }
 
-/// Those that are built in, then those that were registered.
+/// Returns the built-in protocols, followed by the registered ones.
 pub fn all() -> impl Iterator<Item = &'static dyn Protocol> {
     let registered = std::iter::successors(REGISTERED.get(), |entry| entry.next.get());
     let registered = registered.map(|entry| entry.protocol);
     BUILT_IN.iter().copied().chain(registered)
 }
 
-/// The protocol that a manifest writes so.
+/// Finds a protocol by its manifest key.
 pub fn named(key: &str) -> Option<&'static dyn Protocol> {
     all().find(|protocol| protocol.key() == key)
 }
 
-/// What an action does to a message of a queue, in whichever protocol has it.
+/// Returns the queue operation that an action performs, in the first protocol that defines it.
 pub fn movement(action: &str) -> Option<Movement> {
     all().find_map(|protocol| protocol.movement(action))
 }

@@ -1,3 +1,5 @@
+//! Tests for normalizing calls and matching them against call patterns.
+
 use crate::protocol::{NotAShape, Wanted};
 
 use proptest::prelude::*;

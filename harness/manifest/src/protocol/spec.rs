@@ -1,4 +1,4 @@
-//! The description of a protocol.
+//! The [`Protocol`] trait, which describes a protocol to the manifest loader and the steps.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,17 +9,17 @@ use super::{Config, Grammar, NotAShape, Wording};
 
 /// A protocol that a manifest can name. Its `ProtocolRuntime` opens its proxies and starts its servers.
 ///
-/// The defaults are those of a protocol without queues and without keys of its own.
+/// The default methods describe a protocol that has no queues and no manifest keys of its own.
 pub trait Protocol: Sync {
-    /// How a manifest writes it. No two protocols have the same.
+    /// Returns the unique value that selects this protocol in a manifest.
     fn key(&self) -> &'static str;
 
     fn wording(&self) -> Wording;
 
     fn grammar(&self) -> Grammar;
 
-    /// How the names of its servers' images begin: `rehearse init` knows a service of a compose
-    /// file by them.
+    /// Returns the image name prefixes that `rehearse init` uses to detect its servers in a compose
+    /// file.
     fn images(&self) -> &'static [&'static str] {
         &[]
     }
@@ -30,57 +30,59 @@ pub trait Protocol: Sync {
         Arc::new(())
     }
 
-    /// The names that a pattern's `action` may have.
+    /// Returns the valid values of a pattern's `action` key.
     fn actions(&self) -> Vec<&'static str> {
         Vec::new()
     }
 
-    /// The calls that a person names with this text, if it names calls of this protocol.
+    /// Parses a call pattern, or returns `None` if the text is not meant for this protocol.
     fn form(&self, written: &str) -> Option<Result<Form, NotAShape>> {
         Form::of_action(written, |word| self.actions().contains(&word)).map(Ok)
     }
 
-    /// Whether a dependency can answer with this error.
+    /// Checks that `code` is an error that a scenario can inject.
     ///
     /// # Errors
-    /// What the code is instead, and what to write: `no SQLSTATE; write …`.
+    /// Returns text that completes the sentence "`CODE` is …", such as `not a valid SQLSTATE; use
+    /// …`.
     fn check_error(&self, code: &str) -> Result<(), &'static str>;
 
-    /// Whether its tap can pass a call on twice; `action` is the call's, where that is known.
+    /// Checks that the proxy can duplicate a call. `action` is the call's action, if known.
     ///
     /// # Errors
-    /// Why not.
+    /// Returns the reason why the call cannot be duplicated.
     fn check_repetition(&self, _action: Option<&str>) -> Result<(), Objection> {
         Ok(())
     }
 
-    /// What can be done to its calls besides holding, delaying, losing and refusing them.
+    /// Returns the faults that it supports in addition to holding, delaying, dropping and rejecting
+    /// calls.
     fn abilities(&self) -> &'static [Ability] {
         &[Ability::AnswerCode, Ability::StopServer]
     }
 
-    /// How consumers get messages, if it has queues.
+    /// Returns how consumers receive messages, or `None` if the protocol has no queues.
     fn receiving(&self) -> Option<Receiving> {
         None
     }
 
-    /// What an action does to a message of a queue.
+    /// Returns the queue operation that an action performs, if any.
     fn movement(&self, _action: &str) -> Option<Movement> {
         None
     }
 
-    /// Whether it leads to outside services, whose writes cannot be taken back.
+    /// Returns whether its dependencies are external services, whose writes cannot be undone.
     fn is_service(&self) -> bool {
         false
     }
 
-    /// Whether it leads to databases, which are prepared and asked by queries.
+    /// Returns whether its dependencies are databases, which support `prepare` and queries.
     fn is_database(&self) -> bool {
         false
     }
 
-    /// The ways in which such a call can misbehave that break a right system: `rehearse prove`
-    /// tries each.
+    /// Returns the mutations that `rehearse mutate` applies to a call. Each must break a correct
+    /// system.
     fn misdeeds(&self, _asked: &Asked) -> &'static [Misdeed] {
         &[]
     }
@@ -116,41 +118,42 @@ impl fmt::Display for dyn Protocol {
     }
 }
 
-/// Something that a scenario can ask for with some protocols only.
+/// A fault that only some protocols support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ability {
-    /// An error is given as an HTTP status.
+    /// Errors can be given as an HTTP status.
     AnswerStatus,
-    /// An error is given by a code of the protocol.
+    /// Errors can be given as a protocol-specific code.
     AnswerCode,
-    /// Its codes are a closed list, by which whatever a scenario writes is checked.
+    /// Error codes come from a fixed list, and scenarios are validated against it.
     AnswerListedCode,
-    /// The server can be frozen or killed.
+    /// The server can be suspended or killed.
     StopServer,
-    /// The server can refuse all that writes.
+    /// The server can reject all writes.
     ReadOnly,
-    /// One entry of a batch can be refused.
+    /// A single entry of a batch can be rejected.
     RefuseEntry,
-    /// A call can be made again later, on a connection of its own.
+    /// A call can be replayed later on a new connection.
     RepeatLater,
-    /// A call can arrive with one letter changed.
+    /// A request can be corrupted by changing one character.
     Spoil,
 }
 
-/// How a consumer gets messages.
+/// The way a consumer receives messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Receiving {
-    /// By a call that does nothing else, so who consumes is seen without being said.
+    /// The consumer polls with a dedicated call, so consumers can be detected without
+    /// configuration.
     Polled,
-    /// It subscribes once, and the broker pushes.
+    /// The consumer subscribes once, and the broker pushes messages.
     Pushed,
-    /// By a command on the key that serves as the queue.
+    /// The consumer runs a command on the Redis key that holds the queue.
     Popped,
-    /// By any statement that claims a row of a table.
+    /// The consumer runs any statement that claims a table row.
     Claimed,
 }
 
-/// What a call does to a message of a queue.
+/// The effect of a call on a queue message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Movement {
     Send,
@@ -158,26 +161,26 @@ pub enum Movement {
     Delete,
 }
 
-/// A way in which a call of a broken system would misbehave.
+/// A change to a call that simulates a bug in the system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Misdeed {
-    /// It is repeated at once.
+    /// The call is duplicated immediately.
     Twice,
-    /// It is repeated later.
+    /// The call is replayed later.
     Later,
-    /// Its caller goes on as if it was made, and it never is.
+    /// The call is dropped, and the caller gets a fake success reply.
     Pretence,
-    /// A byte of it is altered.
+    /// One byte of the request is changed.
     Altered,
-    /// It hides a message for too long.
+    /// The message stays invisible for too long.
     Hidden,
-    /// Its caller goes on before it is durable.
+    /// The caller gets its reply before the write is durable.
     Early,
-    /// It is made in a pause, and after SIGTERM.
+    /// The consumer keeps polling while it is paused and after SIGTERM.
     AsksOn,
 }
 
-/// Why a protocol cannot do what a scenario asks for.
+/// The reason why a protocol does not support a requested fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Objection {
     pub reason: &'static str,

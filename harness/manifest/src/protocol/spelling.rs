@@ -1,10 +1,9 @@
-//! Slips of spelling: a text that names no call, and would name one that was made if one word
-//! of it were spelt as that call spells it.
+//! Detects typos in a call pattern by comparing its words with those of observed calls.
 
-/// Shorter words differ in one letter by chance.
+/// The minimum word length for typo detection. Shorter words are often similar by chance.
 const SHORTEST: usize = 4;
 
-/// From this many letters on a word may have two slips.
+/// The word length from which two typos are tolerated.
 const LONG: usize = 10;
 
 fn is_of_word(letter: char) -> bool {
@@ -15,7 +14,7 @@ pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter| !is_of_word(letter))
 }
 
-/// With whole words replaced: `job` is also a part of `job_id`.
+/// Replaces whole words only, so that replacing `job` does not change `job_id`.
 pub(super) fn replaced(text: &str, word: &str, by: &str) -> String {
     let pieces = text.split_inclusive(|letter| !is_of_word(letter));
     pieces
@@ -26,10 +25,12 @@ pub(super) fn replaced(text: &str, word: &str, by: &str) -> String {
         .collect()
 }
 
-/// Words that differ in their first letter (`failed`, `mailed`), in a digit (`shard1`,
-/// `shard2`) or in a last part of one letter (`queue_a`, `queue_b`) are two words.
+/// Returns whether a word is a likely misspelling of `seen`.
+///
+/// Words count as distinct if they differ in the first letter (`failed`, `mailed`), a digit
+/// (`shard1`, `shard2`) or a one-letter suffix (`queue_a`, `queue_b`).
 pub(super) fn is_slip(written: &str, seen: &str) -> bool {
-    // Nearly all pairs of words end here, before anything is copied.
+    // This rejects most pairs before anything is allocated.
     let first = |word: &str| word.chars().flat_map(char::to_lowercase).next();
     if first(written) != first(seen) {
         return false;

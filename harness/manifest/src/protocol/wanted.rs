@@ -1,5 +1,5 @@
-//! A shape as a person names it: `update parcels`, `DeleteMessage jobs`,
-//! `POST /parcels/{}`. A part of the shape is enough.
+//! Patterns that select calls in steps, such as `update parcels`, `DeleteMessage jobs` or `POST
+//! /parcels/{}`.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use rehearsal_core::shape::{Form, Shape};
 use super::spelling::{is_slip, replaced, words};
 use super::{Objection, Protocol};
 
-/// A shape as a person names it.
+/// A user-written pattern that matches all or part of a normalized call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
     written: String,
@@ -16,26 +16,26 @@ pub struct Wanted {
     protocol: &'static dyn Protocol,
 }
 
-/// A text that names no shape.
+/// The error returned when a call pattern cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotAShape {
-    /// There is nothing in it.
     #[error(
-        "an empty text names no call; write a part of a statement, an SQS action, a request or a command of Redis: \"update parcels\", \"DeleteMessage\", \"POST /parcels\", \"LPUSH jobs\""
+        "the call pattern is empty; use a pattern such as \"update parcels\", \
+         \"DeleteMessage\", \"POST /parcels\" or \"LPUSH jobs\""
     )]
     Empty,
-    /// A method without a path.
-    #[error("`{0}` is followed by no path; write it as \"{0} /parcels\"")]
+    /// The pattern is an HTTP method without a path.
+    #[error("`{0}` needs a path, as in \"{0} /parcels\"")]
     NoPath(String),
 }
 
 impl Wanted {
-    /// Reads what a person wrote.
+    /// Parses a pattern and infers its protocol.
     ///
     /// # Errors
-    /// When it can be the shape of no call.
+    /// Fails if the text is not a valid pattern for any protocol.
     pub fn parse(written: &str) -> Result<Self, NotAShape> {
-        // The first protocol takes any text, so it is asked last.
+        // PostgreSQL is first in the list and accepts any text, so it must be tried last.
         let protocols: Vec<_> = super::all().collect();
         let mut protocols = protocols.into_iter().rev();
         let named = protocols.find_map(|protocol| Some((protocol, protocol.form(written)?)));
@@ -47,31 +47,29 @@ impl Wanted {
         })
     }
 
-    /// On which wires such calls are made.
     pub fn protocol(&self) -> &'static dyn Protocol {
         self.protocol
     }
 
-    /// Whether a tap can pass such a call on twice.
+    /// Checks that the proxy can duplicate the matching calls.
     ///
     /// # Errors
-    /// Why not.
+    /// Returns the reason why they cannot be duplicated.
     pub fn check_repetition(&self) -> Result<(), Objection> {
         self.protocol
             .check_repetition(self.action().map(|(action, _)| action))
     }
 
-    /// Whether a call of this shape is meant.
+    /// Returns whether a call matches this pattern.
     pub fn is(&self, shape: &Shape) -> bool {
         self.form.matches(&shape.asked)
     }
 
-    /// Whether it is a commit.
     pub fn is_commit(&self) -> bool {
         matches!(self.form, Form::Commit(_))
     }
 
-    /// The action and its queue, where it is one.
+    /// Returns the action and its queue, if the pattern selects an action.
     pub fn action(&self) -> Option<(&str, Option<&str>)> {
         match &self.form {
             Form::Action(action, queue) => Some((action, queue.as_deref())),
@@ -79,7 +77,7 @@ impl Wanted {
         }
     }
 
-    /// How far a shape is from this one, for a list of the nearest: nought is nearest.
+    /// Returns how different a call is from this pattern. Lower values are more similar.
     pub fn distance(&self, shape: &Shape) -> usize {
         let (own, other) = (
             self.written.to_lowercase(),
@@ -91,7 +89,7 @@ impl Wanted {
         missing * 100 + strsim::damerau_levenshtein(&own, &start)
     }
 
-    /// The shapes that are nearest to this one, each once, nearest first.
+    /// Returns the distinct calls that are most similar to this pattern, best match first.
     pub fn nearest<'s>(
         &self,
         shapes: impl IntoIterator<Item = &'s Shape>,
@@ -105,15 +103,14 @@ impl Wanted {
         shapes
     }
 
-    /// What was probably meant, where this names none of the shapes and one slip keeps it from
-    /// naming one.
+    /// Returns a corrected pattern if this one matches no call, but would after fixing one typo.
     pub fn respelt(&self, shapes: &[&Shape]) -> Option<Self> {
         if shapes.iter().any(|shape| self.is(shape)) {
             return None;
         }
         let written = self.to_string();
         let texts: Vec<String> = shapes.iter().map(ToString::to_string).collect();
-        // `state` is no slip for `stage` where the system has both.
+        // `state` is not a typo for `stage` if the system uses both words.
         let is_used = |word: &str| texts.iter().flat_map(|it| words(it)).any(|it| it == word);
         let unused: Vec<&str> = words(&written).filter(|word| !is_used(word)).collect();
         shapes.iter().zip(&texts).find_map(|(shape, seen)| {

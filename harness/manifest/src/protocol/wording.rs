@@ -1,18 +1,18 @@
-//! How messages and suggestions speak of a protocol.
+//! The protocol-specific terms used in messages and suggestions.
 
-/// See the module.
+/// The terms and example values for one protocol.
 #[derive(Clone, Copy, Debug)]
 pub struct Wording {
-    /// `PostgreSQL`.
+    /// The display name, such as `PostgreSQL`.
     pub title: &'static str,
-    /// One of its calls: `a statement`.
+    /// The term for one call, with its article, such as `a statement`.
     pub call: &'static str,
-    /// What people call such a dependency, in lower case: `database`, `db`.
+    /// Common lowercase names for such a dependency, such as `database` and `db`.
     pub nicknames: &'static [&'static str],
-    /// A passing failure of one call, with which exploring refuses calls.
+    /// The transient error that `explore` injects to reject one call.
     pub passing_error: &'static str,
-    /// The error of a dependency that is not well, as a suggested step writes it.
+    /// The error that suggested steps use for an outage.
     pub outage_error: &'static str,
-    /// The call by which a consumer says that a message is done, as a suggested step writes it.
+    /// The call that suggested steps use for acknowledging a message.
     pub deletion: Option<&'static str>,
 }

@@ -1,5 +1,5 @@
-//! What every reader of a section needs: the names the manifest defines, the place to
-//! report mistakes at, and the file's directory.
+//! The state that all section readers share: the declared names, the errors so far and the
+//! manifest's directory.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -16,7 +16,10 @@ use crate::values::noun::Noun;
 use crate::values::template::{Template, TemplateFault};
 use crate::yaml::source::{Source, Span};
 
-/// See the module.
+/// The state that all section readers share.
+///
+/// A reader that finds an error reports it here and returns `None`. Its caller continues with the
+/// other keys, so that all errors are found in one pass.
 pub(crate) struct Context<'n> {
     pub(crate) source: &'n Source<'n>,
     pub(crate) root: PathBuf,
@@ -28,46 +31,48 @@ pub(crate) struct Context<'n> {
     pub(crate) queries: Vec<Query>,
     /// The placeholders read so far.
     pub(crate) used: BTreeSet<String>,
-    /// Tables that are queues, and that the harness cannot put anything on.
+    /// The table queues that have no `insert` statement.
     pub(crate) without_put: BTreeSet<String>,
-    /// Whether something builds programs, so that they may be missing now.
+    /// Whether the manifest has build commands, in which case programs may not exist yet.
     pub(crate) builds: bool,
 }
 
-/// The names that a manifest defines, gathered before anything is checked, so that the
-/// order of sections does not matter and one mistake does not cause others.
+/// The names that a manifest declares.
+///
+/// They are collected before validation, so that sections can appear in any order and one error
+/// does not cause others.
 #[derive(Default)]
 pub(crate) struct DeclaredNames<'n> {
     pub(crate) dependencies: IndexMap<&'n str, DependencyNames<'n>>,
     pub(crate) processes: IndexMap<&'n str, ProcessNames>,
     pub(crate) settings: Vec<&'n str>,
-    /// Each stage with the names it captures.
+    /// Each stage, with the names of the values it captures.
     pub(crate) stages: IndexMap<&'n str, Vec<&'n str>>,
     pub(crate) operator: Vec<&'n str>,
     pub(crate) observations: Vec<&'n str>,
-    /// Each total, and whether it has a witness.
+    /// Each total, and whether it has an `observed` key.
     pub(crate) totals: IndexMap<&'n str, bool>,
-    /// Stages that are passed before their calls.
+    /// The stages that are defined with `before`.
     pub(crate) passed_before: Vec<&'n str>,
-    /// Each end with its stage, if that is readable.
+    /// Each terminal state, with its stage if that is valid.
     pub(crate) ends: IndexMap<&'n str, Option<&'n str>>,
 }
 
-/// What others may refer to in a dependency.
+/// The parts of a dependency that other sections can refer to.
 #[derive(Clone, Default)]
 pub(crate) struct DependencyNames<'n> {
-    /// None when it is missing or unknown, which is reported elsewhere.
+    /// `None` if the protocol is missing or unknown, which is reported elsewhere.
     pub(crate) protocol: Option<&'static dyn Protocol>,
     pub(crate) queues: Vec<&'n str>,
-    /// The routes as written.
+    /// The `on` value of each route.
     pub(crate) routes: Vec<&'n str>,
-    /// Those of them that may take a write.
+    /// The routes that can receive an external write.
     pub(crate) writes: Vec<&'n str>,
-    /// Whether its taps offer TLS.
+    /// Whether its proxies accept TLS connections.
     pub(crate) tls: bool,
 }
 
-/// What others may refer to in a process.
+/// The parts of a process that other sections can refer to.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct ProcessNames {
     pub(crate) listens: bool,
@@ -112,7 +117,6 @@ impl<'n> Context<'n> {
         });
     }
 
-    /// Reports a name that nothing carries.
     fn report_unknown_name(&mut self, span: Span, noun: Noun, name: &str, known: &[&str]) {
         self.report(
             span,
@@ -125,7 +129,7 @@ impl<'n> Context<'n> {
         );
     }
 
-    /// The dependency of that name, or a report.
+    /// Looks up a dependency, and reports an error if it does not exist.
     pub(crate) fn dependency(&mut self, span: Span, name: &str) -> Option<DependencyNames<'n>> {
         let found = self.names.dependencies.get(name).cloned();
         if found.is_none() {
@@ -135,21 +139,21 @@ impl<'n> Context<'n> {
         found
     }
 
-    /// The dependency of that name if it speaks that protocol, or a report.
+    /// Checks that a dependency exists and uses the `needed` protocol.
     pub(crate) fn dependency_speaking(
         &mut self,
         span: Span,
         name: &str,
         needed: &'static dyn Protocol,
-        what: &str,
+        key_path: &str,
     ) -> Option<()> {
         match self.dependency(span, name)?.protocol {
             Some(protocol) if protocol != needed => {
-                let (what, dependency) = (what.to_owned(), name.to_owned());
+                let (key_path, dependency) = (key_path.to_owned(), name.to_owned());
                 self.report(
                     span,
                     Defect::WrongProtocol {
-                        what,
+                        key_path,
                         needed,
                         dependency,
                         protocol,
@@ -161,7 +165,7 @@ impl<'n> Context<'n> {
         }
     }
 
-    /// The process of that name, or a report.
+    /// Looks up a process, and reports an error if it does not exist.
     pub(crate) fn process(&mut self, span: Span, name: &str) -> Option<ProcessNames> {
         let found = self.names.processes.get(name).copied();
         if found.is_none() {
@@ -171,17 +175,17 @@ impl<'n> Context<'n> {
         found
     }
 
-    /// The process of that name if it listens, or a report.
-    pub(crate) fn listening(&mut self, span: Span, name: &str, what: &str) -> Option<()> {
+    /// Checks that a process exists and listens on a port.
+    pub(crate) fn listening(&mut self, span: Span, name: &str, key_path: &str) -> Option<()> {
         if self.process(span, name)?.listens {
             return Some(());
         }
-        let (what, process) = (what.to_owned(), name.to_owned());
-        self.report(span, Defect::NotListening { what, process });
+        let (key_path, process) = (key_path.to_owned(), name.to_owned());
+        self.report(span, Defect::NotListening { key_path, process });
         None
     }
 
-    /// What the stage of that name captures, or a report.
+    /// Returns the names that a stage captures, and reports an error if the stage does not exist.
     pub(crate) fn stage(&mut self, span: Span, name: &str) -> Option<Vec<&'n str>> {
         let found = self.names.stages.get(name).cloned();
         if found.is_none() {
@@ -191,7 +195,7 @@ impl<'n> Context<'n> {
         found
     }
 
-    /// Reports the name unless one of `known` is it.
+    /// Checks that `name` is in `known`.
     pub(crate) fn one_of(
         &mut self,
         span: Span,
@@ -206,7 +210,7 @@ impl<'n> Context<'n> {
         None
     }
 
-    /// A template whose placeholders all have a value, or reports.
+    /// Parses a template and checks that all of its placeholders are available.
     pub(crate) fn template(
         &mut self,
         span: Span,
@@ -215,8 +219,8 @@ impl<'n> Context<'n> {
     ) -> Option<Template> {
         let template = match Template::parse(text) {
             Ok(template) => template,
-            Err(fault) => {
-                let span = match fault {
+            Err(error) => {
+                let span = match error {
                     TemplateFault::Unclosed | TemplateFault::Empty => {
                         self.source.narrow(span, "${")
                     }
@@ -226,7 +230,7 @@ impl<'n> Context<'n> {
                     span,
                     Defect::Template {
                         written: text.to_owned(),
-                        fault,
+                        error,
                     },
                 );
                 return None;

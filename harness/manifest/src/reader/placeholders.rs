@@ -1,11 +1,11 @@
-//! Which placeholders have a value where.
+//! Defines which `${…}` placeholders are available in each part of a manifest.
 
 use super::context::DeclaredNames;
 use crate::error::problem::Defect;
 use crate::protocol::Protocol;
 use crate::suggestion::nearest;
 
-/// The first parts of placeholders, which no dependency may be named.
+/// The built-in placeholder prefixes, which cannot be used as dependency names.
 pub(crate) const RESERVED: &[&str] = &[
     "root",
     "port",
@@ -17,30 +17,29 @@ pub(crate) const RESERVED: &[&str] = &[
     "process",
 ];
 
-/// The placeholders that have a value in one place of the manifest.
+/// The placeholders that are available in one part of the manifest.
 #[derive(Default)]
 pub(crate) struct Placeholders {
     known: Vec<String>,
-    /// Beginnings under which anything goes, because what defines them is in doubt.
+    /// Prefixes that accept any name, because the dependency that defines them is invalid.
     open: Vec<String>,
-    /// What has no value because this process does not listen.
+    /// Placeholders that would be available if a process listened, each with that process.
     deaf: Vec<(String, String)>,
 }
 
 impl Placeholders {
-    /// In `build`.
     pub(crate) fn of_build() -> Self {
         Self::default().and(&["root"])
     }
 
-    /// In `prepare`: the databases, before any rehearsal.
+    /// Returns the placeholders for `prepare`, which runs before any rehearsal and can only reach
+    /// databases.
     pub(crate) fn of_prepare(names: &DeclaredNames<'_>) -> Self {
         Self::default()
             .and(&["root"])
             .dependencies(names, |protocol| protocol.is_none_or(Protocol::is_database))
     }
 
-    /// In a process.
     pub(crate) fn of_process(names: &DeclaredNames<'_>, process: &str) -> Self {
         let listens = names
             .processes
@@ -62,12 +61,11 @@ impl Placeholders {
         placeholders
     }
 
-    /// Where nothing but settings is known.
     pub(crate) fn of_settings(names: &DeclaredNames<'_>) -> Self {
         Self::default().settings(names)
     }
 
-    /// In the request that submits a message, which has no job yet.
+    /// Returns the placeholders for `submit`. The message has no job ID yet.
     pub(crate) fn of_submit(names: &DeclaredNames<'_>) -> Self {
         Self::default()
             .and(&[
@@ -79,7 +77,6 @@ impl Placeholders {
             .settings(names)
     }
 
-    /// In a command that tells what waits.
     pub(crate) fn of_backlog(names: &DeclaredNames<'_>) -> Self {
         Self::default()
             .and(&["root"])
@@ -87,7 +84,6 @@ impl Placeholders {
             .processes(names)
     }
 
-    /// In an operator command.
     pub(crate) fn of_operator(names: &DeclaredNames<'_>) -> Self {
         Self::default()
             .and(&[
@@ -103,7 +99,6 @@ impl Placeholders {
             .processes(names)
     }
 
-    /// In a request about one message.
     pub(crate) fn of_observation() -> Self {
         Self::default().and(&[
             "message.job",
@@ -157,7 +152,7 @@ impl Placeholders {
         self
     }
 
-    /// Where other processes are reached.
+    /// Adds the addresses of the processes.
     fn processes(mut self, names: &DeclaredNames<'_>) -> Self {
         for (name, process) in &names.processes {
             let parts = ["address", "host", "port"].map(|part| format!("process.{name}.{part}"));
@@ -176,7 +171,7 @@ impl Placeholders {
             || self.open.iter().any(|open| name.starts_with(open))
     }
 
-    /// Why a name is not accepted.
+    /// Returns the error for an unavailable placeholder.
     pub(crate) fn refusal(&self, name: &str) -> Defect {
         match self.deaf.iter().find(|(deaf, _)| deaf == name) {
             Some((_, process)) => Defect::PortWithoutListening {

@@ -1,6 +1,7 @@
-//! The queries of a manifest: claims, observations, backlogs, modes. What can be told of
-//! one without a database is told when the manifest is read; a database that was prepared
-//! tells the rest ([`crate::Manifest::refused`]).
+//! Validates the SQL queries in a manifest.
+//!
+//! Basic syntax errors are found when the manifest is loaded. Other errors need a prepared database
+//! and are reported through [`crate::Manifest::refused`].
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::sql::{Lexer, Token, split};
@@ -9,32 +10,31 @@ use super::context::Context;
 use crate::error::problem::Defect;
 use crate::yaml::source::{Source, Span};
 
-/// A query, and where it stands.
+/// An SQL query and its location in the manifest.
 #[derive(Clone, Debug)]
 pub struct Query {
-    /// What asks it, as messages call it.
+    /// The key path of the query, for messages.
     pub title: String,
-    /// Which database is asked.
+    /// The database to query.
     pub dependency: DependencyName,
-    /// The query.
     pub sql: String,
-    /// How many values it is given: the job's id, where it is about one message.
+    /// The number of parameters: 1 (the job ID) if the query is about one message, otherwise 0.
     pub given: usize,
-    /// How many columns it may have at most.
+    /// The maximum number of result columns.
     pub columns: usize,
     pub(crate) span: Span,
 }
 
-/// What a database says against a query.
+/// An error that the database found in a query.
 #[derive(Clone, Debug)]
 pub struct Refusal {
-    /// What is wrong, in a clause.
+    /// The predicate of the error message, which follows "the query in …".
     pub fault: String,
-    /// How to mend it, if that is known.
+    /// A hint on how to fix the query.
     pub help: Option<String>,
-    /// Where in the query, in characters from 1.
+    /// The one-based character position of the error in the query.
     pub position: Option<usize>,
-    /// Whether it asks for what is not there and may come with the processes.
+    /// Whether the query refers to a missing object, which a process may still create at startup.
     pub absent: bool,
 }
 
@@ -54,23 +54,24 @@ impl Query {
         }
     }
 
-    /// Reports what can be told of it without a database.
+    /// Reports the errors that can be found without a database.
     pub(crate) fn check(&self, cx: &mut Context<'_>) {
-        if let Some((fault, at)) = fault(&self.sql, self.given) {
+        if let Some((error, at)) = find_error(&self.sql, self.given) {
             let span = at.map_or(self.span, |at| self.place(cx.source, at));
-            cx.report(span, self.defect(fault.to_string(), None));
+            cx.report(span, self.defect(error.to_string(), None));
         }
     }
 
-    pub(crate) fn defect(&self, fault: String, help: Option<String>) -> Defect {
+    pub(crate) fn defect(&self, error: String, help: Option<String>) -> Defect {
         Defect::Query {
             title: self.title.clone(),
-            fault,
+            error,
             help,
         }
     }
 
-    /// Where the word at a byte of the query stands in the file, which may fold its lines.
+    /// Returns the source span of the word at byte `at` of the query. The word is searched for,
+    /// because YAML may have folded the lines.
     pub(crate) fn place(&self, source: &Source<'_>, at: usize) -> Span {
         let Some(rest) = self.sql.get(at..) else {
             return self.span;
@@ -95,37 +96,37 @@ impl Query {
 /// An error that can be found in a query without a database.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum QueryFault {
-    #[error("holds no statement")]
+    #[error("is empty")]
     NoStatement,
-    #[error("holds {0} statements; one is asked")]
+    #[error("contains {0} statements, but only one is allowed")]
     SeveralStatements(usize),
-    #[error("does not read: it begins with none of `select`, `with`, `values`, `table`, `show`")]
+    #[error("must be read-only and start with `select`, `with`, `values`, `table` or `show`")]
     NotARead,
-    #[error("closes what it did not open")]
+    #[error("has an unmatched `)`")]
     UnopenedParenthesis,
-    #[error("opens what it does not close")]
+    #[error("has an unclosed `(`")]
     UnclosedParenthesis,
-    #[error("has a quote that is never closed")]
+    #[error("has an unclosed quote")]
     UnclosedQuote,
-    #[error("asks for `${0}`, and it is given nothing")]
+    #[error("uses `${0}`, but takes no parameters")]
     Parameter(String),
-    #[error("asks for `${0}`, and it is given the job's id alone: `$1`")]
+    #[error("uses `${0}`, but the only parameter is `$1`, the job ID")]
     ParameterBesideJobId(String),
-    #[error("has a placeholder, and none is filled in here")]
+    #[error("contains a placeholder, which queries do not support")]
     Placeholder,
-    #[error("has a placeholder, and none is filled in here: the job's id is `$1`")]
+    #[error("contains a placeholder, which queries do not support; use `$1` for the job ID")]
     PlaceholderForJobId,
 }
 
-/// What is wrong with a query by its tokens alone, and at which byte.
-fn fault(sql: &str, given: usize) -> Option<(QueryFault, Option<usize>)> {
+/// Finds the first error in a query's tokens, with its byte offset if known.
+fn find_error(sql: &str, given: usize) -> Option<(QueryFault, Option<usize>)> {
     let statements = split(sql, true);
     let [statement] = statements.as_slice() else {
-        let fault = match statements.len() {
+        let error = match statements.len() {
             0 => QueryFault::NoStatement,
             several => QueryFault::SeveralStatements(several),
         };
-        return Some((fault, None));
+        return Some((error, None));
     };
     let mut tokens = Lexer::new(sql);
     let (first, at) = tokens.find(|(token, _)| !token.is_sign("("))?;
@@ -141,18 +142,18 @@ fn fault(sql: &str, given: usize) -> Option<(QueryFault, Option<usize>)> {
                 return Some((QueryFault::UnopenedParenthesis, Some(at.start)));
             }
             Token::Parameter(number) if number.parse().is_ok_and(|n: usize| n > given) => {
-                let fault = match given {
+                let error = match given {
                     0 => QueryFault::Parameter(number.to_owned()),
                     _ => QueryFault::ParameterBesideJobId(number.to_owned()),
                 };
-                return Some((fault, Some(at.start)));
+                return Some((error, Some(at.start)));
             }
             Token::Sign("$") if sql[at.end..].starts_with('{') => {
-                let fault = match given {
+                let error = match given {
                     0 => QueryFault::Placeholder,
                     _ => QueryFault::PlaceholderForJobId,
                 };
-                return Some((fault, Some(at.start)));
+                return Some((error, Some(at.start)));
             }
             Token::Text { .. } | Token::Quoted(_) if !closes(sql, at.start, at.end) => {
                 return Some((QueryFault::UnclosedQuote, Some(at.start)));
@@ -166,7 +167,7 @@ fn fault(sql: &str, given: usize) -> Option<(QueryFault, Option<usize>)> {
         .map(|at| (QueryFault::UnclosedParenthesis, Some(at)))
 }
 
-/// Whether a literal or a quoted name ends with the mark that it begins with.
+/// Returns whether a string literal or quoted identifier has its closing quote.
 fn closes(sql: &str, start: usize, end: usize) -> bool {
     let written = sql.get(start..end).unwrap_or_default();
     let Some(begin) = written.find(['\'', '"', '$']) else {
@@ -185,7 +186,7 @@ mod tests {
     use super::*;
 
     fn fault_of(sql: &str, given: usize) -> Option<QueryFault> {
-        fault(sql, given).map(|(fault, _)| fault)
+        find_error(sql, given).map(|(error, _)| error)
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Reading one table of the file: its keys, and the plain values under them.
+//! Reads a YAML mapping that has a fixed set of keys.
 
 use std::time::Duration;
 
@@ -6,26 +6,25 @@ use indexmap::IndexMap;
 use rehearsal_core::duration::{DurationError, parse_nonzero};
 
 use super::context::Context;
-use super::value::{json_path, named, number, text, wrong_type};
-use crate::error::problem::Defect;
+use super::value::{child_path, json_path, named, number, text, wrong_type};
+use crate::error::problem::{Defect, Expected};
 use crate::keys::Keys;
 use crate::values::json_path::PathStep;
 use crate::yaml::node::{Node, Value};
 use crate::yaml::source::Span;
 
-/// A table whose keys are known beforehand.
+/// A YAML mapping whose keys are declared with `keys!`.
 pub(crate) struct Table<'n> {
-    /// What messages call it: ``process `worker` ``.
+    /// The key path for messages, including backticks: `` `processes.worker` ``.
     pub(crate) title: String,
-    /// Where something that is missing from it is shown.
+    /// The span to highlight if a key is missing.
     pub(crate) anchor: Span,
     keys: &'static Keys,
     entries: IndexMap<&'n str, &'n Node>,
 }
 
 impl<'n> Table<'n> {
-    /// Reads the node as such a table. Unknown and repeated keys are reported; one that was
-    /// probably meant as another is read as that, any other is passed over.
+    /// Reads a mapping and reports unknown and duplicate keys.
     pub(crate) fn read(
         cx: &mut Context<'n>,
         node: &'n Node,
@@ -50,7 +49,7 @@ impl<'n> Table<'n> {
             };
             cx.report(key, defect);
         }
-        // A slip of the pen is one mistake: what stands under it is read all the same.
+        // Read a misspelled key as the intended one, so that one typo causes only one error.
         for (name, value) in meant {
             entries.entry(name).or_insert(value);
         }
@@ -62,12 +61,11 @@ impl<'n> Table<'n> {
         })
     }
 
-    /// The value under a key.
     pub(crate) fn get(&self, key: &'static str) -> Option<&'n Node> {
         self.entries.get(self.keys.key(key).name).copied()
     }
 
-    /// The value under a key that must be there.
+    /// Returns the value of a required key, and reports an error if it is missing.
     pub(crate) fn need(&self, cx: &mut Context<'n>, key: &'static str) -> Option<&'n Node> {
         let found = self.get(key);
         if found.is_none() {
@@ -82,7 +80,7 @@ impl<'n> Table<'n> {
         found
     }
 
-    /// A section that must be there.
+    /// Reads a required key with `read`.
     pub(crate) fn required<T>(
         &self,
         cx: &mut Context<'n>,
@@ -93,7 +91,7 @@ impl<'n> Table<'n> {
         read(cx, node)
     }
 
-    /// A section that has its default where it is missing.
+    /// Reads an optional key with `read`. An absent key gives `T::default()`.
     pub(crate) fn optional<T: Default>(
         &self,
         cx: &mut Context<'n>,
@@ -106,7 +104,8 @@ impl<'n> Table<'n> {
         }
     }
 
-    /// The keys of the table under a key, each with its place; none if it is no table.
+    /// Returns the keys and spans of the mapping under `key`. The result is empty for any other
+    /// type.
     pub(crate) fn keys_of(&self, key: &'static str) -> Vec<(&'n str, Span)> {
         let entries = match self.get(key).map(|node| &node.value) {
             Some(Value::Table(entries)) => entries.as_slice(),
@@ -119,12 +118,12 @@ impl<'n> Table<'n> {
         named.collect()
     }
 
-    /// What messages call the value under a key.
-    pub(crate) fn what(&self, key: &str) -> String {
-        format!("`{key}` of {}", self.title)
+    /// Returns the path of one of this table's keys, for messages.
+    pub(crate) fn key_path(&self, key: &str) -> String {
+        child_path(&self.title, key)
     }
 
-    /// The one key of several that is there, or a report.
+    /// Returns the one key from `keys` that is set. Reports an error if there are none or several.
     pub(crate) fn exactly_one(
         &self,
         cx: &mut Context<'n>,
@@ -149,12 +148,13 @@ impl<'n> Table<'n> {
         Some(first)
     }
 
-    /// Reports each of the keys that is there though it means nothing.
+    /// Reports an error for each of `keys` that is set. `applies_to` describes where they are
+    /// valid.
     pub(crate) fn refuse(
         &self,
         cx: &mut Context<'n>,
         keys: &[&'static str],
-        belongs: &'static str,
+        applies_to: &'static str,
     ) {
         for &key in keys {
             if let Some(node) = self.get(key) {
@@ -164,27 +164,27 @@ impl<'n> Table<'n> {
                     Defect::KeyDoesNotFit {
                         key,
                         table,
-                        belongs,
+                        applies_to,
                     },
                 );
             }
         }
     }
 
-    /// A text that must be there.
+    /// Reads a required string.
     pub(crate) fn need_text(
         &self,
         cx: &mut Context<'n>,
         key: &'static str,
     ) -> Option<(&'n str, Span)> {
         let node = self.need(cx, key)?;
-        Some((text(cx, node, &self.what(key))?, node.span))
+        Some((text(cx, node, &self.key_path(key))?, node.span))
     }
 
-    /// A text, outer none when it is wrong.
+    /// Reads an optional string. Returns `None` if it is invalid, and `Some(None)` if it is absent.
     #[expect(
         clippy::option_option,
-        reason = "wrong and absent are different things"
+        reason = "distinguishes an invalid key from an absent one"
     )]
     pub(crate) fn text(
         &self,
@@ -193,7 +193,7 @@ impl<'n> Table<'n> {
     ) -> Option<Option<(&'n str, Span)>> {
         match self.get(key) {
             None => Some(None),
-            Some(node) => Some(Some((text(cx, node, &self.what(key))?, node.span))),
+            Some(node) => Some(Some((text(cx, node, &self.key_path(key))?, node.span))),
         }
     }
 
@@ -220,7 +220,7 @@ impl<'n> Table<'n> {
         };
         match node.value {
             Value::Flag(flag, _) => Some(flag),
-            _ => wrong_type(cx, node, self.what(key), "true or false"),
+            _ => wrong_type(cx, node, self.key_path(key), Expected::Boolean),
         }
     }
 
@@ -230,13 +230,13 @@ impl<'n> Table<'n> {
         cx: &mut Context<'n>,
         key: &'static str,
 
-        (least, most): (u64, u64),
+        (min, max): (u64, u64),
     ) -> Option<u64> {
         let Some(node) = self.get(key) else {
             let default = self.keys.key(key).default_literal().parse();
             return Some(default.expect("the default is an integer"));
         };
-        number(cx, node, self.what(key), (least, most))
+        number(cx, node, self.key_path(key), (min, max))
     }
 
     /// Reads a duration. An absent key has its declared default.
@@ -245,19 +245,19 @@ impl<'n> Table<'n> {
             return Some(self.keys.key(key).default_duration());
         };
         let (Value::Text(written) | Value::Number(written)) = &node.value else {
-            return wrong_type(cx, node, self.what(key), "a duration like `2s`");
+            return wrong_type(cx, node, self.key_path(key), "a duration such as `2s`");
         };
         match parse_nonzero(written) {
             Ok(duration) => Some(duration),
-            Err(fault) => {
-                // YAML lets `1_0` and `0x10` be numbers; either way a unit is missing.
+            Err(error) => {
+                // YAML treats `1_0` and `0x10` as numbers, so they also lack a unit.
                 let number = matches!(node.value, Value::Number(_));
-                let fault = if number { DurationError::NoUnit } else { fault };
+                let error = if number { DurationError::NoUnit } else { error };
                 cx.report(
                     node.span,
                     Defect::Duration {
                         written: written.clone(),
-                        fault,
+                        error,
                     },
                 );
                 None
@@ -265,7 +265,7 @@ impl<'n> Table<'n> {
         }
     }
 
-    /// A JSON path that must be there.
+    /// Reads a required JSON path.
     pub(crate) fn need_json_path(
         &self,
         cx: &mut Context<'n>,

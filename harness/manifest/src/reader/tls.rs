@@ -13,7 +13,7 @@ const SCHEMES: [&str; 3] = ["https", "rediss", "amqps"];
 
 const OFF: &[&str] = &["", "disable", "disabled", "false", "off", "no", "0", "none"];
 
-/// Variables that libpq and what imitates it read by themselves: `PG` and a parameter.
+/// The variables that libpq and compatible clients read. Each is `PG` followed by a parameter name.
 const VARIABLES: &[&str] = &[
     "PGSSLMODE",
     "PGREQUIRESSL",
@@ -25,54 +25,62 @@ const VARIABLES: &[&str] = &[
     "PGGSSENCMODE",
 ];
 
-/// What a parameter of a connection asks for.
+/// The effect of a TLS-related connection parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wish {
-    /// TLS if it can be had.
-    Maybe,
+pub(crate) enum TlsRequest {
+    /// Uses TLS if the server supports it.
+    Optional,
     Tls,
-    /// That the file in its value is trusted.
-    Trust,
+    /// Trusts the certificates in the given file.
+    TrustFile,
     EndToEnd,
 }
 
-/// Knows the spellings of libpq, sqlx, JDBC, Npgsql, redis-py and `RabbitMQ`.
-pub(crate) fn wish(name: &str, value: &str) -> Option<Wish> {
+/// Classifies a connection parameter. Supports the names used by libpq, sqlx, JDBC, Npgsql,
+/// redis-py and `RabbitMQ`.
+pub(crate) fn parse_tls_request(name: &str, value: &str) -> Option<TlsRequest> {
     let name = name.to_ascii_lowercase().replace(['-', '_'], "");
     match (name.as_str(), value.to_ascii_lowercase().as_str()) {
         (_, value) if OFF.contains(&value) => None,
-        ("sslmode" | "ssl", "allow" | "prefer") => Some(Wish::Maybe),
+        ("sslmode" | "ssl", "allow" | "prefer") => Some(TlsRequest::Optional),
         ("sslmode" | "ssl" | "usessl" | "requiressl", _)
         | ("sslnegotiation", "direct")
-        | ("sslrootcert", "system") => Some(Wish::Tls),
-        ("sslrootcert" | "sslcacerts" | "cacertfile", _) => Some(Wish::Trust),
+        | ("sslrootcert", "system") => Some(TlsRequest::Tls),
+        ("sslrootcert" | "sslcacerts" | "cacertfile", _) => Some(TlsRequest::TrustFile),
         ("sslcert" | "sslkey" | "sslcertfile" | "sslkeyfile" | "certfile" | "keyfile", _)
-        | ("channelbinding" | "gssencmode", "require") => Some(Wish::EndToEnd),
+        | ("channelbinding" | "gssencmode", "require") => Some(TlsRequest::EndToEnd),
         _ => None,
     }
 }
 
-/// Whether an external dependency at this address is reached over TLS.
+/// Returns whether a URL requests TLS.
 pub(crate) fn is_encrypted(url: &str) -> bool {
     Url::parse(url).is_ok_and(|url| {
-        let mut wishes = url.query_pairs().map(|(name, value)| wish(&name, &value));
+        let mut requests = url
+            .query_pairs()
+            .map(|(name, value)| parse_tls_request(&name, &value));
         SCHEMES.contains(&url.scheme())
-            || wishes.any(|wish| matches!(wish, Some(Wish::Tls | Wish::Trust)))
+            || requests.any(|parse_tls_request| {
+                matches!(
+                    parse_tls_request,
+                    Some(TlsRequest::Tls | TlsRequest::TrustFile)
+                )
+            })
     })
 }
 
-/// Reports the encryption that a text asks of taps and cannot get.
+/// Reports the TLS options in a string that the proxies cannot support.
 pub(crate) fn check_text(cx: &mut Context<'_>, span: Span, written: &str, template: &Template) {
     for scheme in SCHEMES {
-        let asked = format!("{scheme}://");
-        for rest in written.split(&asked).skip(1) {
+        let option = format!("{scheme}://");
+        for rest in written.split(&option).skip(1) {
             let authority = rest.split(['/', '?', ' ']).next().unwrap_or_default();
             let mut plain = cx.names.dependencies.iter().filter(|(_, it)| !it.tls);
             if let Some((name, _)) =
                 plain.find(|(it, _)| authority.contains(&format!("${{{it}.host}}")))
             {
-                let fault = TlsFault::NotOffered((*name).to_owned());
-                report_tls_fault::<()>(cx, span, asked.clone(), fault);
+                let error = TlsFault::NotOffered((*name).to_owned());
+                report_tls_error::<()>(cx, span, option.clone(), error);
             }
         }
     }
@@ -81,16 +89,17 @@ pub(crate) fn check_text(cx: &mut Context<'_>, span: Span, written: &str, templa
         .filter_map(|it| it.split('.').next())
         .collect();
     for (name, value) in parameters(written) {
-        let meant = database(cx, |it| named.contains(&it));
-        let meant = meant.or_else(|| database(cx, |_| name == "sslmode"));
-        if let Some(fault) = meant.and_then(|database| unmet(database, &name, &value)) {
-            report_tls_fault::<()>(cx, span, format!("{name}={value}"), fault);
+        let target = database(cx, |it| named.contains(&it));
+        let target = target.or_else(|| database(cx, |_| name == "sslmode"));
+        if let Some(error) = target.and_then(|database| check_support(database, &name, &value)) {
+            report_tls_error::<()>(cx, span, format!("{name}={value}"), error);
             return;
         }
     }
 }
 
-/// Reports the encryption that a variable of this name asks for and cannot get.
+/// Reports an error if an environment variable requests a TLS option that the proxies cannot
+/// support.
 pub(crate) fn check_variable(
     cx: &mut Context<'_>,
     span: Span,
@@ -98,14 +107,14 @@ pub(crate) fn check_variable(
     value: &Template,
 ) -> Option<()> {
     let value = value.to_string();
-    let meant = database(cx, |_| VARIABLES.contains(&name));
-    match meant.and_then(|database| unmet(database, &name["PG".len()..], &value)) {
-        Some(fault) => report_tls_fault(cx, span, format!("{name}={value}"), fault),
+    let target = database(cx, |_| VARIABLES.contains(&name));
+    match target.and_then(|database| check_support(database, &name["PG".len()..], &value)) {
+        Some(error) => report_tls_error(cx, span, format!("{name}={value}"), error),
         None => Some(()),
     }
 }
 
-/// One of these databases, and whether its taps offer TLS; by preference one whose taps do.
+/// Returns a matching database and whether it has TLS enabled. Prefers one that does.
 fn database<'n>(cx: &Context<'n>, among: impl Fn(&str) -> bool) -> Option<(&'n str, bool)> {
     let all = cx.names.dependencies.iter();
     all.filter(|(name, it)| it.protocol == Some(crate::protocol::postgres::POSTGRES) && among(name))
@@ -113,30 +122,30 @@ fn database<'n>(cx: &Context<'n>, among: impl Fn(&str) -> bool) -> Option<(&'n s
         .min_by_key(|(_, tls)| !tls)
 }
 
-/// Why the taps of a database cannot give what a parameter asks for.
-fn unmet((database, offered): (&str, bool), name: &str, value: &str) -> Option<TlsFault> {
-    match wish(name, value)? {
-        Wish::EndToEnd => Some(TlsFault::EndToEnd),
+/// Returns the reason why a database's proxies cannot support a parameter, if there is one.
+fn check_support((database, offered): (&str, bool), name: &str, value: &str) -> Option<TlsFault> {
+    match parse_tls_request(name, value)? {
+        TlsRequest::EndToEnd => Some(TlsFault::EndToEnd),
         _ if !offered => Some(TlsFault::NotOffered(database.to_owned())),
-        Wish::Trust if !value.ends_with(".ca}") => {
+        TlsRequest::TrustFile if !value.ends_with(".ca}") => {
             Some(TlsFault::OtherAuthority(database.to_owned()))
         }
         _ => None,
     }
 }
 
-pub(crate) fn report_tls_fault<T>(
+pub(crate) fn report_tls_error<T>(
     cx: &mut Context<'_>,
     span: Span,
-    asked: String,
-    fault: TlsFault,
+    option: String,
+    error: TlsFault,
 ) -> Option<T> {
-    let span = cx.source.narrow(span, &asked);
-    cx.report(span, Defect::Encryption { asked, fault });
+    let span = cx.source.narrow(span, &option);
+    cx.report(span, Defect::Encryption { option, error });
     None
 }
 
-/// What is given as `name=value` in an address's query or a connection string.
+/// Returns the `name=value` pairs in a URL query or connection string.
 fn parameters(text: &str) -> Vec<(String, String)> {
     let ends = |c: char| c.is_whitespace() || "?&;,\"'".contains(c);
     let spaced = text.replace(" =", "=").replace("= ", "=");
@@ -151,7 +160,7 @@ fn parameters(text: &str) -> Vec<(String, String)> {
     found.chain(quoted).collect()
 }
 
-/// Without the escapes of an address.
+/// Decodes percent escapes.
 fn decoded(text: &str) -> String {
     let query = format!("http://x/?{text}");
     let parsed = Url::parse(&query).ok();
@@ -163,9 +172,9 @@ fn decoded(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn asked(text: &str) -> Option<String> {
+    fn option(text: &str) -> Option<String> {
         let mut all = parameters(text).into_iter();
-        let (name, value) = all.find(|(name, value)| wish(name, value).is_some())?;
+        let (name, value) = all.find(|(name, value)| parse_tls_request(name, value).is_some())?;
         Some(format!("{name}={value}"))
     }
 
@@ -181,13 +190,13 @@ mod tests {
         ] {
             let expected = Some(format!("sslmode={mode}"));
             assert_eq!(
-                asked(&format!("${{database.url}}?sslmode={mode}")),
+                option(&format!("${{database.url}}?sslmode={mode}")),
                 expected
             );
-            assert_eq!(asked(&format!("host=h sslmode={mode} port=1")), expected);
+            assert_eq!(option(&format!("host=h sslmode={mode} port=1")), expected);
         }
-        assert_eq!(asked("${database.url}?sslmode=disable&x=1"), None);
-        assert_eq!(asked("${database.url}?application_name=sslmode"), None);
+        assert_eq!(option("${database.url}?sslmode=disable&x=1"), None);
+        assert_eq!(option("${database.url}?application_name=sslmode"), None);
     }
 
     #[test]
@@ -203,7 +212,7 @@ mod tests {
             "x?channel_binding=require",
             "x?sslrootcert=/ca.pem",
         ] {
-            assert!(asked(text).is_some(), "{text}");
+            assert!(option(text).is_some(), "{text}");
         }
         for text in [
             "x?ssl=false",
@@ -211,7 +220,7 @@ mod tests {
             "x?ssl=0",
             "x?sslcert=",
         ] {
-            assert_eq!(asked(text), None, "{text}");
+            assert_eq!(option(text), None, "{text}");
         }
     }
 }

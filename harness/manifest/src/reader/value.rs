@@ -1,10 +1,10 @@
-//! Reading plain values: texts, numbers, lists, and tables whose keys are free.
+//! Reads scalars, lists and mappings with user-defined keys.
 
 use indexmap::IndexMap;
 
 use super::context::Context;
 use super::placeholders::Placeholders;
-use crate::error::problem::Defect;
+use crate::error::problem::{Defect, Expected};
 use crate::suggestion::nearest;
 use crate::values::json_path::{JsonPathFault, PathStep, parse_json_path};
 use crate::values::noun::Noun;
@@ -12,20 +12,35 @@ use crate::values::template::Template;
 use crate::yaml::node::{Node, Value};
 use crate::yaml::source::Span;
 
-/// The entries of a table whose keys are free. Repeated keys are reported and passed over.
+/// Returns the path of `key` inside `parent`, for messages.
+///
+/// Paths include their backticks. A `parent` without backticks describes the root of a file.
+pub(crate) fn child_path(parent: &str, key: &str) -> String {
+    match parent.strip_suffix('`') {
+        Some(parent) => format!("{parent}.{key}`"),
+        None => format!("`{key}`"),
+    }
+}
+
+/// Returns the path of a list item, for messages. `index` starts at 0.
+pub(crate) fn item_path(list: &str, index: usize) -> String {
+    format!("{}[{index}]`", list.trim_end_matches('`'))
+}
+
+/// Reads a mapping with user-defined keys. Duplicate keys are reported and skipped.
 pub(crate) fn named<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
     title: &str,
 ) -> Option<Vec<(&'n str, Span, &'n Node)>> {
     let Value::Table(entries) = &node.value else {
-        return wrong_type(cx, node, title.to_owned(), "a table of keys");
+        return wrong_type(cx, node, title.to_owned(), "a mapping");
     };
     let mut seen: IndexMap<&str, Span> = IndexMap::new();
     let mut result = Vec::new();
     for (key, value) in entries {
         let (Value::Text(name) | Value::Number(name) | Value::Flag(_, name)) = &key.value else {
-            wrong_type::<()>(cx, key, format!("a key of {title}"), "a text");
+            wrong_type::<()>(cx, key, format!("a key in {title}"), Expected::String);
             continue;
         };
         if let Some(&earlier) = seen.get(name.as_str()) {
@@ -39,7 +54,7 @@ pub(crate) fn named<'n>(
     Some(result)
 }
 
-/// The entries of a table whose keys name things of one kind.
+/// Reads a mapping whose keys are names, and checks that each is a valid name for a `noun`.
 pub(crate) fn named_things<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -58,13 +73,13 @@ pub(crate) fn named_things<'n>(
                 },
             );
         } else if !is_name(stem(name, noun), noun) {
-            let blanks = noun.has_blanks();
+            let allows_spaces = noun.has_blanks();
             cx.report(
                 span,
                 Defect::BadName {
                     name: name.to_owned(),
                     noun,
-                    blanks,
+                    allows_spaces,
                 },
             );
         }
@@ -77,7 +92,7 @@ pub(crate) fn named_things<'n>(
     )
 }
 
-/// A name without the end that FIFO queues have.
+/// Removes the `.fifo` suffix from a queue name.
 fn stem(name: &str, noun: Noun) -> &str {
     match name.strip_suffix(".fifo") {
         Some(stem) if noun == Noun::Queue => stem,
@@ -86,29 +101,33 @@ fn stem(name: &str, noun: Noun) -> &str {
 }
 
 fn is_name(name: &str, noun: Noun) -> bool {
-    let blanks = noun.has_blanks();
-    // A stage may be called after a request.
+    let allows_spaces = noun.has_blanks();
+    // A stage can be named after a request path.
     let path = noun == Noun::Stage;
     let inside = |c: char| {
-        c.is_alphanumeric() || c == '-' || c == '_' || (blanks && c == ' ') || (path && c == '/')
+        c.is_alphanumeric()
+            || c == '-'
+            || c == '_'
+            || (allows_spaces && c == ' ')
+            || (path && c == '/')
     };
     let allowed = name.chars().all(inside) && !name.contains("  ");
     let (first, last) = (name.chars().next(), name.chars().next_back());
     allowed
-        && if blanks {
+        && if allows_spaces {
             first.is_some_and(char::is_alphanumeric) && last.is_some_and(char::is_alphanumeric)
         } else {
-            // Names of processes and queues become parts of files' and queues' names.
+            // These names become part of file names and server-side queue names.
             name.is_ascii() && first.is_some_and(char::is_alphabetic)
         }
 }
 
-/// Reports a value of another type.
+/// Reports that a value has the wrong type, and returns `None`.
 pub(crate) fn wrong_type<T>(
     cx: &mut Context<'_>,
     node: &Node,
-    what: String,
-    expected: &'static str,
+    key_path: String,
+    expected: impl Into<Expected>,
 ) -> Option<T> {
     let span = match node.value {
         Value::Null => node.anchor(),
@@ -117,76 +136,71 @@ pub(crate) fn wrong_type<T>(
     cx.report(
         span,
         Defect::WrongType {
-            what,
-            expected,
-            found: node.found(),
+            key_path,
+            expected: expected.into(),
+            found: node.kind(),
         },
     );
     None
 }
 
-/// A text that is not empty.
-pub(crate) fn text<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Option<&'n str> {
+/// Reads a non-empty string.
+pub(crate) fn text<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<&'n str> {
     match &node.value {
         Value::Text(text) if text.trim().is_empty() => {
             cx.report(
                 node.span,
                 Defect::Empty {
-                    what: what.to_owned(),
+                    key_path: key_path.to_owned(),
                 },
             );
             None
         }
         Value::Text(text) => Some(text),
-        _ => wrong_type(cx, node, what.to_owned(), "a text"),
+        _ => wrong_type(cx, node, key_path.to_owned(), Expected::String),
     }
 }
 
-/// A text, number or truth value, as written. Texts may be empty.
-pub(crate) fn scalar<'t>(cx: &mut Context<'_>, node: &'t Node, what: &str) -> Option<&'t str> {
+/// Reads a string, number or boolean as text. The string may be empty.
+pub(crate) fn scalar<'t>(cx: &mut Context<'_>, node: &'t Node, key_path: &str) -> Option<&'t str> {
     match &node.value {
         Value::Text(text) | Value::Number(text) | Value::Flag(_, text) => Some(text),
-        _ => wrong_type(
-            cx,
-            node,
-            what.to_owned(),
-            "a text, a number, or true or false",
-        ),
+        _ => wrong_type(cx, node, key_path.to_owned(), "a string, number or boolean"),
     }
 }
 
-/// A text, number or truth value as a template.
+/// Reads a scalar as a template.
 pub(crate) fn template(
     cx: &mut Context<'_>,
     node: &Node,
-    what: &str,
+    key_path: &str,
     placeholders: &Placeholders,
 ) -> Option<Template> {
-    let written = scalar(cx, node, what)?;
+    let written = scalar(cx, node, key_path)?;
     cx.template(node.span, written, placeholders)
 }
 
-/// A whole number in a range.
+/// Reads an integer in an inclusive range.
 pub(crate) fn number(
     cx: &mut Context<'_>,
     node: &Node,
-    what: String,
-    (least, most): (u64, u64),
+    key_path: String,
+    (min, max): (u64, u64),
 ) -> Option<u64> {
     let Value::Number(written) = &node.value else {
-        return wrong_type(cx, node, what, "a whole number");
+        return wrong_type(cx, node, key_path, Expected::Integer);
     };
     match written.parse() {
-        Ok(number) if (least..=most).contains(&number) => Some(number),
+        Ok(number) if (min..=max).contains(&number) => Some(number),
         _ => {
             let written = written.clone();
             cx.report(
                 node.span,
                 Defect::OutOfRange {
-                    what,
+                    key_path,
                     written,
-                    least,
-                    most,
+                    min,
+                    max,
                 },
             );
             None
@@ -194,15 +208,14 @@ pub(crate) fn number(
     }
 }
 
-/// The items of a list.
-pub(crate) fn list<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Option<&'n [Node]> {
+pub(crate) fn list<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<&'n [Node]> {
     match &node.value {
         Value::List(items) => Some(items),
-        _ => wrong_type(cx, node, what.to_owned(), "a list"),
+        _ => wrong_type(cx, node, key_path.to_owned(), "a list"),
     }
 }
 
-/// A JSON path to one value.
+/// Parses a JSON path that selects a single value.
 pub(crate) fn json_path(cx: &mut Context<'_>, span: Span, written: &str) -> Option<Vec<PathStep>> {
     let single = |steps: Vec<PathStep>| {
         let several = steps.contains(&PathStep::Each);
@@ -214,12 +227,12 @@ pub(crate) fn json_path(cx: &mut Context<'_>, span: Span, written: &str) -> Opti
     };
     match parse_json_path(written).and_then(single) {
         Ok(steps) => Some(steps),
-        Err(fault) => {
+        Err(error) => {
             cx.report(
                 span,
                 Defect::JsonPath {
                     written: written.to_owned(),
-                    fault,
+                    error,
                 },
             );
             None
@@ -227,11 +240,11 @@ pub(crate) fn json_path(cx: &mut Context<'_>, span: Span, written: &str) -> Opti
     }
 }
 
-/// One word of a few.
+/// Checks that a string is one of the `known` values.
 pub(crate) fn choice(
     cx: &mut Context<'_>,
     span: Span,
-    what: String,
+    key_path: String,
     written: &str,
     known: &[&'static str],
 ) -> Option<&'static str> {
@@ -242,7 +255,7 @@ pub(crate) fn choice(
         cx.report(
             span,
             Defect::UnknownChoice {
-                what,
+                key_path,
                 written,
                 nearest,
                 known: known.to_vec(),

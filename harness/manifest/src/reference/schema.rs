@@ -17,7 +17,7 @@ pub fn schema() -> Value {
         .collect();
     let mut schema = table(RootKeys::ALL);
     schema["$schema"] = json!("http://json-schema.org/draft-07/schema#");
-    schema["title"] = json!("The manifest of a rehearsal");
+    schema["title"] = json!("rehearsal manifest");
     schema["definitions"] = Value::Object(definitions);
     schema
 }
@@ -78,7 +78,7 @@ fn value(shape: &Shape) -> Value {
         Shape::Words(words) => json!({ "enum": words }),
         Shape::List(item) => json!({ "type": "array", "items": value(item) }),
         Shape::Map(item) => json!({ "type": "object", "additionalProperties": value(item) }),
-        // Draft 7 ignores a `description` beside a `$ref`, so the reference is wrapped.
+        // Draft 7 ignores a `description` next to a `$ref`, so the reference is wrapped.
         Shape::Table(keys) => {
             json!({ "allOf": [{ "$ref": format!("#/definitions/{}", definition_name(keys)) }] })
         }
@@ -92,7 +92,7 @@ mod tests {
 
     use super::*;
 
-    /// Whether a value fits: as much of JSON Schema as the schema uses.
+    /// Validates a value against the subset of JSON Schema that our schema uses.
     fn fits(root: &Value, schema: &Value, value: &Value) -> Result<(), String> {
         if let Some(name) = schema["$ref"].as_str() {
             let name = name.rsplit('/').next().unwrap();
@@ -104,7 +104,7 @@ mod tests {
         if let Some(parts) = schema["anyOf"].as_array() {
             let tried: Vec<_> = parts.iter().map(|part| fits(root, part, value)).collect();
             if tried.iter().all(Result::is_err) {
-                return Err(format!("{value} is none of {tried:?}"));
+                return Err(format!("{value} matches no alternative: {tried:?}"));
             }
         }
         for (key, words) in [("enum", &schema["enum"]), ("const", &schema["const"])] {
@@ -132,7 +132,7 @@ mod tests {
             _ => value.is_number(),
         };
         if !types.is_empty() && !types.iter().any(is) {
-            return Err(format!("{value} is none of {types:?}"));
+            return Err(format!("{value} has none of the types {types:?}"));
         }
         for item in value.as_array().into_iter().flatten() {
             fits(root, &schema["items"], item)?;
@@ -141,7 +141,7 @@ mod tests {
         let entries = value.as_object().unwrap_or(&empty);
         for (key, value) in entries {
             match (&schema["properties"][key], &schema["additionalProperties"]) {
-                (Value::Null, Value::Bool(false)) => return Err(format!("no `{key}` here")),
+                (Value::Null, Value::Bool(false)) => return Err(format!("unknown key `{key}`")),
                 (Value::Null, rest) => fits(root, rest, value)?,
                 (property, _) => fits(root, property, value)?,
             }

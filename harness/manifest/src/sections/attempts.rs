@@ -1,4 +1,4 @@
-//! Reading `attempts`: how they are counted, and what is on record once they are used up.
+//! Reads `attempts`: how attempts are counted, and what must be stored when a job runs out of them.
 
 use crate::error::problem::Defect;
 use crate::keys::keys;
@@ -10,43 +10,43 @@ use crate::values::noun::Noun;
 use crate::values::template::Template;
 use crate::yaml::node::Node;
 
-/// How attempts are counted, and what a record holds that ends a job at their limit.
+/// The `attempts` section.
 #[derive(Clone, Debug)]
 pub struct Attempts {
-    /// The total, with a witness, that counts attempts started.
+    /// The name of the observed total that counts started attempts.
     pub started: Option<String>,
-    /// The end of a job whose attempts are exhausted.
     pub exhausted: Option<Exhausted>,
 }
 
-/// The end of a job whose attempts are exhausted, and what is then on record.
+/// The expected outcome for a job that runs out of attempts.
 #[derive(Clone, Debug)]
 pub struct Exhausted {
     pub end: String,
-    /// Where an end has several labels: the captured value, and what it then reads.
+    /// The name and value of the capture that distinguishes this outcome from others in the same
+    /// terminal state.
     pub label: Option<(String, String)>,
-    /// How many attempts must have counted.
+    /// The attempt limit.
     pub limit: Template,
-    /// The observation that gives the attempts that counted.
+    /// The observation that returns the stored attempt count.
     pub counted: Option<String>,
-    /// The observation that gives the content that was kept.
+    /// The observation that returns the stored message content.
     pub content: Option<String>,
-    /// The observation that gives the last stage that was kept.
+    /// The observation that returns the stored last stage.
     pub last_stage: Option<String>,
 }
 
 keys! {
-    AttemptsKeys: "attempts", "What is known of attempts";
+    AttemptsKeys: "attempts", "Attempts";
 
-    /// The total that counts attempts started; it has a witness. No message may have more of them
-    /// than receives.
+    /// The total that counts started attempts. It must have an `observed` key. A message may not
+    /// have more attempts than receives.
     STARTED("started") {
         shape: Text,
-        default: Described("not judged"),
+        default: Described("not checked"),
         example: "attempts started",
     }
-    /// The end of a job whose attempts are used up. See `exhausted`.
-    EXHAUSTED("exhausted") { shape: Table(ExhaustedKeys::ALL), default: Described("not judged") }
+    /// The expected outcome for a job that runs out of attempts. See `exhausted`.
+    EXHAUSTED("exhausted") { shape: Table(ExhaustedKeys::ALL), default: Described("not checked") }
 }
 
 pub(crate) fn read_attempts<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Attempts> {
@@ -54,7 +54,7 @@ pub(crate) fn read_attempts<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<
     let started = read_started(cx, &table);
     let exhausted = match table.get(AttemptsKeys::EXHAUSTED) {
         None => Some(None),
-        Some(node) => read_exhausted(cx, node, table.what(AttemptsKeys::EXHAUSTED)).map(Some),
+        Some(node) => read_exhausted(cx, node, table.key_path(AttemptsKeys::EXHAUSTED)).map(Some),
     };
     Some(Attempts {
         started: started?,
@@ -64,7 +64,7 @@ pub(crate) fn read_attempts<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<
 
 #[expect(
     clippy::option_option,
-    reason = "like every reader: none after a mistake, and then none if the key is missing"
+    reason = "distinguishes an invalid key from an absent one"
 )]
 fn read_started<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Option<String>> {
     let Some((total, span)) = table.text(cx, AttemptsKeys::STARTED)? else {
@@ -81,33 +81,36 @@ fn read_started<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Option<St
 }
 
 keys! {
-    ExhaustedKeys: "exhausted", "An end at the attempt limit";
+    ExhaustedKeys: "exhausted", "Jobs that run out of attempts";
 
-    /// The end, as `terminal` names it.
-    TERMINAL("terminal") { shape: Text, default: Required, example: "put aside" }
-    /// Where that end has several labels: the value that its stage captures.
-    BY("by") { shape: Text, default: Described("every such end"), example: "label" }
-    /// What that value then reads.
+    /// The terminal state that the job must reach.
+    TERMINAL("terminal") { shape: Text, default: Required, example: "quarantined" }
+    /// The name of a value that the terminal stage captures. Use it with `label` if jobs reach this
+    /// state for several reasons.
+    BY("by") { shape: Text, default: Described("any job in this state"), example: "label" }
+    /// The value of `by` that means that the job ran out of attempts.
     LABEL("label") {
         shape: Text,
         default: Described("required with `by`"),
         example: "attempt limit",
     }
-    /// The limit. A template. At least as many attempts must have been seen to start.
+    /// The attempt limit. At least this many attempts must have started. It can refer to a setting.
     LIMIT("limit") { shape: Scalar, default: Required, example: "${setting.attempt limit}" }
-    /// The observation that gives the attempts that counted: as many as the limit.
-    COUNTED("counted") { shape: Text, default: Described("not judged"), example: "tries on record" }
-    /// The observation that gives the content that was kept: the message's own, byte for byte.
+    /// An observation that returns the stored attempt count, which must equal `limit`.
+    COUNTED("counted") { shape: Text, default: Described("not checked"), example: "stored attempts" }
+    /// An observation that returns the stored content, which must be identical to the message's
+    /// content.
     CONTENT("content") {
         shape: Text,
-        default: Described("not judged"),
-        example: "content on record",
+        default: Described("not checked"),
+        example: "stored content",
     }
-    /// The observation that gives the last stage that was kept: not empty.
+    /// An observation that returns the last stage that the system stored for the job, which must
+    /// not be empty.
     LAST_STAGE("last_stage") {
         shape: Text,
-        default: Described("not judged"),
-        example: "stage on record",
+        default: Described("not checked"),
+        example: "stored stage",
     }
 }
 
@@ -121,11 +124,11 @@ fn read_exhausted<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Op
             Some(end)
         });
     let label = read_label(cx, &table, end);
-    let what = table.what(ExhaustedKeys::LIMIT);
+    let key_path = table.key_path(ExhaustedKeys::LIMIT);
     let placeholders = Placeholders::of_settings(&cx.names);
     let limit = table
         .need(cx, ExhaustedKeys::LIMIT)
-        .and_then(|node| template(cx, node, &what, &placeholders));
+        .and_then(|node| template(cx, node, &key_path, &placeholders));
     let counted = observation(cx, &table, ExhaustedKeys::COUNTED);
     let content = observation(cx, &table, ExhaustedKeys::CONTENT);
     let last_stage = observation(cx, &table, ExhaustedKeys::LAST_STAGE);
@@ -139,10 +142,10 @@ fn read_exhausted<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Op
     })
 }
 
-/// The keys `by` and `label`, which belong together.
+/// Reads `by` and `label`, which must be set together.
 #[expect(
     clippy::option_option,
-    reason = "like every reader: none after a mistake, and then none if the keys are missing"
+    reason = "distinguishes an invalid key from an absent one"
 )]
 fn read_label<'n>(
     cx: &mut Context<'n>,
@@ -177,7 +180,7 @@ fn read_label<'n>(
 
 #[expect(
     clippy::option_option,
-    reason = "like every reader: none after a mistake, and then none if the key is missing"
+    reason = "distinguishes an invalid key from an absent one"
 )]
 fn observation<'n>(
     cx: &mut Context<'n>,

@@ -1,4 +1,4 @@
-//! Reading `background`: what a system does by itself, and how to tell that it is done.
+//! Reads `background`: the system's background tasks, and how to detect that they are idle.
 
 use std::time::Duration;
 
@@ -6,51 +6,47 @@ use rehearsal_core::ids::{DependencyName, RoleName};
 
 use super::command::{Command, CommandKeys, read_command};
 use super::pattern::{CallKeys, Pattern, RowChange, read_calls};
-use super::totals::{Claim, ClaimKeys, read_claim};
+use super::totals::{Claim, QueryKeys, read_claim};
 use crate::error::problem::Defect;
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{list, wrong_type};
+use crate::reader::value::{item_path, list, wrong_type};
 use crate::values::json_path::PathStep;
 use crate::values::route::RouteFault;
 use crate::yaml::node::{Node, Value};
 
-/// A timer of the system, or work that it takes up by itself.
+/// A background task, such as a timer or an outbox publisher.
 #[derive(Clone, Debug)]
 pub struct Background {
-    /// Who has it.
+    /// The process that runs the task.
     pub role: RoleName,
-    /// How much waits for it: not quiet before that is nothing.
+    /// The source of the task's backlog size, which must be 0 before the system counts as idle.
     pub backlog: Option<Backlog>,
-    /// The call that shows a tick; without one its backlog alone tells.
+    /// The call that shows that the task has run. If unset, only the backlog is checked.
     pub tick: Option<Tick>,
 }
 
-/// The call that shows that a timer ticks.
+/// The call that a background task makes each time it runs.
 #[derive(Clone, Debug)]
 pub struct Tick {
-    /// The wire.
     pub dependency: DependencyName,
-    /// Which calls.
     pub pattern: Pattern,
 }
 
-/// How it is told how much waits for somebody.
+/// The source of the number of pending items for a background task.
 #[derive(Clone, Debug)]
 pub enum Backlog {
-    /// A query gives one number.
+    /// A query that returns one number.
     Query(Claim),
-    /// A command prints one number.
+    /// A command that prints one number.
     Command(Command),
-    /// A process answers it.
+    /// A GET request to a listening process.
     Request {
-        /// Who is asked; it listens.
         role: RoleName,
-        /// By a GET of this path.
         path: String,
-        /// Where in its answer the number stands.
+        /// The JSON path of the number in the response.
         json: Vec<PathStep>,
     },
 }
@@ -64,7 +60,7 @@ const CALLS: &[&str] = &[
     BackgroundKeys::REQUEST,
 ];
 
-/// All of it.
+/// The `background` section.
 #[derive(Default)]
 pub(crate) struct Doings {
     pub(crate) timers: Vec<Background>,
@@ -72,81 +68,84 @@ pub(crate) struct Doings {
 }
 
 keys! {
-    BackgroundKeys: "background", "A timer of the system";
+    BackgroundKeys: "background", "Background tasks";
 
-    /// Who has it.
+    /// The process that runs the task.
     PROCESS("process") { shape: Text, default: Described("required without `settle`"), example: "publisher" }
-    /// See `call`: the call that shows a tick.
+    /// The dependency that the task calls each time it runs. The following keys select that call.
+    /// See `call`.
     DEPENDENCY(CallKeys::DEPENDENCY) {
         shape: Text,
-        default: Described("required without a backlog"),
+        default: Described("required without `backlog`"),
         example: "database",
     }
-    /// See `call`.
+    /// PostgreSQL: text in a statement that the task runs. See `call`.
     STATEMENT(CallKeys::STATEMENT) { shape: Text, default: Unset, example: "from outbox" }
-    /// See `call`.
+    /// PostgreSQL: text in a statement of a transaction that the task runs. See `call`.
     TRANSACTION(CallKeys::TRANSACTION) { shape: Text, default: Unset }
-    /// See `call`; here any call that works on the table.
+    /// PostgreSQL: selects a table queue. For a background task, any call that uses the table
+    /// matches. See `call`.
     ROW(CallKeys::ROW) { shape: Words(RowChange::KEYS), default: Unset }
-    /// See `call`.
+    /// With `row`: a `COLUMN = VALUE` condition. See `call`.
     BECOMES(CallKeys::BECOMES) { shape: Text, default: Unset }
-    /// See `call`.
+    /// SQS or AMQP: the action or method that the task calls. See `call`.
     ACTION(CallKeys::ACTION) { shape: Text, default: Unset }
-    /// See `call`.
+    /// With `action` or `row`: the queue. See `call`.
     QUEUE(CallKeys::QUEUE) { shape: Text, default: Described("any queue") }
-    /// See `call`.
+    /// HTTP: the method and path that the task requests. See `call`.
     REQUEST(CallKeys::REQUEST) { shape: Text, default: Unset }
-    /// See `call`.
+    /// Redis: the command that the task runs. See `call`.
     COMMAND(CallKeys::COMMAND) { shape: AnyOf(&[Text, List(&Scalar)]), default: Unset }
-    /// See `call`.
+    /// With `command`: a Redis key pattern. See `call`.
     KEY(CallKeys::KEY) { shape: Text, default: Described("any key") }
-    /// How much waits for it; the system is not quiet before that is 0. See `backlog`.
+    /// Defines how to count the task's pending items. The system is not idle until the count is 0.
+    /// See `backlog`.
     BACKLOG("backlog") {
         shape: Table(BacklogKeys::ALL),
         default: Described("none"),
         example: r#"{ dependency: database, query: "select count(*) from outbox where sent_at is null" }"#,
     }
-    /// How long nothing on any wire may have had an effect before the system counts as quiet: for
-    /// what no tap sees, such as a broker of another kind. Every scenario then waits at least so
+    /// The time without any side effect after which the system counts as idle. Use this for work
+    /// that no proxy can see, such as an unsupported broker. Every scenario takes at least this
     /// long.
     SETTLE("settle") { shape: Duration, default: Described("none"), example: "3s" }
 }
 
-/// A list of timers and of one settle time, or one of them alone.
+/// Reads a list of entries or a single one. Each entry is a task or a `settle` time.
 pub(crate) fn read_background<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Doings> {
     let items = match &node.value {
         Value::Table(_) => std::slice::from_ref(node),
         _ => list(cx, node, "`background`")?,
     };
     let mut doings = Doings::default();
-    let mut whole = true;
+    let mut is_valid = true;
     for (index, node) in items.iter().enumerate() {
-        let title = format!("timer {} of `background`", index + 1);
+        let title = item_path("`background`", index);
         let Some(table) = Table::read(cx, node, BackgroundKeys::ALL, title) else {
-            whole = false;
+            is_valid = false;
             continue;
         };
         if let Some(settle) = table.get(BackgroundKeys::SETTLE) {
             table.refuse(
                 cx,
                 &[BackgroundKeys::PROCESS, BackgroundKeys::BACKLOG],
-                "a timer",
+                "an entry without `settle`",
             );
-            table.refuse(cx, CALLS, "a timer");
+            table.refuse(cx, CALLS, "an entry without `settle`");
             if doings.settle.is_some() {
                 cx.report(settle.anchor(), Defect::SettleTwice);
-                whole = false;
+                is_valid = false;
             }
             doings.settle = table.duration(cx, BackgroundKeys::SETTLE);
-            whole &= doings.settle.is_some();
+            is_valid &= doings.settle.is_some();
             continue;
         }
         match read_timer(cx, &table) {
             Some(timer) => doings.timers.push(timer),
-            None => whole = false,
+            None => is_valid = false,
         }
     }
-    whole.then_some(doings)
+    is_valid.then_some(doings)
 }
 
 fn read_timer<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Background> {
@@ -159,9 +158,9 @@ fn read_timer<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Background>
     let calls = CALLS.iter().any(|key| table.get(key).is_some());
     let backlog = match table.get(BackgroundKeys::BACKLOG) {
         None => Some(None),
-        Some(node) => read_backlog(cx, node, table.what(BackgroundKeys::BACKLOG)).map(Some),
+        Some(node) => read_backlog(cx, node, table.key_path(BackgroundKeys::BACKLOG)).map(Some),
     };
-    // Without a backlog nothing but a call shows that it has looked.
+    // Without a backlog, a call is the only evidence that the task has run.
     let tick = if calls || matches!(backlog, Some(None)) {
         read_calls(cx, table).map(|calls| {
             Some(Tick {
@@ -180,42 +179,43 @@ fn read_timer<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Background>
 }
 
 keys! {
-    BacklogKeys: "backlog", "How much waits";
+    BacklogKeys: "backlog", "Backlogs";
 
-    /// With `query`: the database.
-    DEPENDENCY(ClaimKeys::DEPENDENCY) {
+    /// With `query`: the database to query.
+    DEPENDENCY(QueryKeys::DEPENDENCY) {
         shape: Text,
         default: Described("required with `query`"),
         example: "database",
     }
-    /// One number.
-    QUERY(ClaimKeys::QUERY) {
+    /// An SQL query that returns the number of pending items.
+    QUERY(QueryKeys::QUERY) {
         shape: Text,
         default: Unset,
         example: "select count(*) from outbox where sent_at is null",
     }
-    /// A command that prints one whole number, and is over within `limits.idle`; it runs on this
-    /// machine with either driver.
+    /// A command that prints the number of pending items. It must finish within `limits.idle`. It
+    /// always runs on this machine, even with the container driver.
     COMMAND(CommandKeys::COMMAND) {
         shape: AnyOf(&[Text, List(&Scalar)]),
         default: Unset,
         example: "[bin/broker-ctl, length, jobs]",
     }
-    /// With `command`. See `command`; it has no address of a dependency.
+    /// With `command`: its environment variables. Dependency placeholders are not available here.
     ENVIRONMENT(CommandKeys::ENVIRONMENT) {
         shape: Map(&Scalar),
         default: Described("none"),
         example: r#"{ BROKER: "${process.broker.address}" }"#,
     }
-    /// A process that is asked; it listens. While it is down the system is not quiet.
+    /// A listening process that returns the number over HTTP. The system is not idle while this
+    /// process is down.
     PROCESS("process") { shape: Text, default: Unset, example: "broker" }
-    /// With `process`: GET this path.
+    /// With `process`: the path to request with GET.
     REQUEST("request") {
         shape: Text,
         default: Described("required with `process`"),
         example: "/queues/jobs",
     }
-    /// With `process`: where in its answer the number stands.
+    /// With `process`: the JSON path of the number in the response.
     JSON("json") {
         shape: Text,
         default: Described("required with `process`"),
@@ -225,7 +225,7 @@ keys! {
 
 fn read_backlog<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Option<Backlog> {
     if !matches!(node.value, Value::Table(_)) {
-        let expected = "a table with `query`, `command` or `process`";
+        let expected = "a mapping with `query`, `command` or `process`";
         return wrong_type(cx, node, title, expected);
     }
     let table = Table::read(cx, node, BacklogKeys::ALL, title)?;
@@ -238,16 +238,16 @@ fn read_backlog<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Opti
         ],
     )?;
     if key != BacklogKeys::QUERY {
-        table.refuse(cx, &[BacklogKeys::DEPENDENCY], "a backlog by `query`");
+        table.refuse(cx, &[BacklogKeys::DEPENDENCY], "a backlog with `query`");
     }
     if key != BacklogKeys::COMMAND {
-        table.refuse(cx, &[BacklogKeys::ENVIRONMENT], "a backlog by `command`");
+        table.refuse(cx, &[BacklogKeys::ENVIRONMENT], "a backlog with `command`");
     }
     if key != BacklogKeys::PROCESS {
         table.refuse(
             cx,
             &[BacklogKeys::REQUEST, BacklogKeys::JSON],
-            "a backlog by `process`",
+            "a backlog with `process`",
         );
     }
     match key {
@@ -270,8 +270,8 @@ fn read_backlog<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Opti
                     if path.starts_with('/') {
                         return Some(path.to_owned());
                     }
-                    let (written, fault) = (written.to_owned(), RouteFault::NoSlash);
-                    cx.report(span, Defect::Route { written, fault });
+                    let (written, error) = (written.to_owned(), RouteFault::NoSlash);
+                    cx.report(span, Defect::Route { written, error });
                     None
                 });
             let json = table.need_json_path(cx, BacklogKeys::JSON);

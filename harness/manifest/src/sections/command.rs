@@ -1,4 +1,4 @@
-//! Reading commands and environments.
+//! Reads commands and their environment variables.
 
 use std::collections::BTreeMap;
 
@@ -8,28 +8,29 @@ use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
 use crate::reader::tls::check_variable;
-use crate::reader::value::{list, named, template, wrong_type};
+use crate::reader::value::{child_path, item_path, list, named, template, wrong_type};
 use crate::values::command_line::{CommandLineFault, split_command_line};
 use crate::values::template::{Lookup, Template, TemplatePart, UnknownPlaceholder, render_table};
 use crate::yaml::node::{Node, Value};
 
-/// A program with its arguments. Placeholders as in [`Template`].
+/// A program with its arguments and environment, which may contain placeholders.
 #[derive(Clone, Debug)]
 pub struct Command {
-    /// Program first. A program with a `/` is relative to the manifest's directory.
+    /// The program, followed by its arguments. A program that contains `/` is relative to the
+    /// manifest's directory.
     pub words: Vec<Template>,
-    /// Environment beyond the allow-list.
+    /// Variables to set in addition to those inherited through the allowlist.
     pub environment: BTreeMap<String, Template>,
 }
 
 impl Command {
-    /// The names of all placeholders in it and in its environment.
+    /// Returns the names of all placeholders in the arguments and the environment.
     pub fn placeholders(&self) -> impl Iterator<Item = &str> {
         let templates = self.words.iter().chain(self.environment.values());
         templates.flat_map(Template::placeholders)
     }
 
-    /// Fills every placeholder in.
+    /// Substitutes all placeholders.
     pub fn render(&self, lookup: &Lookup<'_>) -> Result<RenderedCommand, UnknownPlaceholder> {
         Ok(RenderedCommand {
             words: self
@@ -42,27 +43,27 @@ impl Command {
     }
 }
 
-/// A command with every placeholder filled in.
+/// A command after placeholder substitution.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RenderedCommand {
-    /// Program first.
+    /// The program, followed by its arguments.
     pub words: Vec<String>,
-    /// Environment beyond the allow-list.
+    /// Variables to set in addition to those inherited through the allowlist.
     pub environment: BTreeMap<String, String>,
 }
 
 keys! {
-    CommandKeys: "command", "Programs with arguments";
+    CommandKeys: "command", "Commands";
 
-    /// The program and its arguments, as a line or a list of words. A program with a `/` is
+    /// The program and its arguments, as a string or a list. A program path that contains `/` is
     /// relative to the manifest.
     COMMAND("command") {
         shape: AnyOf(&[Text, List(&Scalar)]),
         default: Required,
         example: "[bin/shop, worker]",
     }
-    /// Variables beyond the few every process gets. Values are templates, numbers, or true or
-    /// false.
+    /// Environment variables to set. Values can contain placeholders. Only a few basic variables
+    /// are inherited from your shell.
     ENVIRONMENT("environment") {
         shape: Map(&Scalar),
         default: Described("none"),
@@ -70,7 +71,8 @@ keys! {
     }
 }
 
-/// A list of commands, each a line, a list of words, or a table with an environment.
+/// Reads a list of commands. Each is a string, a list of words, or a mapping with `command` and
+/// `environment`.
 pub(crate) fn read_commands<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -82,7 +84,7 @@ pub(crate) fn read_commands<'n>(
         .iter()
         .enumerate()
         .map(|(index, item)| {
-            let title = format!("{title}, command {}", index + 1);
+            let title = item_path(title, index);
             if matches!(item.value, Value::Table(_)) {
                 let table = Table::read(cx, item, CommandKeys::ALL, title)?;
                 read_command(cx, &table, placeholders)
@@ -98,16 +100,16 @@ pub(crate) fn read_commands<'n>(
     commands.into_iter().collect()
 }
 
-/// The keys `command` and `environment` of a table.
+/// Reads the `command` and `environment` keys of a table.
 pub(crate) fn read_command<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
     placeholders: &Placeholders,
 ) -> Option<Command> {
-    let what = table.what(CommandKeys::COMMAND);
+    let key_path = table.key_path(CommandKeys::COMMAND);
     let words = table
         .need(cx, CommandKeys::COMMAND)
-        .and_then(|node| Some((read_words(cx, node, &what, placeholders)?, node)));
+        .and_then(|node| Some((read_words(cx, node, &key_path, placeholders)?, node)));
     if let Some((words, node)) = &words
         && !cx.builds
     {
@@ -118,7 +120,7 @@ pub(crate) fn read_command<'n>(
         Some(node) => read_environment(
             cx,
             node,
-            &table.what(CommandKeys::ENVIRONMENT),
+            &table.key_path(CommandKeys::ENVIRONMENT),
             placeholders,
         ),
     };
@@ -131,7 +133,7 @@ pub(crate) fn read_command<'n>(
 fn read_words<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
-    what: &str,
+    key_path: &str,
     placeholders: &Placeholders,
 ) -> Option<Vec<Template>> {
     match &node.value {
@@ -143,22 +145,22 @@ fn read_words<'n>(
                     .collect();
                 words.into_iter().collect()
             }
-            Err(fault) => {
-                cx.report(node.span, Defect::CommandLine { fault });
+            Err(error) => {
+                cx.report(node.span, Defect::CommandLine { error });
                 None
             }
         },
         Value::List(items) => {
             let words: Vec<_> = items
                 .iter()
-                .map(|item| template(cx, item, what, placeholders))
+                .map(|item| template(cx, item, key_path, placeholders))
                 .collect();
             let words: Vec<_> = words.into_iter().collect::<Option<_>>()?;
             if words.first().is_none_or(|program| program.parts.is_empty()) {
                 cx.report(
                     node.span,
                     Defect::CommandLine {
-                        fault: CommandLineFault::Empty,
+                        error: CommandLineFault::Empty,
                     },
                 );
                 return None;
@@ -168,13 +170,13 @@ fn read_words<'n>(
         _ => wrong_type(
             cx,
             node,
-            what.to_owned(),
-            "a command line or a list of words",
+            key_path.to_owned(),
+            "a string or a list of arguments",
         ),
     }
 }
 
-/// A program given by its path must be there when nothing builds it.
+/// Reports an error if the program is given as a path that does not exist.
 fn check_program(cx: &mut Context<'_>, node: &Node, words: &[Template]) {
     let Some([TemplatePart::Text(program)]) = words.first().map(|word| word.parts.as_slice())
     else {
@@ -194,7 +196,7 @@ fn read_environment<'n>(
     title: &str,
     placeholders: &Placeholders,
 ) -> Option<BTreeMap<String, Template>> {
-    let mut whole = true;
+    let mut is_valid = true;
     let mut environment = BTreeMap::new();
     for (name, key, value) in named(cx, node, title)? {
         let starts = name
@@ -208,20 +210,20 @@ fn read_environment<'n>(
                     name: name.to_owned(),
                 },
             );
-            whole = false;
+            is_valid = false;
         }
-        match template(cx, value, &format!("`{name}` in {title}"), placeholders) {
+        match template(cx, value, &child_path(title, name), placeholders) {
             Some(template) => {
-                whole &= check_variable(cx, value.span, name, &template).is_some();
+                is_valid &= check_variable(cx, value.span, name, &template).is_some();
                 environment.insert(name.to_owned(), template);
             }
-            None => whole = false,
+            None => is_valid = false,
         }
     }
-    whole.then_some(environment)
+    is_valid.then_some(environment)
 }
 
-/// The shape that [`read_commands`] reads.
+/// The type of value that [`read_commands`] accepts.
 pub(crate) const COMMAND_LIST: Shape = Shape::List(&Shape::AnyOf(&[
     Shape::Text,
     Shape::List(&Shape::Scalar),

@@ -1,8 +1,9 @@
-//! Reading `consumption`: what consumers may do at a time.
+//! Reads `consumption`: a consumer's concurrency limit and how it pauses.
 
 use rehearsal_core::ids::{RoleName, StageName};
 
-use super::totals::{Claim, ClaimKeys, read_claim, read_stage_name};
+use super::totals::{Claim, QueryKeys, read_claim, read_stage_name};
+use crate::error::problem::Expected;
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
@@ -11,63 +12,66 @@ use crate::reader::value::{list, scalar, template, text, wrong_type};
 use crate::values::template::Template;
 use crate::yaml::node::Node;
 
-/// What consumers may do at a time, by the system's own word and by what is seen of it.
+/// The `consumption` section.
 #[derive(Clone, Debug)]
 pub struct Consumption {
-    /// Whose consumption it is.
+    /// The consumer process.
     pub role: RoleName,
-    /// The mode of this moment: one row of one text.
+    /// The query that returns the current mode as a single string.
     pub mode: Claim,
-    /// How many attempts are open whose owner is dead: one number. Nought once everything
-    /// is quiet in normal mode.
+    /// The query that counts open attempts whose worker has exited. It must return 0 when the
+    /// system is idle in normal mode.
     pub ownerless: Option<Claim>,
-    /// How many messages one instance of a consumer has in hand in normal mode.
+    /// The number of messages that one instance has in flight in normal mode.
     pub in_hand: Template,
-    /// The mode in which consumers take as many as that.
+    /// The name of the normal mode.
     pub normal: String,
-    /// Modes that only a person ends: messages may stay in their queues then.
+    /// The modes that only an operator can end. Messages may stay in their queues in these modes.
     pub rests: Vec<String>,
-    /// The stage that begins a pause.
+    /// The stage that starts a pause.
     pub paused: Option<StageName>,
-    /// The stages that end it.
+    /// The stages that end a pause.
     pub resumed: Vec<StageName>,
-    /// The stage that stops consumption. A rehearsal that does not expect it fails.
+    /// The stage that stops consumption. Reaching it unexpectedly fails the rehearsal.
     pub stopped: Option<StageName>,
-    /// How many receives each consumer may begin in a pause.
+    /// The number of receives that each consumer may start during a pause.
     pub probes: u32,
 }
 
 keys! {
-    ConsumptionKeys: "consumption", "What consumers may do at a time";
+    ConsumptionKeys: "consumption", "Concurrency and pauses";
 
-    /// The consumer whose modes these are.
+    /// The consumer process that this section describes.
     PROCESS("process") { shape: Text, default: Required, example: "packer" }
-    /// The mode of this moment, a `claim` of one text.
+    /// A query that returns the consumer's current mode as a single string. See `query`.
     MODE("mode") {
-        shape: Table(ClaimKeys::ALL),
+        shape: Table(QueryKeys::ALL),
         default: Required,
         example: "{ dependency: database, query: select mode from gate }",
     }
-    /// How many attempts are open whose owner is dead, a `claim` of one number: nought once
-    /// everything is quiet in normal mode.
+    /// A query that counts open attempts whose worker has exited. It must return 0 when the system
+    /// is idle in normal mode. See `query`.
     ORPHANED_ATTEMPTS("orphaned_attempts") {
-        shape: Table(ClaimKeys::ALL),
+        shape: Table(QueryKeys::ALL),
         default: Described("not checked"),
         example: "{ dependency: database, query: select count(*) from tries where … }",
     }
-    /// How many messages one instance of a consumer has in hand in normal mode. A template.
+    /// The number of messages that one instance processes at a time in normal mode. It can refer to
+    /// a setting.
     IN_FLIGHT("in_flight") { shape: Scalar, default: Required, example: "${setting.concurrency}" }
-    /// The mode in which it takes as many.
+    /// The value that `mode` returns during normal operation.
     NORMAL("normal") { shape: Text, default: Required, example: "open" }
-    /// Modes that only a person ends. Messages may stay in their queues then.
+    /// The modes that only an operator can end. In these modes, messages may stay in their queues.
     PAUSED_MODES("paused_modes") { shape: List(&Text), default: Described("none"), example: "[stopped]" }
-    /// The stage that begins a pause.
+    /// The stage that starts a pause.
     PAUSED("paused") { shape: Text, default: Described("none"), example: "gate-closed" }
-    /// The stages that end it.
+    /// The stages that end a pause.
     RESUMED("resumed") { shape: List(&Text), default: Described("none"), example: "[gate-opened]" }
-    /// The stage that stops consumption. A scenario that does not expect it fails at once.
+    /// The stage that stops consumption. If a scenario does not expect this stage, reaching it
+    /// fails the scenario immediately.
     STOPPED("stopped") { shape: Text, default: Described("none"), example: "gate-locked" }
-    /// How many receives each consumer may begin in a pause, beyond one that it was about to begin.
+    /// The number of receives that each consumer may start during a pause. One more is always
+    /// allowed, because it may already have been under way.
     PROBES("probes") { shape: Integer, default: Literal("0"), example: "1" }
 }
 
@@ -80,7 +84,12 @@ pub(crate) fn read_consumption<'n>(cx: &mut Context<'n>, node: &'n Node) -> Opti
             Some(RoleName::new(role))
         });
     let mode = table.need(cx, ConsumptionKeys::MODE).and_then(|node| {
-        let table = Table::read(cx, node, ClaimKeys::ALL, table.what(ConsumptionKeys::MODE))?;
+        let table = Table::read(
+            cx,
+            node,
+            QueryKeys::ALL,
+            table.key_path(ConsumptionKeys::MODE),
+        )?;
         read_claim(cx, &table, (0, 1))
     });
     let ownerless = match table.get(ConsumptionKeys::ORPHANED_ATTEMPTS) {
@@ -88,50 +97,50 @@ pub(crate) fn read_consumption<'n>(cx: &mut Context<'n>, node: &'n Node) -> Opti
         Some(node) => Table::read(
             cx,
             node,
-            ClaimKeys::ALL,
-            table.what(ConsumptionKeys::ORPHANED_ATTEMPTS),
+            QueryKeys::ALL,
+            table.key_path(ConsumptionKeys::ORPHANED_ATTEMPTS),
         )
         .and_then(|table| read_claim(cx, &table, (0, 2)))
         .map(Some),
     };
-    let what = table.what(ConsumptionKeys::IN_FLIGHT);
+    let key_path = table.key_path(ConsumptionKeys::IN_FLIGHT);
     let placeholders = Placeholders::of_settings(&cx.names);
     let in_hand = table
         .need(cx, ConsumptionKeys::IN_FLIGHT)
-        .and_then(|node| template(cx, node, &what, &placeholders));
+        .and_then(|node| template(cx, node, &key_path, &placeholders));
     let normal = table
         .need_text(cx, ConsumptionKeys::NORMAL)
         .map(|(normal, _)| normal.to_owned());
-    let what = table.what(ConsumptionKeys::PAUSED_MODES);
+    let key_path = table.key_path(ConsumptionKeys::PAUSED_MODES);
     let rests = match table.get(ConsumptionKeys::PAUSED_MODES) {
         None => Some(Vec::new()),
-        Some(node) => list(cx, node, &what).and_then(|items| {
+        Some(node) => list(cx, node, &key_path).and_then(|items| {
             let modes: Vec<_> = items
                 .iter()
-                .map(|item| text(cx, item, &what).map(str::to_owned))
+                .map(|item| text(cx, item, &key_path).map(str::to_owned))
                 .collect();
             modes.into_iter().collect()
         }),
     };
     let paused = stage(cx, &table, ConsumptionKeys::PAUSED);
     let stopped = stage(cx, &table, ConsumptionKeys::STOPPED);
-    let what = table.what(ConsumptionKeys::RESUMED);
+    let key_path = table.key_path(ConsumptionKeys::RESUMED);
     let resumed = match table.get(ConsumptionKeys::RESUMED) {
         None => Some(Vec::new()),
-        Some(node) => list(cx, node, &what).and_then(|items| {
+        Some(node) => list(cx, node, &key_path).and_then(|items| {
             let stages: Vec<_> = items
                 .iter()
-                .map(|item| read_stage_name(cx, item, &what))
+                .map(|item| read_stage_name(cx, item, &key_path))
                 .collect();
             stages.into_iter().collect()
         }),
     };
-    let what = table.what(ConsumptionKeys::PROBES);
+    let key_path = table.key_path(ConsumptionKeys::PROBES);
     let probes = match table.get(ConsumptionKeys::PROBES) {
         None => Some(0),
-        Some(node) => scalar(cx, node, &what).and_then(|probes| match probes.parse() {
+        Some(node) => scalar(cx, node, &key_path).and_then(|probes| match probes.parse() {
             Ok(probes) => Some(probes),
-            Err(_) => wrong_type(cx, node, what, "a whole number"),
+            Err(_) => wrong_type(cx, node, key_path, Expected::Integer),
         }),
     };
     Some(Consumption {
@@ -150,7 +159,7 @@ pub(crate) fn read_consumption<'n>(cx: &mut Context<'n>, node: &'n Node) -> Opti
 
 #[expect(
     clippy::option_option,
-    reason = "like every reader: none after a mistake, and then none if the key is missing"
+    reason = "distinguishes an invalid key from an absent one"
 )]
 fn stage<'n>(
     cx: &mut Context<'n>,
@@ -160,8 +169,8 @@ fn stage<'n>(
     match table.get(key) {
         None => Some(None),
         Some(node) => {
-            let what = table.what(key);
-            read_stage_name(cx, node, &what).map(Some)
+            let key_path = table.key_path(key);
+            read_stage_name(cx, node, &key_path).map(Some)
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Reads `container` of a process, memory sizes and environments without placeholders.
+//! Reads a process's `container` settings, memory sizes, and environments without placeholders.
 
 use std::collections::BTreeMap;
 
@@ -7,38 +7,35 @@ use rehearsal_core::driver::Room;
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::value::{choice, named, scalar, wrong_type};
+use crate::reader::value::{child_path, choice, named, scalar, wrong_type};
 use crate::yaml::node::{Node, Value};
 
-/// What a process gets where it runs in a container.
+/// The settings that apply when a process runs in a container.
 #[derive(Clone, Debug, Default)]
 pub struct Container {
-    /// Image and limits.
+    /// The image and the resource limits.
     pub room: Room,
-    /// Its address and host name after a death.
     pub address: Address,
 }
 
-/// Whether the next incarnation has the address and host name of the one before.
+/// Controls whether a restarted process keeps its IP address and host name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Address {
-    /// The same.
     #[default]
     Kept,
-    /// Another.
     Fresh,
 }
 
 keys! {
-    ContainerKeys: "container", "A process in a container";
+    ContainerKeys: "container", "Container settings";
 
-    /// The image; the program is then one in it. Without it the program is put from this machine
-    /// into an image with nothing but this machine's libraries.
+    /// The image that contains the program. If unset, rehearse builds a minimal image from the
+    /// program and its libraries on this machine.
     IMAGE("image") { shape: Text, default: Described("none"), example: "registry.example/shop:7" }
-    /// How many processors' time it may use.
+    /// The maximum number of CPUs that the container can use.
     CPUS("cpus") { shape: Float, default: Described("no limit"), example: "0.5" }
-    /// Whether the next incarnation has the IP address and host name of the one before: `kept` or
-    /// `fresh`.
+    /// Controls whether a restarted process keeps its IP address and host name (`kept`) or gets new
+    /// ones (`fresh`).
     ADDRESS("address") {
         shape: Words(&["kept", "fresh"]),
         default: Literal("kept"),
@@ -46,7 +43,6 @@ keys! {
     }
 }
 
-/// `container` of a process.
 pub(crate) fn read_container<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -56,17 +52,17 @@ pub(crate) fn read_container<'n>(
     let image = table.text(cx, ContainerKeys::IMAGE);
     let cpus = match table.get(ContainerKeys::CPUS) {
         None => Some(None),
-        Some(node) => read_processors(cx, node, table.what(ContainerKeys::CPUS)).map(Some),
+        Some(node) => read_processors(cx, node, table.key_path(ContainerKeys::CPUS)).map(Some),
     };
     let address = match table.text(cx, ContainerKeys::ADDRESS) {
         None => None,
         Some(None) => Some(Address::Kept),
         Some(Some((written, span))) => {
-            let what = table.what(ContainerKeys::ADDRESS);
+            let key_path = table.key_path(ContainerKeys::ADDRESS);
             choice(
                 cx,
                 span,
-                what,
+                key_path,
                 written,
                 &table.words(ContainerKeys::ADDRESS),
             )
@@ -93,25 +89,25 @@ pub(crate) fn read_plain_environment<'n>(
     let variables: Vec<_> = named(cx, node, title)?
         .into_iter()
         .map(|(name, _, value)| {
-            let value = scalar(cx, value, &format!("`{name}` in {title}"))?;
+            let value = scalar(cx, value, &child_path(title, name))?;
             Some((name.to_owned(), value.to_owned()))
         })
         .collect();
     variables.into_iter().collect()
 }
 
-/// A size of memory in bytes: `256MiB`.
-pub(crate) fn read_size(cx: &mut Context<'_>, node: &Node, what: String) -> Option<u64> {
+/// Reads a memory size such as `256MiB` and returns it in bytes.
+pub(crate) fn read_size(cx: &mut Context<'_>, node: &Node, key_path: String) -> Option<u64> {
     let (Value::Text(written) | Value::Number(written)) = &node.value else {
-        return wrong_type(cx, node, what, SIZE);
+        return wrong_type(cx, node, key_path, SIZE);
     };
     match parse_size(written) {
         Some(size) => Some(size),
-        None => wrong_type(cx, node, what, SIZE),
+        None => wrong_type(cx, node, key_path, SIZE),
     }
 }
 
-const SIZE: &str = "a size of memory like `256MiB` or `2GiB`";
+const SIZE: &str = "a memory size such as `256MiB` or `2GiB`";
 
 fn parse_size(written: &str) -> Option<u64> {
     let (number, unit) = written.split_at(written.find(|c: char| !c.is_ascii_digit())?);
@@ -128,15 +124,15 @@ fn parse_size(written: &str) -> Option<u64> {
         .filter(|size| *size > 0)
 }
 
-/// How many processors' time: `0.5`.
-fn read_processors(cx: &mut Context<'_>, node: &Node, what: String) -> Option<f64> {
-    let expected = "a number of processors like `0.5`";
+/// Reads a CPU limit such as `0.5`.
+fn read_processors(cx: &mut Context<'_>, node: &Node, key_path: String) -> Option<f64> {
+    let expected = "a number of CPUs from 0.01 to 1024";
     let Value::Number(written) = &node.value else {
-        return wrong_type(cx, node, what, expected);
+        return wrong_type(cx, node, key_path, expected);
     };
     match written.parse::<f64>() {
         Ok(cpus) if (0.01..=1024.0).contains(&cpus) => Some(cpus),
-        _ => wrong_type(cx, node, what, expected),
+        _ => wrong_type(cx, node, key_path, expected),
     }
 }
 

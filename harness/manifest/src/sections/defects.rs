@@ -1,5 +1,4 @@
-//! Reading `defects`: what a team builds into its own system on purpose, to see whether its
-//! suite notices.
+//! Reads `mutants`: deliberate bugs that check whether a test suite catches them.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,45 +11,45 @@ use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{list, named, scalar, text};
+use crate::reader::value::{child_path, list, named, scalar, text};
 use crate::yaml::node::{Node, Value};
 
-/// Stands in an environment for the defect's own name.
+/// The placeholder for the mutant's name in an environment variable.
 const NAME: &str = "${mutant}";
 
-/// Defects of one's own, as the manifest describes them.
+/// The `mutants` section.
 #[derive(Clone, Debug, Default)]
 pub struct Defects {
-    /// What builds the system with all of them in it, instead of `build`.
+    /// Commands that replace `build` and compile in all mutants.
     pub build: Option<Vec<Command>>,
-    /// What every process of a system with a defect gets. `${mutant}` is its name.
+    /// The variables that every process gets to enable a mutant. `${mutant}` is replaced by its
+    /// name.
     pub environment: BTreeMap<String, String>,
-    /// A file with further ones, relative to the manifest.
+    /// A file with more mutants, relative to the manifest.
     pub file: Option<PathBuf>,
-    /// By name.
     pub named: IndexMap<String, OwnDefect>,
 }
 
-/// One defect.
+/// A deliberate bug in the system's code.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OwnDefect {
-    /// What is wrong with the system then, in a sentence.
+    /// A one-sentence description of the bug.
     pub what: Option<String>,
-    /// The rules that it breaks, as the team numbers or calls them.
+    /// The numbers or names of the team's rules that it violates.
     pub rules: Vec<String>,
-    /// What every process gets; none: as it stands for all.
+    /// Variables that replace [`Defects::environment`] for this mutant.
     pub environment: Option<BTreeMap<String, String>>,
-    /// Command lines that build the system with this defect alone.
+    /// Command lines that build the system with only this mutant.
     pub build: Option<Vec<String>>,
-    /// Whether `prepare` runs with it too: what it changes is in the database from the start.
+    /// Whether `prepare` also runs with the mutant enabled.
     pub prepares: bool,
-    /// The scenarios that are meant to see it: `features/brake.feature`, a line of one, or
-    /// `brake: a part of a name`.
+    /// The scenarios that should catch it, each as a feature file, a line in one, or `FEATURE: PART
+    /// OF A NAME`.
     pub scenarios: Vec<String>,
 }
 
 impl Defects {
-    /// The variables that switch a defect on.
+    /// Returns the environment variables that enable a mutant.
     pub fn variables(&self, name: &str, defect: &OwnDefect) -> BTreeMap<String, String> {
         let variables = defect.environment.as_ref().unwrap_or(&self.environment);
         variables
@@ -61,43 +60,46 @@ impl Defects {
 }
 
 keys! {
-    DefectsKeys: "defects", "What is wrong on purpose";
+    MutantsKeys: "mutants", "Mutation testing";
 
-    /// Commands that build the system with all defects in it, instead of `build`.
+    /// Commands that build the system with all mutants compiled in. They replace the top-level
+    /// `build`.
     BUILD("build") {
         shape: COMMAND_LIST,
-        default: Described("`build`"),
-        example: "[cargo build --features defects]",
+        default: Described("the top-level `build`"),
+        example: "[cargo build --features mutants]",
     }
-    /// What every process of a system with a defect gets; `${mutant}` is its name.
+    /// Environment variables that enable a mutant in every process. `${mutant}` is replaced by the
+    /// mutant's name.
     ENVIRONMENT("environment") {
         shape: Map(&Scalar),
         default: Described("none"),
-        example: r#"{ DEFECT: "${mutant}" }"#,
+        example: r#"{ MUTANT: "${mutant}" }"#,
     }
-    /// A file with further defects, each as under `named`; relative to the manifest.
-    FILE("file") { shape: Text, default: Described("none"), example: "defects.yaml" }
-    /// Defects by name. See `defect`.
-    NAMED("named") { shape: Map(&Table(DefectKeys::ALL)), default: Described("none") }
+    /// A file with more mutants, in the same format as `named`. The path is relative to the
+    /// manifest.
+    FILE("file") { shape: Text, default: Described("none"), example: "mutants.yaml" }
+    /// The mutants, by name. See `mutant`.
+    NAMED("named") { shape: Map(&Table(MutantKeys::ALL)), default: Described("none") }
 }
 
 pub(crate) fn read_defects<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Defects> {
-    let table = Table::read(cx, node, DefectsKeys::ALL, "`defects`")?;
-    let build = match table.get(DefectsKeys::BUILD) {
+    let table = Table::read(cx, node, MutantsKeys::ALL, "`mutants`")?;
+    let build = match table.get(MutantsKeys::BUILD) {
         None => Some(None),
         Some(node) => {
-            let what = table.what(DefectsKeys::BUILD);
-            read_commands(cx, node, &what, &Placeholders::of_build()).map(Some)
+            let key_path = table.key_path(MutantsKeys::BUILD);
+            read_commands(cx, node, &key_path, &Placeholders::of_build()).map(Some)
         }
     };
-    let environment = match table.get(DefectsKeys::ENVIRONMENT) {
+    let environment = match table.get(MutantsKeys::ENVIRONMENT) {
         None => Some(BTreeMap::new()),
-        Some(node) => read_plain_environment(cx, node, &table.what(DefectsKeys::ENVIRONMENT)),
+        Some(node) => read_plain_environment(cx, node, &table.key_path(MutantsKeys::ENVIRONMENT)),
     };
-    let file = table.text(cx, DefectsKeys::FILE);
-    let named = match table.get(DefectsKeys::NAMED) {
+    let file = table.text(cx, MutantsKeys::FILE);
+    let named = match table.get(MutantsKeys::NAMED) {
         None => Some(IndexMap::new()),
-        Some(node) => read_named_defects(cx, node),
+        Some(node) => read_named_defects(cx, node, &table.key_path(MutantsKeys::NAMED)),
     };
     Some(Defects {
         build: build?,
@@ -110,67 +112,73 @@ pub(crate) fn read_defects<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<D
 pub(crate) fn read_named_defects<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
+    title: &str,
 ) -> Option<IndexMap<String, OwnDefect>> {
-    let defects: Vec<_> = named(cx, node, "the defects")?
+    let defects: Vec<_> = named(cx, node, title)?
         .into_iter()
-        .map(|(name, _, node)| Some((name.to_owned(), read_defect(cx, name, node)?)))
+        .map(|(name, _, node)| {
+            Some((
+                name.to_owned(),
+                read_defect(cx, &child_path(title, name), node)?,
+            ))
+        })
         .collect();
     defects.into_iter().collect()
 }
 
 keys! {
-    DefectKeys: "defect", "One of them";
+    MutantKeys: "mutant", "Mutants";
 
-    /// What is wrong then, in a sentence.
+    /// A one-sentence description of the bug.
     DESCRIPTION("description") {
         shape: Text,
         default: Described("none"),
-        example: "A job is named before it is durable.",
+        example: "The API returns a job ID before the job is committed.",
     }
-    /// The rules of the system that it breaks: numbers or words.
+    /// The numbers or names of your own design rules that this bug violates.
     RULES("rules") { shape: List(&Scalar), default: Described("none"), example: "[1, submit]" }
-    /// What every process gets.
+    /// Environment variables that enable this mutant in every process.
     ENVIRONMENT("environment") {
         shape: Map(&Scalar),
-        default: Described("as under `defects`"),
+        default: Described("`mutants.environment`"),
         example: "{ EARLY: 1 }",
     }
-    /// Command lines that build the system with this defect alone.
+    /// Commands that build the system with only this mutant.
     BUILD("build") {
         shape: COMMAND_LIST,
-        default: Described("as under `defects`"),
+        default: Described("`mutants.build`"),
         example: "[make early]",
     }
-    /// Whether `prepare` runs with it too: what it changes stands in the database from the start.
-    /// Such a defect gets servers of its own.
+    /// Set this if the mutant changes the `prepare` commands, such as a migration. The mutant then
+    /// runs with its own servers.
     PREPARES("prepares") { shape: Flag, default: Literal("false"), example: "true" }
-    /// The scenarios meant to see it: a feature, a line of one, or `FEATURE: PART OF A NAME`. All
-    /// others are tried only where these do not.
+    /// The scenarios that should catch this mutant. Each is a feature file, a line in one, or
+    /// `FEATURE: PART OF A NAME`. Other scenarios run only if these miss it.
     SCENARIOS("scenarios") {
         shape: List(&Text),
         default: Described("none"),
-        example: r#"["submission: told early"]"#,
+        example: r#"["submission: early reply"]"#,
     }
 }
 
-fn read_defect<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<OwnDefect> {
-    let table = Table::read(cx, node, DefectKeys::ALL, format!("defect `{name}`"))?;
-    let what = table.text(cx, DefectKeys::DESCRIPTION);
-    let environment = match table.get(DefectKeys::ENVIRONMENT) {
+fn read_defect<'n>(cx: &mut Context<'n>, title: &str, node: &'n Node) -> Option<OwnDefect> {
+    let table = Table::read(cx, node, MutantKeys::ALL, title)?;
+    let description = table.text(cx, MutantKeys::DESCRIPTION);
+    let environment = match table.get(MutantKeys::ENVIRONMENT) {
         None => Some(None),
         Some(node) => {
-            read_plain_environment(cx, node, &table.what(DefectKeys::ENVIRONMENT)).map(Some)
+            read_plain_environment(cx, node, &table.key_path(MutantKeys::ENVIRONMENT)).map(Some)
         }
     };
-    let rules = read_list(cx, &table, DefectKeys::RULES);
-    let build = match table.get(DefectKeys::BUILD) {
+    let rules = read_list(cx, &table, MutantKeys::RULES);
+    let build = match table.get(MutantKeys::BUILD) {
         None => Some(None),
-        Some(_) => read_list(cx, &table, DefectKeys::BUILD).map(Some),
+        Some(_) => read_list(cx, &table, MutantKeys::BUILD).map(Some),
     };
-    let prepares = table.flag(cx, DefectKeys::PREPARES);
-    let scenarios = read_list(cx, &table, DefectKeys::SCENARIOS);
+    let prepares = table.flag(cx, MutantKeys::PREPARES);
+    let scenarios = read_list(cx, &table, MutantKeys::SCENARIOS);
     Some(OwnDefect {
-        what: what?.map(|(what, _)| what.to_owned()),
+        what: description?.map(|(text, _)| text.to_owned()),
         rules: rules?,
         environment: environment?,
         build: build?,
@@ -179,7 +187,7 @@ fn read_defect<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<O
     })
 }
 
-/// A list of texts or numbers; one alone needs no list.
+/// Reads a list of scalars, or a single string.
 fn read_list<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
@@ -188,13 +196,13 @@ fn read_list<'n>(
     let Some(node) = table.get(key) else {
         return Some(Vec::new());
     };
-    let what = table.what(key);
+    let key_path = table.key_path(key);
     if matches!(node.value, Value::Text(_)) {
-        return Some(vec![text(cx, node, &what)?.to_owned()]);
+        return Some(vec![text(cx, node, &key_path)?.to_owned()]);
     }
-    let items: Vec<_> = list(cx, node, &what)?
+    let items: Vec<_> = list(cx, node, &key_path)?
         .iter()
-        .map(|item| scalar(cx, item, &what).map(str::to_owned))
+        .map(|item| scalar(cx, item, &key_path).map(str::to_owned))
         .collect();
     items.into_iter().collect()
 }

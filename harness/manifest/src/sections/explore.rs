@@ -1,4 +1,4 @@
-//! Reading `explore`.
+//! Reads `explore`: the differences that `rehearse explore` should accept.
 
 use crate::error::problem::Defect;
 use crate::keys::keys;
@@ -9,23 +9,24 @@ use crate::suggestion::nearest;
 use crate::values::noun::Noun;
 use crate::yaml::node::Node;
 
-/// What exploring takes as it is.
+/// The `explore` section.
 #[derive(Clone, Debug, Default)]
 pub struct Explore {
-    /// Ends that a message may have under faults, though it has another without.
+    /// Terminal states that are acceptable after a fault, even if the baseline run ends
+    /// differently.
     pub allowed: Vec<String>,
-    /// Tables, columns (`table.column`) and dependencies that are not compared.
+    /// Tables, columns (`table.column`) and dependencies to exclude from the comparison.
     pub ignore: Vec<String>,
 }
 
 keys! {
-    ExploreKeys: "explore", "What exploring takes as it is";
+    ExploreKeys: "explore", "Accepted differences";
 
-    /// Ends of `terminal` that a message may have under faults, though it has another one without.
-    /// What it left behind is not compared then.
+    /// Terminal states that are acceptable after a fault, even if the message ends differently
+    /// without one. The side effects of such a message are not compared.
     ALLOWED("allowed") { shape: List(&Text), default: Described("none"), example: "[quarantined]" }
-    /// Tables, columns (`table.column`), queues (`dependency/queue`) and services that are not
-    /// compared.
+    /// Tables, columns (`table.column`), queues (`dependency/queue`) and services to exclude from
+    /// the comparison.
     IGNORE("ignore") {
         shape: List(&Text),
         default: Described("none"),
@@ -51,7 +52,7 @@ pub(crate) fn read_explore<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<E
         );
         None
     });
-    // Tables are known only once a database is prepared: exploring says which are not there.
+    // Table names cannot be checked until the database exists, so `explore` checks them.
     let ignore = read_texts(cx, &table, ExploreKeys::IGNORE, |_, _, _| Some(()));
     Some(Explore {
         allowed: allowed?,
@@ -68,11 +69,11 @@ pub(crate) fn read_texts<'n>(
     let Some(node) = table.get(key) else {
         return Some(Vec::new());
     };
-    let what = table.what(key);
-    let texts: Vec<_> = list(cx, node, &what)?
+    let key_path = table.key_path(key);
+    let texts: Vec<_> = list(cx, node, &key_path)?
         .iter()
         .map(|item| {
-            let written = text(cx, item, &what)?;
+            let written = text(cx, item, &key_path)?;
             check(cx, item, written)?;
             Some(written.to_owned())
         })

@@ -1,4 +1,4 @@
-//! Reading `findings`: what a system may do and be right all the same.
+//! Reads `findings`: the severity of checks that a correct system can also trigger.
 
 use crate::keys::keys;
 use crate::reader::context::Context;
@@ -6,16 +6,16 @@ use crate::reader::table::Table;
 use crate::reader::value::{choice, text};
 use crate::yaml::node::Node;
 
-/// What a system may do and be right all the same, each with what it makes of a scenario.
+/// The severity of each configurable check.
 #[derive(Clone, Copy, Debug)]
 pub struct Findings {
-    /// Two living processes worked on one job at once.
+    /// Two running processes worked on the same job at the same time.
     pub two_owners: Level,
-    /// A message was delivered again while its owner had it in hand, and no fault had struck.
+    /// A message was redelivered while it was in flight, although no fault was injected.
     pub redelivery: Level,
-    /// A copy of a job that has its end lies in a dead-letter queue.
+    /// A dead-letter queue contains a message for a finished job.
     pub finished_dead_letter: Level,
-    /// A message was deleted before its end was durable.
+    /// A message was deleted before its terminal state was durable.
     pub early_delete: Level,
 }
 
@@ -31,12 +31,12 @@ impl Default for Findings {
     }
 }
 
-/// What a finding makes of a scenario.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// It is not looked for.
+    /// The check is skipped.
     Off,
-    /// It is told, and the scenario passes.
+    /// The finding is reported, but the scenario passes.
     Warn,
     /// The scenario fails.
     Fail,
@@ -56,27 +56,28 @@ impl Level {
 }
 
 keys! {
-    FindingsKeys: "findings", "What may be right all the same";
+    FindingsKeys: "findings", "Severity of findings";
 
-    /// Two living processes that received a job from one queue both went on working on it:
-    /// `two-owners`. Work is an attempt (`attempts`), an announced stage, an outside write, an end;
-    /// where no attempts are declared, whatever changed something.
+    /// The severity of `two-owners`: two running processes received the same job from one queue,
+    /// and both kept working on it. Work means an attempt, a checkpoint, an external write or a
+    /// terminal stage. If `attempts` is not set, any change counts as work.
     TWO_OWNERS("two_owners") { shape: Words(Level::ALL), default: Literal("warn"), example: "fail" }
-    /// A message was delivered again while its owner had it in hand, and no fault had struck:
-    /// `redelivery`. It is hidden for less time than the work takes, and nobody asks for more. An
-    /// owner that asks for more messages and touches this one no more has let go of it, and so has
-    /// one that last said for how long it stays hidden.
+    /// The severity of `redelivery`: a message was redelivered while it was in flight, although no
+    /// fault was injected. This usually means that the visibility timeout is too short. A message
+    /// is no longer in flight if its worker moved on to other messages, or if the worker's last
+    /// action was to set its visibility timeout.
     REDELIVERY("redelivery") { shape: Words(Level::ALL), default: Literal("warn"), example: "off" }
-    /// A dead-letter queue holds a copy of a job that has its end, once all is quiet:
-    /// `finished-dead-letter`. Whoever puts such copies back does the work again.
+    /// The severity of `finished-dead-letter`: when the system is idle, a dead-letter queue
+    /// contains a message for a finished job. Redriving that message would repeat the work.
     FINISHED_DEAD_LETTER("finished_dead_letter") {
         shape: Words(Level::ALL),
         default: Literal("warn"),
         example: "fail",
     }
-    /// `early-delete`, which is a broken rule unless it is lowered here: for a library that
-    /// promises at most once (huey, Celery without `acks_late`). A job that is then really lost
-    /// still fails. With `off` one end may also answer for several subscribers.
+    /// The severity of `early-delete`: a message was deleted before its job was finished. Lower it
+    /// for libraries with at-most-once delivery, such as huey or Celery without `acks_late`. A lost
+    /// job still fails the scenario. With `off`, one terminal state can also count for several
+    /// subscribers.
     EARLY_DELETE("early_delete") {
         shape: Words(Level::ALL),
         default: Literal("fail"),
@@ -90,9 +91,9 @@ pub(crate) fn read_findings<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<
         let Some(node) = table.get(key) else {
             return Some(usual);
         };
-        let what = table.what(key);
-        let written = text(cx, node, &what)?;
-        choice(cx, node.span, what, written, Level::ALL).map(Level::named)
+        let key_path = table.key_path(key);
+        let written = text(cx, node, &key_path)?;
+        choice(cx, node.span, key_path, written, Level::ALL).map(Level::named)
     };
     let usual = Findings::default();
     let early_delete = level(FindingsKeys::EARLY_DELETE, usual.early_delete);

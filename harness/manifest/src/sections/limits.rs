@@ -1,4 +1,4 @@
-//! `limits`: how long things may take.
+//! Reads `limits`: the timeouts of a run.
 
 use std::time::Duration;
 
@@ -7,21 +7,22 @@ use crate::reader::context::Context;
 use crate::reader::table::Table;
 use crate::yaml::node::{Node, Value};
 
-/// How long things may take.
+/// The `limits` section.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// One step.
+    /// The timeout for one step.
     pub step: Duration,
-    /// One scenario.
+    /// The timeout for one scenario.
     pub scenario: Duration,
-    /// Until everything is quiet.
+    /// The timeout for the system to become idle.
     pub quiet: Duration,
-    /// How long the deployment is watched once everything was quiet and counted.
+    /// The length of the observation period, which starts after the system is idle and the totals
+    /// are counted.
     pub linger: Duration,
-    /// How long a message may stay hidden once its owner is gone, where that is longer
-    /// than its queue hides it.
+    /// The longest time a message may stay invisible after its worker exits, if that exceeds the
+    /// queue's visibility timeout.
     pub hidden: Option<Duration>,
-    /// The build commands together.
+    /// The timeout for all build commands together.
     pub build: Duration,
 }
 
@@ -40,26 +41,26 @@ impl Default for Limits {
 }
 
 keys! {
-    LimitsKeys: "limits", "How long things may take";
+    LimitsKeys: "limits", "Timeouts";
 
-    /// One step.
+    /// The timeout for one step.
     STEP("step") { shape: Duration, default: Literal("30s"), example: "10s" }
-    /// One scenario.
+    /// The timeout for one scenario.
     SCENARIO("scenario") { shape: Duration, default: Literal("60s"), example: "2m" }
-    /// Until everything is quiet.
+    /// The timeout for the system to become idle.
     IDLE("idle") { shape: Duration, default: Literal("20s"), example: "5s" }
-    /// How long the deployment is watched once everything was quiet and counted, while other
-    /// scenarios run: a write or a stage of a finished job that comes later is convicted. `0s` for
-    /// not at all.
+    /// The time to keep watching the system after it becomes idle. If a finished job writes or
+    /// reaches a stage in this period, the scenario fails. Other scenarios run in the meantime. Use
+    /// `0s` to disable this.
     OBSERVE("observe") { shape: Duration, default: Literal("4s"), example: "2s" }
-    /// How long a message may stay hidden once its owner is gone, where that is longer than its
-    /// queue hides it: for systems that give back with a long delay.
+    /// The longest time a message may stay invisible after its worker exits. Set this if your
+    /// system returns messages to the queue with a delay longer than the visibility timeout.
     VISIBILITY("visibility") {
         shape: Duration,
         default: Described("the queue's `VisibilityTimeout`"),
         example: "15m",
     }
-    /// The build commands together.
+    /// The timeout for all build commands together.
     BUILD("build") { shape: Duration, default: Literal("15m"), example: "30m" }
 }
 
@@ -68,7 +69,7 @@ pub(crate) fn read_limits<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Li
     let step = table.duration(cx, LimitsKeys::STEP);
     let scenario = table.duration(cx, LimitsKeys::SCENARIO);
     let quiet = table.duration(cx, LimitsKeys::IDLE);
-    // None at all is a way to say that nobody is to look.
+    // Unlike the other limits, this one may be zero.
     let linger = match table.get(LimitsKeys::OBSERVE).map(|node| &node.value) {
         Some(Value::Text(written)) if written.trim() == "0s" => Some(Duration::ZERO),
         _ => table.duration(cx, LimitsKeys::OBSERVE),

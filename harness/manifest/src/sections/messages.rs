@@ -1,4 +1,4 @@
-//! Reading `messages`: how one is submitted, recognised, and what it may carry.
+//! Reads `messages`: how messages are submitted and correlated, and what they contain.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, RoleName, StageName};
 
 use super::place::{
-    BindKeys, BindPlace, PlaceKeys, check_header, read_bind, read_list, read_place,
+    BindKeys, BindPlace, SelectorKeys, check_header, read_bind, read_list, read_place,
     read_single_place,
 };
 use super::processes::read_queue;
@@ -18,24 +18,24 @@ use crate::protocol::Receiving;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{choice, named, named_things, template, text, wrong_type};
+use crate::reader::value::{child_path, choice, named, named_things, template, text, wrong_type};
 use crate::values::noun::Noun;
 use crate::values::place::{Holder, Place};
 use crate::values::route::{RouteFault, split_request};
 use crate::values::template::Template;
 use crate::yaml::node::{Node, Value};
 
-/// How a message comes in.
+/// The way the harness submits a message.
 #[derive(Clone, Debug)]
 pub enum Submit {
-    /// A process of the system takes it.
+    /// An HTTP request to one of the system's processes.
     Request(SubmitRequest),
-    /// It is put on a queue.
+    /// A direct send to a queue.
     Put(SubmitPut),
 }
 
 impl Submit {
-    /// The process that takes it, if one does.
+    /// Returns the process that receives the request, if there is one.
     pub fn role(&self) -> Option<&RoleName> {
         match self {
             Self::Request(request) => Some(&request.role),
@@ -43,7 +43,7 @@ impl Submit {
         }
     }
 
-    /// The stage at which the job is durable, if the manifest names one.
+    /// Returns the stage at which the job becomes durable, if one is configured.
     pub fn durable(&self) -> Option<&StageName> {
         match self {
             Self::Request(request) => request.durable.as_ref(),
@@ -52,97 +52,94 @@ impl Submit {
     }
 }
 
-/// A message that is put on a queue. Its id is its key, `${message.key}`, or its UUID.
+/// A submission that is sent directly to a queue. The job ID is `${message.key}` or
+/// `${message.uuid}`.
 #[derive(Clone, Debug)]
 pub struct SubmitPut {
-    /// Whose queue.
     pub dependency: DependencyName,
-    /// The queue, as the manifest names it.
+    /// The queue's manifest name.
     pub queue: String,
-    /// JSON; strings in it are templates.
+    /// The JSON body. Its strings are templates.
     pub body: serde_json::Value,
 }
 
 /// The request that submits a message.
 #[derive(Clone, Debug)]
 pub struct SubmitRequest {
-    /// The process that takes it.
+    /// The process that receives the request.
     pub role: RoleName,
     pub method: String,
     pub path: Template,
     pub headers: BTreeMap<String, Template>,
-    /// A JSON body; strings in it are templates.
+    /// The JSON body. Its strings are templates.
     pub body: serde_json::Value,
-    /// Where the answer (2xx) says which job it became.
+    /// The selector for the job ID in a 2xx response.
     pub job: Place,
-    /// The stage at which the job is durable: before it nobody may be told.
+    /// The stage at which the job becomes durable. The API must not return the job ID before this
+    /// stage.
     pub durable: Option<StageName>,
 }
 
-/// Where one wire says which job a call is about.
+/// The rule for finding job IDs in the calls to one dependency.
 #[derive(Clone, Debug)]
 pub enum Recognise {
-    /// HTTP calls and queue message bodies: any of these places.
+    /// Tries each of these selectors on a request or queue message.
     Places(Vec<Place>),
-    /// PostgreSQL: bind values.
+    /// Reads these PostgreSQL bind values.
     Binds(Vec<BindPlace>),
-    /// PostgreSQL: any bind value that equals a known id. For systems whose ids are
-    /// unique by themselves (UUIDs).
+    /// Accepts any PostgreSQL bind value that equals a known ID. This needs globally unique IDs,
+    /// such as UUIDs.
     AnyBind,
-    /// Redis: any key, field or value in which a known id stands.
+    /// Accepts any key, field or value that contains a known ID.
     AnyValue,
 }
 
-/// How a message is submitted and recognised.
+/// The `messages` section.
 #[derive(Clone, Debug)]
 pub struct Messages {
-    /// How the harness's client submits one.
     pub submit: Submit,
-    /// Per wire, where the job's id or the message's name stands. The queue's entry
-    /// applies to message bodies; for PostgreSQL see [`Recognise`].
+    /// The rule for finding the job ID or message name in each dependency's calls.
     pub recognise: IndexMap<DependencyName, Recognise>,
-    /// What a message may carry, by name. The first is the default.
+    /// The message kinds, by name. The first is the default.
     pub kinds: IndexMap<String, MessageKind>,
 }
 
-/// What a message may carry.
+/// A kind of message content.
 #[derive(Clone, Debug)]
 pub struct MessageKind {
-    /// The file with the content, relative to the manifest; none: the message's name.
+    /// The content file, relative to the manifest. If unset, the content is the message's name.
     pub content: Option<PathBuf>,
     pub media_type: String,
-    /// The role whose process dies of it: an announced death.
+    /// The process that this content is expected to crash.
     pub kills: Option<RoleName>,
 }
 
 keys! {
-    MessagesKeys: "messages", "How messages come in";
+    MessagesKeys: "messages", "Messages";
 
-    /// How one is submitted. See `submit`.
+    /// Defines how rehearse submits a message. See `submit`.
     SUBMIT("submit") { shape: Table(SubmitKeys::ALL), default: Required }
-    /// Per dependency, where a call says which job it is about. sqs: a list of places in the
-    /// message, or `any-value` (a search of its body and attributes, through base64, gzip and zlib;
-    /// within a pickled body it finds ids of 16 characters or more). http: a list of places. redis:
-    /// `any-value` (any key, element or field in which a known id stands, also within JSON, base64
-    /// or a pickled object) or a list of places. amqp: `any-value` or a list of places; `attribute`
-    /// names a header or a property (`message_id`). postgres: `any-bind` (any bind value that
-    /// equals a known id; for ids that are unique by themselves) or a list of binds. Of a
-    /// PostgreSQL database of which nothing is said, each bind value that is a known id counts,
-    /// unless it is a number of less than six digits; a warning says so. See `place` and `bind`.
+    /// Defines where to find the job ID in the calls to each dependency. For PostgreSQL, use a list
+    /// of binds, or `any-bind` to accept any bind value that equals a known ID. `any-bind` needs
+    /// globally unique IDs. For other protocols, use a list of selectors. For SQS, Redis and AMQP,
+    /// you can instead use `any-value` to search the whole message or command, including JSON,
+    /// base64, compressed and pickled data. In a pickled SQS body, IDs need at least 16 characters.
+    /// If a PostgreSQL database is not listed, you get a warning and any bind value counts, except
+    /// numbers with fewer than six digits. See `selector` and `bind`.
     CORRELATE("correlate") {
         shape: Map(&AnyOf(&[
             Word("any-bind"),
             Word("any-value"),
-            List(&AnyOf(&[Table(PlaceKeys::ALL), Table(BindKeys::ALL)])),
-            Table(PlaceKeys::ALL),
+            List(&AnyOf(&[Table(SelectorKeys::ALL), Table(BindKeys::ALL)])),
+            Table(SelectorKeys::ALL),
         ])),
         default: Described("none"),
         example: "{ queue: [{ body: $.id }], database: any-bind }",
     }
-    /// What a message may carry, by name; the first is the default. See `kind`.
+    /// The kinds of content that a message can have, by name. The first is the default. See `kind`.
     KINDS("kinds") {
         shape: Map(&Table(KindKeys::ALL)),
-        default: Described("`plain`, which carries the message's name"),
+        default: Described("`plain`, whose content is the message's name"),
     }
 }
 
@@ -166,7 +163,7 @@ pub(crate) fn read_messages<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<
     })
 }
 
-/// The one kind where the manifest names none.
+/// The name of the default kind, used if the manifest declares none.
 const PLAIN: &str = "plain";
 
 fn plain() -> MessageKind {
@@ -178,43 +175,43 @@ fn plain() -> MessageKind {
 }
 
 keys! {
-    SubmitKeys: "submit", "How a message is submitted";
+    SubmitKeys: "submit", "Message submission";
 
-    /// The process that takes it; it listens.
-    PROCESS("process") { shape: Text, default: Described("this or `queue`"), example: "api" }
-    /// The queue that it is put on, with its dependency.
-    QUEUE("queue") { shape: Text, default: Described("this or `process`"), example: "queue/orders" }
-    /// Method and path; the path is a template.
+    /// The listening process to send the submit request to.
+    PROCESS("process") { shape: Text, default: Described("required without `queue`"), example: "api" }
+    /// The queue to send the message to directly, as `dependency/queue`.
+    QUEUE("queue") { shape: Text, default: Described("required without `process`"), example: "queue/orders" }
+    /// With `process`: the HTTP method and path. The path can contain placeholders.
     REQUEST("request") {
         shape: Text,
         default: Described("required with `process`"),
         example: "POST /orders",
     }
-    /// Headers; values are templates.
+    /// With `process`: the request headers. Values can contain placeholders.
     HEADERS("headers") {
         shape: Map(&Scalar),
         default: Described("none"),
         example: r#"{ Idempotency-Key: "${message.key}" }"#,
     }
-    /// JSON; the texts in it are templates.
+    /// The JSON body. Its strings can contain placeholders.
     BODY("body") {
         shape: Any,
         default: Described("none; required with `queue`"),
         example: r#"{ item: "${message.name}" }"#,
     }
-    /// Where the answer says which job it became. See `place`.
+    /// With `process`: selects the job ID in the response. See `selector`.
     JOB("job") {
-        shape: Table(PlaceKeys::ALL),
+        shape: Table(SelectorKeys::ALL),
         default: Described("required with `process`"),
         example: "{ body: $.id }",
     }
-    /// The stage at which the job is durable. A client that is told of a job before it, in any
-    /// scenario, is a broken promise.
-    DURABLE("durable") { shape: Text, default: Described("not judged"), example: "submitted" }
+    /// With `process`: the stage at which the job becomes durable. A scenario fails if the client
+    /// receives the job ID before this stage.
+    DURABLE("durable") { shape: Text, default: Described("not checked"), example: "submitted" }
 }
 
 fn read_submit<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Submit> {
-    let table = Table::read(cx, node, SubmitKeys::ALL, "`submit`")?;
+    let table = Table::read(cx, node, SubmitKeys::ALL, "`messages.submit`")?;
     if table.get(SubmitKeys::QUEUE).is_some() {
         let (key, node) = table.exactly_one(cx, &[SubmitKeys::PROCESS, SubmitKeys::QUEUE])?;
         let others = [
@@ -223,20 +220,20 @@ fn read_submit<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Submit> {
             SubmitKeys::JOB,
             SubmitKeys::DURABLE,
         ];
-        table.refuse(cx, &others, "a submission that a process takes");
-        return read_put(cx, &table, node, &table.what(key)).map(Submit::Put);
+        table.refuse(cx, &others, "a `submit` with `process`");
+        return read_put(cx, &table, node, &table.key_path(key)).map(Submit::Put);
     }
     read_request(cx, &table).map(Submit::Request)
 }
 
-/// `dependency/queue`, or a queue whose name is the only one.
+/// Reads a `submit` that sends directly to a queue.
 fn read_put<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
     node: &'n Node,
-    what: &str,
+    key_path: &str,
 ) -> Option<SubmitPut> {
-    let (dependency, queue) = read_queue(cx, node, what)?;
+    let (dependency, queue) = read_queue(cx, node, key_path)?;
     let is_table = cx.names.dependencies.get(dependency.as_str());
     let is_table =
         is_table.and_then(|names| names.protocol?.receiving()) == Some(Receiving::Claimed);
@@ -247,7 +244,7 @@ fn read_put<'n>(
     let placeholders = Placeholders::of_submit(&cx.names);
     let body = table
         .need(cx, SubmitKeys::BODY)
-        .and_then(|node| read_json(cx, node, &table.what(SubmitKeys::BODY), &placeholders));
+        .and_then(|node| read_json(cx, node, &table.key_path(SubmitKeys::BODY), &placeholders));
     Some(SubmitPut {
         dependency,
         queue,
@@ -260,7 +257,7 @@ fn read_request<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<SubmitReq
     let role = table
         .need_text(cx, SubmitKeys::PROCESS)
         .and_then(|(name, span)| {
-            cx.listening(span, name, "`submit`")?;
+            cx.listening(span, name, "`messages.submit`")?;
             Some(RoleName::new(name))
         });
     let request = table
@@ -270,28 +267,33 @@ fn read_request<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<SubmitReq
                 Ok(("*", _)) => Err(RouteFault::Method("*".to_owned())),
                 other => other,
             }
-            .map_err(|fault| {
+            .map_err(|error| {
                 let written = written.to_owned();
-                cx.report(span, Defect::Route { written, fault });
+                cx.report(span, Defect::Route { written, error });
             })
             .ok()?;
             Some((method.to_owned(), cx.template(span, path, &placeholders)?))
         });
     let headers = match table.get(SubmitKeys::HEADERS) {
         None => Some(BTreeMap::new()),
-        Some(node) => read_headers(cx, node, &table.what(SubmitKeys::HEADERS), &placeholders),
+        Some(node) => read_headers(
+            cx,
+            node,
+            &table.key_path(SubmitKeys::HEADERS),
+            &placeholders,
+        ),
     };
     let body = match table.get(SubmitKeys::BODY) {
         None => Some(serde_json::Value::Null),
-        Some(node) => read_json(cx, node, &table.what(SubmitKeys::BODY), &placeholders),
+        Some(node) => read_json(cx, node, &table.key_path(SubmitKeys::BODY), &placeholders),
     };
-    let what = table.what(SubmitKeys::JOB);
+    let key_path = table.key_path(SubmitKeys::JOB);
     let job = table
         .need(cx, SubmitKeys::JOB)
-        .and_then(|node| read_single_place(cx, node, &what, Holder::Answer));
+        .and_then(|node| read_single_place(cx, node, &key_path, Holder::Answer));
     let durable = match table.get(SubmitKeys::DURABLE) {
         None => Some(None),
-        Some(node) => read_stage_name(cx, node, &table.what(SubmitKeys::DURABLE)).map(Some),
+        Some(node) => read_stage_name(cx, node, &table.key_path(SubmitKeys::DURABLE)).map(Some),
     };
     let (method, path) = request?;
     Some(SubmitRequest {
@@ -311,19 +313,19 @@ fn read_headers<'n>(
     title: &str,
     placeholders: &Placeholders,
 ) -> Option<BTreeMap<String, Template>> {
-    let mut whole = true;
+    let mut is_valid = true;
     let mut headers = BTreeMap::new();
     for (name, key, value) in named(cx, node, title)? {
-        whole &= check_header(cx, key, name).is_some();
-        match template(cx, value, &format!("`{name}` in {title}"), placeholders) {
+        is_valid &= check_header(cx, key, name).is_some();
+        match template(cx, value, &child_path(title, name), placeholders) {
             Some(value) => _ = headers.insert(name.to_owned(), value),
-            None => whole = false,
+            None => is_valid = false,
         }
     }
-    whole.then_some(headers)
+    is_valid.then_some(headers)
 }
 
-/// A JSON value whose strings are templates.
+/// Reads a JSON value whose strings are templates.
 fn read_json<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -365,15 +367,15 @@ fn read_recognise<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
 ) -> Option<IndexMap<DependencyName, Recognise>> {
-    let mut whole = true;
+    let mut is_valid = true;
     let mut recognise = IndexMap::new();
-    for (name, key, node) in named(cx, node, "`recognise`")? {
+    for (name, key, node) in named(cx, node, "`messages.correlate`")? {
         let Some(names) = cx.dependency(key, name) else {
-            whole = false;
+            is_valid = false;
             continue;
         };
-        let title = format!("`recognise` for `{name}`");
-        // An unknown protocol is reported where the dependency stands.
+        let title = child_path("`messages.correlate`", name);
+        // An unknown protocol is reported when the dependency is read.
         let read = names
             .protocol
             .and_then(|protocol| match protocol.grammar().holder {
@@ -384,10 +386,10 @@ fn read_recognise<'n>(
             });
         match read {
             Some(read) => _ = recognise.insert(name.into(), read),
-            None => whole = false,
+            None => is_valid = false,
         }
     }
-    whole.then_some(recognise)
+    is_valid.then_some(recognise)
 }
 
 fn read_binds<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<Recognise> {
@@ -395,7 +397,7 @@ fn read_binds<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<R
         choice(cx, node.span, title.to_owned(), written, &["any-bind"])?;
         return Some(Recognise::AnyBind);
     }
-    let expected = "`any-bind` or a list like `[{ statement: …, bind: 1 }]`";
+    let expected = "`any-bind` or a list such as `[{ statement: …, bind: 1 }]`";
     read_list(cx, node, title, expected, read_bind).map(Recognise::Binds)
 }
 
@@ -409,7 +411,7 @@ fn read_values<'n>(
         choice(cx, node.span, title.to_owned(), written, &["any-value"])?;
         return Some(Recognise::AnyValue);
     }
-    let expected = "`any-value` or a list of places like `[{ body: $.id }]`";
+    let expected = "`any-value` or a list of selectors such as `[{ body: $.id }]`";
     read_list(cx, node, title, expected, |cx, node, title| {
         read_place(cx, node, title, holder)
     })
@@ -422,14 +424,14 @@ fn read_places<'n>(
     title: &str,
     holder: Holder,
 ) -> Option<Recognise> {
-    let expected = "a list of places like `[{ body: $.id }]`";
+    let expected = "a list of selectors such as `[{ body: $.id }]`";
     read_list(cx, node, title, expected, |cx, node, title| {
         read_place(cx, node, title, holder)
     })
     .map(Recognise::Places)
 }
 
-/// A segment that is to be recognised must be named by a route.
+/// Checks that each `path` selector names a segment that appears in a route.
 fn check_segments(
     cx: &mut Context<'_>,
     node: &Node,
@@ -462,12 +464,12 @@ fn check_segments(
 }
 
 fn read_kinds<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<IndexMap<String, MessageKind>> {
-    let entries = named_things(cx, node, "`kinds`", Noun::Kind, &[])?;
+    let entries = named_things(cx, node, "`messages.kinds`", Noun::Kind, &[])?;
     if entries.is_empty() {
         cx.report(
             node.anchor(),
             Defect::Empty {
-                what: "`kinds`".to_owned(),
+                key_path: "`messages.kinds`".to_owned(),
             },
         );
         return None;
@@ -480,21 +482,26 @@ fn read_kinds<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<IndexMap<Strin
 }
 
 keys! {
-    KindKeys: "kind", "What a message may carry";
+    KindKeys: "kind", "Message kinds";
 
-    /// The file with the content. It must exist.
+    /// The file that holds the content, relative to the manifest.
     CONTENT("content") { shape: Text, default: Required, example: "orders/plain.txt" }
-    /// Its media type.
+    /// The media type of the content.
     TYPE("type") { shape: Text, default: Required, example: "text/plain" }
-    /// The process that dies of it: a death that is announced, and must be real.
+    /// A process that this content is expected to crash. The crash must actually happen.
     KILLS("kills") { shape: Text, default: Described("none"), example: "worker" }
 }
 
 fn read_kind<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<MessageKind> {
-    let table = Table::read(cx, node, KindKeys::ALL, format!("kind `{name}`"))?;
-    let what = table.what(KindKeys::CONTENT);
+    let table = Table::read(
+        cx,
+        node,
+        KindKeys::ALL,
+        child_path("`messages.kinds`", name),
+    )?;
+    let key_path = table.key_path(KindKeys::CONTENT);
     let content = table.need(cx, KindKeys::CONTENT).and_then(|node| {
-        let written = text(cx, node, &what)?;
+        let written = text(cx, node, &key_path)?;
         let path = cx.root.join(written);
         if !path.is_file() {
             cx.report(node.span, Defect::NoFile { path });

@@ -1,58 +1,57 @@
-//! Reading `operator` and `observations`: what can be done and read from outside.
+//! Reads `operator` and `observations`: the commands and lookups that scenarios run against the
+//! system.
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::RoleName;
 
 use super::command::{Command, CommandKeys, read_command};
-use super::totals::{Claim, ClaimKeys, read_claim};
+use super::totals::{Claim, QueryKeys, read_claim};
 use crate::error::problem::Defect;
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::named_things;
+use crate::reader::value::{child_path, named_things};
 use crate::values::json_path::PathStep;
 use crate::values::noun::Noun;
 use crate::values::route::{RouteFault, split_request};
 use crate::values::template::Template;
 use crate::yaml::node::Node;
 
-/// The role under which operator commands appear: stages may be bound to it.
+/// The role name of operator commands. A stage can use it as its `process`.
 pub const OPERATOR: &str = ObservationKeys::OPERATOR;
 
-/// What an operator can do.
+/// A command that an operator can run.
 #[derive(Clone, Debug)]
 pub struct OperatorCommand {
-    /// The command; may name `${message.job}` and `${argument}`.
+    /// The command, which can use `${message.job}` and `${argument}`.
     pub command: Command,
 }
 
-/// What can be read about one message.
+/// A way to look up a value for one message.
 #[derive(Clone, Debug)]
 pub enum Observation {
-    /// One value by query; `$1` is the job id.
+    /// An SQL query that takes the job ID as `$1` and returns one value.
     Query {
-        /// The query.
         claim: Claim,
-        /// Whether the value is base64 of the real one.
+        /// Whether the value must be decoded from base64.
         base64: bool,
     },
-    /// A member of the JSON that an operator command prints.
+    /// A value in the JSON output of an operator command.
     Operator {
-        /// The command's name.
+        /// The name of the operator command.
         command: String,
-        /// Where in its output.
+        /// The JSON path of the value.
         path: Vec<PathStep>,
-        /// Whether the value is base64 of the real one.
+        /// Whether the value must be decoded from base64.
         base64: bool,
     },
-    /// A member of the JSON that a process answers.
+    /// A value in a process's JSON response to a GET request.
     Request {
-        /// The process that is asked.
         role: RoleName,
-        /// GET this path.
+        /// The request path.
         path: Template,
-        /// Where in its answer.
+        /// The JSON path of the value.
         json: Vec<PathStep>,
     },
 }
@@ -66,12 +65,7 @@ pub(crate) fn read_operator<'n>(
     let commands: Vec<_> = entries
         .into_iter()
         .map(|(name, node)| {
-            let table = Table::read(
-                cx,
-                node,
-                CommandKeys::ALL,
-                format!("operator command `{name}`"),
-            )?;
+            let table = Table::read(cx, node, CommandKeys::ALL, child_path("`operator`", name))?;
             let command = read_command(cx, &table, &placeholders)?;
             Some((name.to_owned(), OperatorCommand { command }))
         })
@@ -92,35 +86,35 @@ pub(crate) fn read_observations<'n>(
 }
 
 keys! {
-    ObservationKeys: "observation", "What can be read about one message";
+    ObservationKeys: "observation", "Observations";
 
-    /// With `query`: the database.
-    DEPENDENCY(ClaimKeys::DEPENDENCY) {
+    /// With `query`: the database to query.
+    DEPENDENCY(QueryKeys::DEPENDENCY) {
         shape: Text,
         default: Described("required with `query`"),
         example: "database",
     }
-    /// One value by query; `$1` is the job id.
-    QUERY(ClaimKeys::QUERY) {
+    /// An SQL query that returns one value. `$1` is the job ID.
+    QUERY(QueryKeys::QUERY) {
         shape: Text,
         default: Unset,
         example: "select state from orders where id = $1::uuid",
     }
-    /// An operator command that prints JSON.
+    /// The name of an operator command that prints JSON.
     OPERATOR("operator") { shape: Text, default: Unset, example: "show" }
-    /// With `operator`: where in its output.
+    /// With `operator`: the JSON path of the value in the command's output.
     PATH("path") { shape: Text, default: Described("required with `operator`"), example: "$.label" }
-    /// With `query` and `operator`: whether the value is base64 of the real one.
+    /// With `query` or `operator`: decodes the value from base64.
     BASE64("base64") { shape: Flag, default: Literal("false"), example: "true" }
-    /// A process that is asked; it listens.
+    /// A listening process that returns the value over HTTP.
     PROCESS("process") { shape: Text, default: Unset, example: "api" }
-    /// With `process`: GET this path, a template.
+    /// With `process`: the path to request with GET. It can contain placeholders.
     REQUEST("request") {
         shape: Text,
         default: Described("required with `process`"),
         example: "/orders/${message.job}",
     }
-    /// With `process`: where in its answer.
+    /// With `process`: the JSON path of the value in the response.
     JSON("json") { shape: Text, default: Described("required with `process`"), example: "$.state" }
 }
 
@@ -129,7 +123,7 @@ fn read_observation<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opt
         cx,
         node,
         ObservationKeys::ALL,
-        format!("observation `{name}`"),
+        child_path("`observations`", name),
     )?;
     let (key, _) = table.exactly_one(
         cx,
@@ -141,11 +135,15 @@ fn read_observation<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opt
     )?;
     match key {
         ObservationKeys::QUERY => {
-            table.refuse(cx, &[ObservationKeys::PATH], "an observation by `operator`");
+            table.refuse(
+                cx,
+                &[ObservationKeys::PATH],
+                "an observation with `operator`",
+            );
             table.refuse(
                 cx,
                 &[ObservationKeys::REQUEST, ObservationKeys::JSON],
-                "an observation by `process`",
+                "an observation with `process`",
             );
             let claim = read_claim(cx, &table, (1, 1));
             let base64 = table.flag(cx, ObservationKeys::BASE64);
@@ -158,12 +156,12 @@ fn read_observation<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opt
             table.refuse(
                 cx,
                 &[ObservationKeys::DEPENDENCY],
-                "an observation by `query`",
+                "an observation with `query`",
             );
             table.refuse(
                 cx,
                 &[ObservationKeys::REQUEST, ObservationKeys::JSON],
-                "an observation by `process`",
+                "an observation with `process`",
             );
             let command =
                 table
@@ -185,12 +183,12 @@ fn read_observation<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opt
             table.refuse(
                 cx,
                 &[ObservationKeys::DEPENDENCY],
-                "an observation by `query`",
+                "an observation with `query`",
             );
             table.refuse(
                 cx,
                 &[ObservationKeys::PATH, ObservationKeys::BASE64],
-                "an observation by `operator`",
+                "an observation with `operator`",
             );
             read_request_observation(cx, &table)
         }
@@ -213,17 +211,17 @@ fn read_request_observation<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Opti
                 None => match split_request(written) {
                     Ok(("GET", path)) => Ok(path),
                     Ok((method, _)) => Err(RouteFault::NotGet(method.to_owned())),
-                    Err(fault) => Err(fault),
+                    Err(error) => Err(error),
                 },
             };
             match path {
                 Ok(path) => cx.template(span, path, &Placeholders::of_observation()),
-                Err(fault) => {
+                Err(error) => {
                     cx.report(
                         span,
                         Defect::Route {
                             written: written.to_owned(),
-                            fault,
+                            error,
                         },
                     );
                     None

@@ -1,5 +1,4 @@
-//! Which calls are meant: reading patterns, checking them against the protocol of their
-//! dependency, and saying them in words.
+//! Reads the patterns that select calls, and validates them against the dependency's protocol.
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::sql::Sql;
@@ -16,61 +15,62 @@ use crate::values::noun::Noun;
 use crate::values::route::{check_path_pattern, split_request};
 use crate::yaml::node::Node;
 
-/// Which calls are meant.
+/// A pattern that selects calls to one dependency.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pattern {
-    /// PostgreSQL: a round trip that executes a statement containing this text
-    /// (names as the server resolves them, not in a literal).
+    /// PostgreSQL: a round trip that runs a statement containing this text. Identifiers are
+    /// compared as the server resolves them, and string literals are not searched.
     Statement(Sql),
-    /// PostgreSQL: a transaction with such a statement. *Before*: ahead of its COMMIT
-    /// (or of the statement itself outside a block); *after*: once it is durable.
+    /// PostgreSQL: a transaction with a statement containing this text.
+    ///
+    /// The `before` side is just before the COMMIT, or before the statement in autocommit mode. The
+    /// `after` side is once the transaction is durable.
     Transaction(Sql),
-    /// SQS: this action, optionally on this queue of the manifest.
+    /// SQS or AMQP: an action, optionally limited to one queue.
     Action {
-        /// `SendMessage`; also matches its batch form.
+        /// The action name. `SendMessage` also matches `SendMessageBatch`.
         action: String,
         /// The queue's name in the manifest.
         queue: Option<String>,
     },
-    /// HTTP: method and path, as in [`Route`].
+    /// HTTP: a method and a path pattern.
     Request {
-        /// The method, or `*`.
+        /// The method, or `*` for any method.
         method: String,
-        /// The path pattern.
         path: String,
     },
-    /// Redis: this command, optionally on such a key; also as a part of a transaction.
+    /// Redis: a command, optionally limited to matching keys. It also matches inside a transaction.
     Command {
-        /// In upper case: `LPUSH`.
+        /// The command name in uppercase.
         command: String,
         key: Option<KeyPattern>,
     },
-    /// PostgreSQL: something became of a row in a table that is a queue, whatever statement,
-    /// function or trigger did it.
+    /// PostgreSQL: a change to a row of a table queue, whether made by a statement, a function or a
+    /// trigger.
     Row {
         change: RowChange,
         /// The queue's name in the manifest.
         queue: String,
-        /// A column, and what it has to read then.
+        /// A column and the value that it must have after the change.
         becomes: Option<(String, String)>,
     },
 }
 
-/// What becomes of a row.
+/// A state change of a row in a table queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RowChange {
-    /// It came.
+    /// The row joined the queue.
     Added,
-    /// Somebody has it in hand.
+    /// A worker claimed the row.
     Claimed,
-    /// It waits again.
+    /// The row is waiting again.
     Released,
-    /// It belongs to its queue no more.
+    /// The row left the queue.
     Finished,
 }
 
 impl RowChange {
-    /// How a manifest writes them.
+    /// The allowed values of the `row` key.
     pub(crate) const KEYS: &[&str] = &["added", "claimed", "released", "finished"];
 
     const ALL: [Self; 4] = [Self::Added, Self::Claimed, Self::Released, Self::Finished];
@@ -79,7 +79,7 @@ impl RowChange {
         Self::ALL.into_iter().find(|change| change.key() == key)
     }
 
-    /// How a manifest writes it.
+    /// Returns the value of the `row` key for this change.
     pub fn key(self) -> &'static str {
         match self {
             Self::Added => "added",
@@ -99,7 +99,7 @@ const PATTERNS: &[&str] = &[
     CallKeys::COMMAND,
 ];
 
-/// Calls on one wire.
+/// A pattern together with the dependency that it applies to.
 pub(crate) struct Calls {
     pub(crate) dependency: DependencyName,
     pub(crate) protocol: &'static dyn Protocol,
@@ -107,45 +107,44 @@ pub(crate) struct Calls {
 }
 
 keys! {
-    CallKeys: "call", "Which calls are meant";
+    CallKeys: "call", "Call patterns";
 
-    /// The wire.
+    /// The dependency that receives the call.
     DEPENDENCY("dependency") { shape: Text, default: Required, example: "database" }
-    /// postgres: a round trip that executes a statement with this text.
+    /// PostgreSQL: matches a statement that contains this text.
     STATEMENT("statement") { shape: Text, default: Unset, example: "from outbox" }
-    /// postgres: a transaction with such a statement. Before: ahead of its COMMIT. After: once it
-    /// is durable.
+    /// PostgreSQL: matches a transaction with a statement that contains this text. `before` means
+    /// just before its COMMIT, and `after` means once it is durable.
     TRANSACTION("transaction") { shape: Text, default: Unset, example: "insert into orders" }
-    /// postgres, only `after`: something became of a row in a table that is a queue: `added`,
-    /// `claimed`, `released` or `finished`.
+    /// PostgreSQL: matches when a row of a table queue is `added`, `claimed`, `released` or
+    /// `finished`. It cannot be used with `before`.
     ROW("row") { shape: Words(RowChange::KEYS), default: Unset, example: "finished" }
-    /// With `row`: what a column of the row reads then.
+    /// With `row`: a `COLUMN = VALUE` condition that the row must meet after the change.
     BECOMES("becomes") {
         shape: Text,
-        default: Described("anything"),
+        default: Described("any value"),
         example: "status = succeeded",
     }
-    /// sqs: an action; `SendMessage` also stands for its batch form. amqp: a method, such as
-    /// `basic.publish`, `basic.deliver` or `basic.ack`, by itself or in a transaction.
+    /// SQS: matches an action, including its batch form. AMQP: matches a method such as
+    /// `basic.publish`, `basic.deliver` or `basic.ack`, also inside a transaction.
     ACTION("action") { shape: Text, default: Unset, example: "DeleteMessage" }
-    /// With `action`: only on this queue. With `row`: the queue.
+    /// With `action` or `row`: matches only this queue.
     QUEUE("queue") {
         shape: Text,
-        default: Described("any queue; with `row` the only one"),
+        default: Described("any queue; `row` requires it if there are several"),
         example: "orders",
     }
-    /// http: a method and a path.
+    /// HTTP: matches a method and a path.
     REQUEST("request") { shape: Text, default: Unset, example: "POST /parcels" }
-    /// redis: a command, by itself or in a transaction. After: it did something; an answer that
-    /// says that nothing was done (`SETNX` 0, `LPOP` of nothing) is no passage.
+    /// Redis: matches a command, also inside a transaction. With `after`, the command must have had
+    /// an effect, so `SETNX` returning 0 or `LPOP` on an empty list does not match.
     COMMAND("command") { shape: AnyOf(&[Text, List(&Scalar)]), default: Unset, example: "LPUSH" }
-    /// With `command`: only on this key. `*` stands for any text, `{job}` and `{message}` for the
-    /// id.
+    /// With `command`: matches only this Redis key. `*` matches any text, and `{job}` or
+    /// `{message}` matches the ID.
     KEY("key") { shape: Text, default: Described("any key"), example: "result:{job}" }
 }
 
-/// The keys `dependency` and one of `statement`, `transaction`, `action` (with `queue`),
-/// `request` and `command` (with `key`).
+/// Reads `dependency` and exactly one of the pattern keys, with its modifiers.
 pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Calls> {
     let dependency = table
         .need_text(cx, CallKeys::DEPENDENCY)
@@ -177,21 +176,21 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
     refuse_strays(cx, table, key);
     let pattern = match key {
         CallKeys::COMMAND => {
-            let written = text(cx, node, &table.what(key))?;
+            let written = text(cx, node, &table.key_path(key))?;
             let command = written.to_ascii_uppercase();
             cx.one_of(node.span, Noun::Command, &command, &redis::known())?;
             let key = match table.get(CallKeys::KEY) {
                 None => None,
-                Some(node) => Some(read_key(cx, node, &table.what(CallKeys::KEY))?),
+                Some(node) => Some(read_key(cx, node, &table.key_path(CallKeys::KEY))?),
             };
             Pattern::Command { command, key }
         }
         CallKeys::ROW => read_row(cx, node, table, &names.queues)?,
-        CallKeys::STATEMENT => Pattern::Statement(read_sql(cx, node, table)?),
-        CallKeys::TRANSACTION => Pattern::Transaction(read_sql(cx, node, table)?),
+        CallKeys::STATEMENT => Pattern::Statement(read_sql(cx, node, &table.key_path(key))?),
+        CallKeys::TRANSACTION => Pattern::Transaction(read_sql(cx, node, &table.key_path(key))?),
         CallKeys::ACTION => {
-            let what = table.what(key);
-            let action = text(cx, node, &what).and_then(|action| {
+            let key_path = table.key_path(key);
+            let action = text(cx, node, &key_path).and_then(|action| {
                 cx.one_of(
                     node.span,
                     protocol.grammar().action,
@@ -213,8 +212,8 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
             }
         }
         _ => {
-            let what = table.what(key);
-            let written = text(cx, node, &what)?;
+            let key_path = table.key_path(key);
+            let written = text(cx, node, &key_path)?;
             let (method, path) = read_request_pattern(cx, node, written)?;
             Pattern::Request { method, path }
         }
@@ -226,7 +225,7 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
     })
 }
 
-/// Reports the keys that belong to another kind of pattern than this one.
+/// Reports the modifier keys that do not apply to this kind of pattern.
 fn refuse_strays<'n>(cx: &mut Context<'n>, table: &Table<'n>, key: &str) {
     if !matches!(key, CallKeys::ACTION | CallKeys::ROW) {
         table.refuse(cx, &[CallKeys::QUEUE], "an `action` or a `row`");
@@ -239,16 +238,16 @@ fn refuse_strays<'n>(cx: &mut Context<'n>, table: &Table<'n>, key: &str) {
     }
 }
 
-/// What becomes of a row, of which queue, and what a column of it has to read then.
+/// Reads `row`, `queue` and `becomes`.
 fn read_row<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
     table: &Table<'n>,
     queues: &[&str],
 ) -> Option<Pattern> {
-    let what = table.what(CallKeys::ROW);
-    let written = text(cx, node, &what)?;
-    let written = choice(cx, node.span, what, written, RowChange::KEYS)?;
+    let key_path = table.key_path(CallKeys::ROW);
+    let written = text(cx, node, &key_path)?;
+    let written = choice(cx, node.span, key_path, written, RowChange::KEYS)?;
     let change = RowChange::named(written)?;
     let queue = match table.text(cx, CallKeys::QUEUE)? {
         Some((queue, span)) => {
@@ -277,12 +276,12 @@ fn read_row<'n>(
     })
 }
 
-/// A part of a statement.
-pub(crate) fn read_sql<'n>(cx: &mut Context<'n>, node: &'n Node, table: &Table<'n>) -> Option<Sql> {
-    text(cx, node, &table.what(CallKeys::STATEMENT)).map(Sql::from)
+/// Reads a fragment of an SQL statement.
+pub(crate) fn read_sql<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<Sql> {
+    text(cx, node, key_path).map(Sql::from)
 }
 
-/// `METHOD /path/pattern`.
+/// Parses `METHOD /path/pattern`.
 pub(crate) fn read_request_pattern(
     cx: &mut Context<'_>,
     node: &Node,
@@ -294,16 +293,16 @@ pub(crate) fn read_request_pattern(
     });
     match read {
         Ok(request) => Some(request),
-        Err(fault) => {
+        Err(error) => {
             let written = written.to_owned();
-            cx.report(node.span, Defect::Route { written, fault });
+            cx.report(node.span, Defect::Route { written, error });
             None
         }
     }
 }
 
 impl Pattern {
-    /// Whether its calls take messages from a queue.
+    /// Returns whether the matching calls receive messages from a queue.
     pub fn is_receive(&self) -> bool {
         match self {
             Self::Action { action, .. } => protocol::movement(action) == Some(Movement::Receive),
@@ -312,7 +311,7 @@ impl Pattern {
         }
     }
 
-    /// The calls as a person names their shape: `insert into jobs`, `SendMessage jobs`.
+    /// Formats the pattern in step syntax, such as `insert into jobs` or `SendMessage jobs`.
     pub fn written(&self) -> String {
         let with = |first: &str, rest: Option<String>| match rest {
             Some(rest) => format!("{first} {rest}"),
@@ -328,7 +327,7 @@ impl Pattern {
         }
     }
 
-    /// The calls in words: ``a transaction with `insert into jobs` ``.
+    /// Describes the pattern in prose, such as ``a transaction with `insert into jobs` ``.
     pub fn describe(&self) -> String {
         match self {
             Self::Statement(text) => format!("a statement with `{}`", text.to_lowercase()),

@@ -1,4 +1,4 @@
-//! Reading where an id stands in a call.
+//! Reads selectors, which locate an ID or a captured value in a call.
 
 use rehearsal_core::sql::Sql;
 
@@ -7,69 +7,71 @@ use crate::error::problem::Defect;
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::value::{choice, number, text, wrong_type};
+use crate::reader::value::{choice, item_path, number, text, wrong_type};
 use crate::values::key_pattern::KeyPattern;
 use crate::values::pipeline::{Pipeline, PipelineFault, split_pipeline};
 use crate::values::place::{Holder, Place};
 use crate::yaml::node::{Node, Value};
 use crate::yaml::source::Span;
 
-/// Where a captured value stands.
+/// The source of a captured value.
 #[derive(Clone, Debug)]
 pub enum CapturePlace {
-    /// A bind value of the first statement that contains this text.
+    /// A bind value of the first matching statement.
     Bind(BindPlace),
-    /// A column of the rows that a statement returns, or of a row of a queue.
+    /// A column of a returned row or of a table queue's row.
     Column(String),
-    /// A place in an HTTP request or a queue message.
+    /// A part of an HTTP request or a queue message.
     Place(Place),
 }
 
-/// A bind value that names a job.
+/// Selects one bind value of an SQL statement.
 #[derive(Clone, Debug)]
 pub struct BindPlace {
-    /// The statement, see [`Pattern::Statement`].
+    /// Text that the statement must contain.
     pub statement: Sql,
-    /// The position, from 1.
+    /// The one-based position of the bind value.
     pub position: usize,
 }
 
-/// The keys of a place.
+/// The keys that choose the kind of selector.
 const PLACES: &[&str] = &[
-    PlaceKeys::BODY,
-    PlaceKeys::HEADER,
-    PlaceKeys::ATTRIBUTE,
-    PlaceKeys::PATH,
-    PlaceKeys::KEY,
+    SelectorKeys::BODY,
+    SelectorKeys::HEADER,
+    SelectorKeys::ATTRIBUTE,
+    SelectorKeys::PATH,
+    SelectorKeys::KEY,
 ];
 
 keys! {
-    PlaceKeys: "place", "Where an id stands in a call";
+    SelectorKeys: "selector", "ID selectors";
 
-    /// A JSON path in the body, and decoders.
+    /// A JSON path in the body, optionally followed by decoders.
     BODY("body") { shape: Text, default: Unset, example: "$.Message | json | $.id" }
-    /// A header, in any case, and decoders.
+    /// An HTTP header name (case-insensitive), optionally followed by decoders.
     HEADER("header") { shape: Text, default: Unset, example: "X-Order" }
-    /// An attribute of a queue message (also its `MessageGroupId`), and decoders.
+    /// A message attribute name, optionally followed by decoders. This also covers `MessageGroupId`
+    /// in SQS, and headers and properties such as `message_id` in AMQP.
     ATTRIBUTE("attribute") { shape: Text, default: Unset, example: "order" }
-    /// `message` or `job`: the segment that a route names `{message}` or `{job}`.
+    /// Either `message` or `job`. It selects the path segment that the route marks as `{message}`
+    /// or `{job}`.
     PATH("path") { shape: Text, default: Unset, example: "message" }
-    /// redis: a key with `{job}` or `{message}` where the id stands.
+    /// A Redis key pattern with `{job}` or `{message}` at the position of the ID.
     KEY("key") { shape: Text, default: Unset, example: "rq:job:{job}" }
 }
 
-/// `{ body: $.id }`, `{ header: X-Id }`, `{ attribute: id }` or `{ path: message }`.
+/// Reads a selector such as `{ body: $.id }` or `{ header: X-Id }`.
 pub(crate) fn read_place<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
     title: &str,
     holder: Holder,
 ) -> Option<Place> {
-    let table = Table::read(cx, node, PlaceKeys::ALL, title)?;
+    let table = Table::read(cx, node, SelectorKeys::ALL, title)?;
     read_place_of(cx, &table, holder)
 }
 
-/// A place that holds one value.
+/// Reads a selector that must match a single value.
 pub(crate) fn read_single_place<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -83,8 +85,8 @@ pub(crate) fn read_single_place<'n>(
         return Some(place);
     };
     if pipeline.finds_several() {
-        let (what, written) = (title.to_owned(), pipeline.to_string());
-        cx.report(node.anchor(), Defect::SeveralValues { what, written });
+        let (key_path, written) = (title.to_owned(), pipeline.to_string());
+        cx.report(node.anchor(), Defect::SeveralValues { key_path, written });
         return None;
     }
     Some(place)
@@ -93,55 +95,62 @@ pub(crate) fn read_single_place<'n>(
 fn read_place_of<'n>(cx: &mut Context<'n>, table: &Table<'n>, holder: Holder) -> Option<Place> {
     let (key, node) = table.exactly_one(cx, PLACES)?;
     if !has_place(holder, key) {
-        let (what, holder) = (table.title.clone(), holder.name());
-        cx.report(node.anchor(), Defect::PlaceDoesNotFit { what, key, holder });
+        let (key_path, holder) = (table.title.clone(), holder.name());
+        cx.report(
+            node.anchor(),
+            Defect::PlaceDoesNotFit {
+                key_path,
+                key,
+                holder,
+            },
+        );
         return None;
     }
-    let what = table.what(key);
-    if key == PlaceKeys::KEY {
-        let pattern = read_key(cx, node, &what)?;
+    let key_path = table.key_path(key);
+    if key == SelectorKeys::KEY {
+        let pattern = read_key(cx, node, &key_path)?;
         if !pattern.has_id() {
-            let (written, part) = (pattern.to_string(), "no id".to_owned());
-            cx.report(node.span, Defect::KeyPattern { written, part });
+            let written = pattern.to_string();
+            cx.report(node.span, Defect::KeyWithoutId { written });
             return None;
         }
         return Some(Place::Key(pattern));
     }
-    let written = text(cx, node, &what)?;
+    let written = text(cx, node, &key_path)?;
     match key {
-        PlaceKeys::BODY => read_body(cx, node.span, written).map(Place::Body),
-        PlaceKeys::HEADER => {
+        SelectorKeys::BODY => read_body(cx, node.span, written).map(Place::Body),
+        SelectorKeys::HEADER => {
             let (name, pipeline) = read_named(cx, node.span, written)?;
             check_header(cx, node.span, name)?;
             Some(Place::Header(name.to_ascii_lowercase(), pipeline))
         }
-        PlaceKeys::ATTRIBUTE => {
+        SelectorKeys::ATTRIBUTE => {
             let (name, pipeline) = read_named(cx, node.span, written)?;
             Some(Place::Attribute(name.to_owned(), pipeline))
         }
-        _ => choice(cx, node.span, what, written, &["message", "job"])
+        _ => choice(cx, node.span, key_path, written, &["message", "job"])
             .map(|segment| Place::Path(segment.to_owned())),
     }
 }
 
-/// `$.id`, or with decoders `$.Message | json | $.id`.
+/// Parses a JSON path with optional decoders, such as `$.Message | json | $.id`.
 fn read_body(cx: &mut Context<'_>, span: Span, written: &str) -> Option<Pipeline> {
     let parts = match split_pipeline(written) {
         Ok(parts) => parts,
-        Err(fault) => return refuse_pipeline(cx, span, written, fault),
+        Err(error) => return refuse_pipeline(cx, span, written, error),
     };
     match (Pipeline::parse(&parts), parts.as_slice()) {
         (Ok(pipeline), _) => Some(pipeline),
-        (Err(PipelineFault::JsonPath { fault, .. }), [_]) => {
+        (Err(PipelineFault::JsonPath { error, .. }), [_]) => {
             let written = written.to_owned();
-            cx.report(span, Defect::JsonPath { written, fault });
+            cx.report(span, Defect::JsonPath { written, error });
             None
         }
-        (Err(fault), _) => refuse_pipeline(cx, span, written, fault),
+        (Err(error), _) => refuse_pipeline(cx, span, written, error),
     }
 }
 
-/// A name, and perhaps decoders: `job | base64 | json | $.id`.
+/// Parses a name with optional decoders, such as `job | base64 | json | $.id`.
 fn read_named<'t>(
     cx: &mut Context<'_>,
     span: Span,
@@ -151,7 +160,7 @@ fn read_named<'t>(
         .and_then(|parts| Ok((parts[0], Pipeline::parse_tail(&parts[1..])?)));
     match read {
         Ok(read) => Some(read),
-        Err(fault) => refuse_pipeline(cx, span, written, fault),
+        Err(error) => refuse_pipeline(cx, span, written, error),
     }
 }
 
@@ -159,14 +168,14 @@ fn refuse_pipeline<T>(
     cx: &mut Context<'_>,
     span: Span,
     written: &str,
-    fault: PipelineFault,
+    error: PipelineFault,
 ) -> Option<T> {
     let written = written.to_owned();
-    cx.report(span, Defect::Pipeline { written, fault });
+    cx.report(span, Defect::Pipeline { written, error });
     None
 }
 
-/// Reports a header's name that HTTP does not allow.
+/// Checks that `name` is a valid HTTP header name.
 pub(crate) fn check_header(cx: &mut Context<'_>, span: Span, name: &str) -> Option<()> {
     let token = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c);
     if !name.is_empty() && name.chars().all(token) {
@@ -182,15 +191,15 @@ pub(crate) fn check_header(cx: &mut Context<'_>, span: Span, name: &str) -> Opti
 }
 
 keys! {
-    BindKeys: "bind", "A bind value";
+    BindKeys: "bind", "SQL bind values";
 
-    /// A text of the statement, as under `call`.
+    /// Text that the SQL statement must contain.
     STATEMENT("statement") { shape: Text, default: Required, example: "insert into parcels" }
-    /// The position of the value, from 1: `2` is `$2`.
+    /// The position of the bind value. For example, `2` selects `$2`.
     BIND("bind") { shape: Integer, default: Required, example: "2" }
 }
 
-/// `{ statement: …, bind: 2 }`.
+/// Reads `{ statement: …, bind: 2 }`.
 pub(crate) fn read_bind<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -203,12 +212,12 @@ pub(crate) fn read_bind<'n>(
 fn read_bind_of<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<BindPlace> {
     let statement = table
         .need(cx, BindKeys::STATEMENT)
-        .and_then(|node| read_sql(cx, node, table));
-    let what = table.what(BindKeys::BIND);
-    // PostgreSQL counts parameters in sixteen bits.
+        .and_then(|node| read_sql(cx, node, &table.key_path(BindKeys::STATEMENT)));
+    let key_path = table.key_path(BindKeys::BIND);
+    // PostgreSQL stores the parameter count in 16 bits.
     let position = table
         .need(cx, BindKeys::BIND)
-        .and_then(|node| number(cx, node, what, (1, 65_535)));
+        .and_then(|node| number(cx, node, key_path, (1, 65_535)));
     Some(BindPlace {
         statement: statement?,
         position: usize::try_from(position?).ok()?,
@@ -216,28 +225,29 @@ fn read_bind_of<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<BindPlace
 }
 
 keys! {
-    CaptureKeys: "capture", "A value taken from a call";
+    CaptureKeys: "capture", "Captured values";
 
-    /// See `bind`: the first statement with this text.
+    /// With `bind`: text that the SQL statement must contain. The first matching statement is used.
     STATEMENT(BindKeys::STATEMENT) { shape: Text, default: Unset, example: "insert into refused" }
-    /// See `bind`.
+    /// With `statement`: the position of the bind value to capture.
     BIND(BindKeys::BIND) { shape: Integer, default: Unset, example: "2" }
-    /// `after` a `transaction`: a column of what its statement returns; each row is a passage, so
-    /// let it return the id too. After a `row` (but not `released`): a column of that row.
+    /// The column to capture. After a `transaction`, it comes from the rows that the statement
+    /// returns. Each row counts as one stage hit, so return the job ID too. After a `row` change
+    /// other than `released`, it comes from the changed row.
     COLUMN("column") { shape: Text, default: Unset, example: "status" }
-    /// See `place`.
-    BODY(PlaceKeys::BODY) { shape: Text, default: Unset, example: "$.label" }
-    /// See `place`.
-    HEADER(PlaceKeys::HEADER) { shape: Text, default: Unset, example: "X-Label" }
-    /// See `place`.
-    ATTRIBUTE(PlaceKeys::ATTRIBUTE) { shape: Text, default: Unset, example: "label" }
-    /// See `place`.
-    PATH(PlaceKeys::PATH) { shape: Text, default: Unset, example: "job" }
-    /// See `place`.
-    KEY(PlaceKeys::KEY) { shape: Text, default: Unset, example: "job:{job}" }
+    /// A JSON path in the body. See `selector`.
+    BODY(SelectorKeys::BODY) { shape: Text, default: Unset, example: "$.label" }
+    /// An HTTP header name. See `selector`.
+    HEADER(SelectorKeys::HEADER) { shape: Text, default: Unset, example: "X-Label" }
+    /// A message attribute name. See `selector`.
+    ATTRIBUTE(SelectorKeys::ATTRIBUTE) { shape: Text, default: Unset, example: "label" }
+    /// A path segment, either `message` or `job`. See `selector`.
+    PATH(SelectorKeys::PATH) { shape: Text, default: Unset, example: "job" }
+    /// A Redis key pattern. See `selector`.
+    KEY(SelectorKeys::KEY) { shape: Text, default: Unset, example: "job:{job}" }
 }
 
-/// A captured value: a bind value for PostgreSQL, a place elsewhere.
+/// Reads a capture: a column or bind value for PostgreSQL, or a selector for other protocols.
 pub(crate) fn read_capture<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -251,15 +261,15 @@ pub(crate) fn read_capture<'n>(
             table.refuse(
                 cx,
                 &[CaptureKeys::COLUMN],
-                "a stage `after` a `transaction` or a `row`",
+                "an `after` stage with `transaction` or `row`",
             );
         }
         table.refuse(
             cx,
             &[CaptureKeys::STATEMENT, CaptureKeys::BIND],
-            "a value without `column`",
+            "a capture without `column`",
         );
-        table.refuse(cx, PLACES, "a value without `column`");
+        table.refuse(cx, PLACES, "a capture without `column`");
         return Some(CapturePlace::Column(column.to_owned()));
     }
     let binds = table
@@ -276,7 +286,7 @@ pub(crate) fn read_capture<'n>(
                     &[CaptureKeys::STATEMENT, CaptureKeys::BIND]
                 },
                 if holder.is_none() {
-                    "a call over HTTP or a queue"
+                    "an HTTP or queue call"
                 } else {
                     "a database call"
                 },
@@ -286,7 +296,7 @@ pub(crate) fn read_capture<'n>(
         (_, Some(_), Some(holder)) => read_place_of(cx, &table, holder).map(CapturePlace::Place),
         (_, None, None) => read_bind_of(cx, &table).map(CapturePlace::Bind),
         (_, Some(_), None) => {
-            table.refuse(cx, PLACES, "a call over HTTP or a queue");
+            table.refuse(cx, PLACES, "an HTTP or queue call");
             None
         }
         (Some(_), None, Some(_)) => {
@@ -311,7 +321,7 @@ pub(crate) fn read_capture<'n>(
     }
 }
 
-/// A list of places.
+/// Reads a non-empty list of selectors.
 pub(crate) fn read_list<'n, T>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -326,7 +336,7 @@ pub(crate) fn read_list<'n, T>(
         cx.report(
             node.span,
             Defect::Empty {
-                what: title.to_owned(),
+                key_path: title.to_owned(),
             },
         );
         return None;
@@ -334,24 +344,31 @@ pub(crate) fn read_list<'n, T>(
     let items: Vec<_> = items
         .iter()
         .enumerate()
-        .map(|(index, item)| read(cx, item, &format!("place {} of {title}", index + 1)))
+        .map(|(index, item)| read(cx, item, &item_path(title, index)))
         .collect();
     items.into_iter().collect()
 }
 
-/// Returns whether a holder has the place that a key names.
+/// Returns whether the selector `key` can be used with this kind of content.
 fn has_place(holder: Holder, key: &str) -> bool {
     match holder {
-        Holder::Request => !matches!(key, PlaceKeys::ATTRIBUTE | PlaceKeys::KEY),
-        Holder::Answer => matches!(key, PlaceKeys::BODY | PlaceKeys::HEADER),
-        Holder::QueueMessage => matches!(key, PlaceKeys::BODY | PlaceKeys::ATTRIBUTE),
-        Holder::Command => matches!(key, PlaceKeys::BODY | PlaceKeys::ATTRIBUTE | PlaceKeys::KEY),
+        Holder::Request => !matches!(key, SelectorKeys::ATTRIBUTE | SelectorKeys::KEY),
+        Holder::Answer => matches!(key, SelectorKeys::BODY | SelectorKeys::HEADER),
+        Holder::QueueMessage => matches!(key, SelectorKeys::BODY | SelectorKeys::ATTRIBUTE),
+        Holder::Command => matches!(
+            key,
+            SelectorKeys::BODY | SelectorKeys::ATTRIBUTE | SelectorKeys::KEY
+        ),
     }
 }
 
-/// `jobs`, `rq:job:{job}`, `result:*`.
-pub(crate) fn read_key<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Option<KeyPattern> {
-    let written = text(cx, node, what)?;
+/// Reads a Redis key pattern such as `jobs`, `rq:job:{job}` or `result:*`.
+pub(crate) fn read_key<'n>(
+    cx: &mut Context<'n>,
+    node: &'n Node,
+    key_path: &str,
+) -> Option<KeyPattern> {
+    let written = text(cx, node, key_path)?;
     match KeyPattern::parse(written) {
         Ok(pattern) => Some(pattern),
         Err(part) => {

@@ -1,4 +1,4 @@
-//! Reading `processes`.
+//! Reads `processes`: how each process is started, restarted and detected as ready.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{choice, named_things, text, wrong_type};
+use crate::reader::value::{child_path, choice, named_things, text, wrong_type};
 use crate::values::noun::Noun;
 use crate::values::route::RouteFault;
 use crate::yaml::node::{Node, Value};
@@ -21,51 +21,47 @@ use crate::yaml::node::{Node, Value};
 /// One process of the system.
 #[derive(Clone, Debug)]
 pub struct Process {
-    /// How it is started, once per incarnation, with that incarnation's taps filled in.
+    /// The start command. It is rendered for each incarnation with that incarnation's proxy
+    /// addresses.
     pub command: Command,
-    /// How many instances run unless a scenario says otherwise.
+    /// The default number of instances.
     pub instances: u32,
-    /// Whether it listens (and gets `${port}` and a tap in front of it).
+    /// Whether the process listens on `${port}`, behind a proxy.
     pub listens: bool,
-    /// When it counts as ready.
     pub ready: Ready,
-    /// What happens after a death.
     pub restart: Restart,
-    /// The queues it consumes, as `dependency/queue`.
+    /// The queues that it consumes, each with its dependency.
     pub consumes: Vec<(DependencyName, String)>,
-    /// How long it may take to become ready.
+    /// The timeout for becoming ready.
     pub ready_within: Duration,
-    /// How long a requested stop (SIGTERM) may take before SIGKILL.
+    /// The grace period between SIGTERM and SIGKILL.
     pub stop_within: Duration,
-    /// The most memory it may use, in bytes. In a container more kills it; as a host
-    /// process an allocation that needs more fails, of which most programs die.
+    /// The memory limit in bytes. Exceeding it kills a container, and makes allocations fail in a
+    /// host process.
     pub memory: Option<u64>,
-    /// What holds where it runs in a container.
     pub container: Container,
 }
 
-/// When a process counts as ready.
+/// The condition under which a process counts as ready.
 #[derive(Clone, Debug)]
 pub enum Ready {
-    /// A GET of this path on its port answers 2xx.
+    /// A GET request for this path returns 2xx.
     Http(String),
-    /// It made its first call of this kind.
+    /// The process has made a matching call.
     Call {
-        /// The wire.
         dependency: DependencyName,
-        /// Which calls.
         pattern: Pattern,
     },
     /// A line of its output contains this text.
     Output(String),
-    /// Its port takes connections.
+    /// The process accepts connections on its port.
     Listening,
-    /// At once.
+    /// The process is ready as soon as it starts.
     Started,
 }
 
 impl Ready {
-    /// Whether it is the first time that messages are asked for at this dependency.
+    /// Returns whether the condition is the first `ReceiveMessage` call to this dependency.
     pub fn is_first_receive(&self, at: &DependencyName) -> bool {
         let Self::Call {
             dependency,
@@ -78,16 +74,15 @@ impl Ready {
     }
 }
 
-/// What happens after a death.
+/// The restart policy of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restart {
-    /// A new incarnation starts once this has passed.
+    /// Starts a new incarnation after this delay.
     After(Duration),
-    /// It stays down.
     Never,
 }
 
-/// More instances of one process than this are a slip of the pen.
+/// The maximum number of instances of one process. A larger value is probably a typo.
 pub const MOST_INSTANCES: u32 = 100;
 
 pub(crate) fn read_processes<'n>(
@@ -99,7 +94,7 @@ pub(crate) fn read_processes<'n>(
         cx.report(
             node.anchor(),
             Defect::Empty {
-                what: "`processes`".to_owned(),
+                key_path: "`processes`".to_owned(),
             },
         );
         return None;
@@ -112,61 +107,59 @@ pub(crate) fn read_processes<'n>(
 }
 
 keys! {
-    ProcessKeys: "process", "One program of the system";
+    ProcessKeys: "process", "Processes";
 
-    /// How it is started. See `command`.
+    /// The command that starts the process. See `command`.
     COMMAND(CommandKeys::COMMAND) {
         shape: AnyOf(&[Text, List(&Scalar)]),
         default: Required,
         example: "[bin/shop, worker]",
     }
-    /// See `command`.
+    /// The process's environment variables. See `command`.
     ENVIRONMENT(CommandKeys::ENVIRONMENT) {
         shape: Map(&Scalar),
         default: Described("none"),
         example: r#"{ DATABASE_URL: "${database.url}" }"#,
     }
-    /// How many run unless a scenario says otherwise, from 0 to 100.
+    /// The number of instances to start, from 0 to 100. A scenario can override it.
     INSTANCES("instances") { shape: Integer, default: Literal("1"), example: "2" }
-    /// Whether it listens on `${port}` and can be asked over HTTP.
+    /// Set this if the process serves HTTP on `${port}`.
     LISTENS("listens") { shape: Flag, default: Literal("false"), example: "true" }
-    /// When it counts as ready: `started` (at once), `listening` (its port takes connections), or
-    /// see `ready`.
+    /// The condition under which the process is ready: `started` (immediately), `listening` (its
+    /// port accepts connections) or a mapping. See `ready`.
     READY("ready") {
         shape: AnyOf(&[Word("started"), Word("listening"), Table(ReadyKeys::ALL)]),
         default: Described(
-            "of a consumer its first `ReceiveMessage` on its queue, of several queues on any; \
-             else `listening` where it `listens`, else `started`"
+            "the first `ReceiveMessage` on a queue in `consumes`; otherwise `listening` if \
+             `listens` is set; otherwise `started`"
         ),
         example: "{ http: /healthz }",
     }
-    /// After a death: `always` (a new incarnation starts at once), `never`, or after a pause. See
+    /// The restart policy after the process exits: `always` (immediately), `never` or a delay. See
     /// `restart`.
     RESTART("restart") {
         shape: AnyOf(&[Word("always"), Word("never"), Table(RestartKeys::ALL)]),
         default: Literal("always"),
         example: "{ after: 500ms }",
     }
-    /// The queue it receives from, as dependency and queue, or a list of them. Where it is not
-    /// said, who asks a queue for messages is taken for its consumer, and a warning says so;
-    /// whoever never asks the queue that is said, and another one, makes the verdict `error`.
+    /// The queue that the process receives from, as `dependency/queue`, or a list of queues. If the
+    /// process only ever polls a different queue, the verdict is `error`.
     CONSUMES("consumes") {
         shape: AnyOf(&[Text, List(&Text)]),
-        default: Described("what is seen"),
+        default: Described("inferred from the process's calls, with a warning"),
         example: "[queue/urgent, queue/orders]",
     }
-    /// How long it may take to become ready. While it is busy after that (it computes or waits for
-    /// a processor for a tenth of the time, or writes output) up to four times as long, and no
-    /// longer than nine tenths of `limits.step`.
+    /// The timeout for becoming ready. It is extended while the process is busy, which means that
+    /// it writes output, or uses or waits for a CPU at least 10% of the time. The extension ends at
+    /// four times this value or 90% of `limits.step`, whichever comes first.
     READY_WITHIN("ready_within") { shape: Duration, default: Literal("15s"), example: "30s" }
-    /// How long a requested stop may take before it is killed.
+    /// The time to wait after SIGTERM before the process is killed.
     STOP_WITHIN("stop_within") { shape: Duration, default: Literal("10s"), example: "3s" }
-    /// The most memory that it may use, in KiB, MiB or GiB. As a host process an allocation that
-    /// needs more fails, of which most programs die by themselves; what counts is writable memory
-    /// (`RLIMIT_DATA`), of each process that it starts for itself. In a container what counts is
-    /// memory in use by all its processes, and the kernel kills it.
+    /// The memory limit, in `KiB`, `MiB` or `GiB`. On the host, it applies to each process and
+    /// child separately (`RLIMIT_DATA`), and allocations beyond it fail. In a container, it applies
+    /// to all processes together, and exceeding it kills the container.
     MEMORY("memory") { shape: Scalar, default: Described("no limit"), example: "256MiB" }
-    /// What it gets where it runs in a container. See `container`.
+    /// Settings that apply when the process runs in a container. See `container`.
     CONTAINER("container") {
         shape: Table(ContainerKeys::ALL),
         default: Described("none"),
@@ -175,18 +168,18 @@ keys! {
 }
 
 fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Process> {
-    let table = Table::read(cx, node, ProcessKeys::ALL, format!("process `{name}`"))?;
+    let table = Table::read(cx, node, ProcessKeys::ALL, child_path("`processes`", name))?;
     let placeholders = Placeholders::of_process(&cx.names, name);
     let command = read_command(cx, &table, &placeholders);
     let instances = table.number(cx, ProcessKeys::INSTANCES, (0, MOST_INSTANCES.into()));
     let listens = table.flag(cx, ProcessKeys::LISTENS);
     let restart = match table.get(ProcessKeys::RESTART) {
         None => Some(Restart::After(Duration::ZERO)),
-        Some(node) => read_restart(cx, node, table.what(ProcessKeys::RESTART)),
+        Some(node) => read_restart(cx, node, table.key_path(ProcessKeys::RESTART)),
     };
     let consumes = match table.get(ProcessKeys::CONSUMES) {
         None => Some(Vec::new()),
-        Some(node) => read_consumed(cx, node, &table.what(ProcessKeys::CONSUMES)),
+        Some(node) => read_consumed(cx, node, &table.key_path(ProcessKeys::CONSUMES)),
     };
     let ready = match table.get(ProcessKeys::READY) {
         Some(node) => read_ready(cx, node, name),
@@ -201,11 +194,11 @@ fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<
     let stop_within = table.duration(cx, ProcessKeys::STOP_WITHIN);
     let memory = match table.get(ProcessKeys::MEMORY) {
         None => Some(None),
-        Some(node) => read_size(cx, node, table.what(ProcessKeys::MEMORY)).map(Some),
+        Some(node) => read_size(cx, node, table.key_path(ProcessKeys::MEMORY)).map(Some),
     };
     let container = match table.get(ProcessKeys::CONTAINER) {
         None => Some(Container::default()),
-        Some(node) => read_container(cx, node, table.what(ProcessKeys::CONTAINER)),
+        Some(node) => read_container(cx, node, table.key_path(ProcessKeys::CONTAINER)),
     };
     Some(Process {
         command: command?,
@@ -222,34 +215,39 @@ fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<
 }
 
 keys! {
-    RestartKeys: "restart", "A pause before the next start";
+    RestartKeys: "restart", "Restart delays";
 
-    /// How long it stays down after each death.
+    /// The delay before each restart.
     AFTER("after") { shape: Duration, default: Required, example: "500ms" }
 }
 
-/// `always`, `never` or `{ after: 500ms }`.
-fn read_restart<'n>(cx: &mut Context<'n>, node: &'n Node, what: String) -> Option<Restart> {
+/// Reads `always`, `never` or `{ after: 500ms }`.
+fn read_restart<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: String) -> Option<Restart> {
     match &node.value {
         Value::Text(written) => {
             let known = ProcessKeys::ALL.key(ProcessKeys::RESTART).shape.words();
-            let chosen = choice(cx, node.span, what, written, &known)?;
+            let chosen = choice(cx, node.span, key_path, written, &known)?;
             Some(match chosen {
                 "never" => Restart::Never,
                 _ => Restart::After(Duration::ZERO),
             })
         }
         Value::Table(_) => {
-            let table = Table::read(cx, node, RestartKeys::ALL, what)?;
+            let table = Table::read(cx, node, RestartKeys::ALL, key_path)?;
             table.need(cx, RestartKeys::AFTER)?;
             let after = table.duration(cx, RestartKeys::AFTER)?;
             Some(Restart::After(after))
         }
-        _ => wrong_type(cx, node, what, "`always`, `never`, or a table with `after`"),
+        _ => wrong_type(
+            cx,
+            node,
+            key_path,
+            "`always`, `never`, or a mapping with `after`",
+        ),
     }
 }
 
-/// A consumer is ready once it asked for a message, of several queues at any of them.
+/// Returns the default ready condition for a consumer, which is its first poll of a queue.
 fn first_receive(consumes: &[(DependencyName, String)]) -> Ready {
     let Some((dependency, queue)) = consumes.first() else {
         return Ready::Started;
@@ -263,45 +261,45 @@ fn first_receive(consumes: &[(DependencyName, String)]) -> Ready {
     }
 }
 
-/// One queue, or a list of them.
+/// Reads one queue reference or a list of them.
 pub(crate) fn read_consumed<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
-    what: &str,
+    key_path: &str,
 ) -> Option<Vec<(DependencyName, String)>> {
     let Value::List(items) = &node.value else {
-        return Some(vec![read_queue(cx, node, what)?]);
+        return Some(vec![read_queue(cx, node, key_path)?]);
     };
     if items.is_empty() {
-        let what = what.to_owned();
-        cx.report(node.anchor(), Defect::Empty { what });
+        let key_path = key_path.to_owned();
+        cx.report(node.anchor(), Defect::Empty { key_path });
         return None;
     }
     let queues: Vec<_> = items
         .iter()
-        .map(|item| read_queue(cx, item, what))
+        .map(|item| read_queue(cx, item, key_path))
         .collect();
     queues.into_iter().collect()
 }
 
 keys! {
-    ReadyKeys: "ready", "When a process is ready";
+    ReadyKeys: "ready", "Readiness checks";
 
-    /// A GET of this path on its port answers 2xx. Needs `listens: true`.
+    /// The process is ready when a GET request for this path returns 2xx. Requires `listens: true`.
     HTTP("http") { shape: Text, default: Unset, example: "/healthz" }
-    /// It made its first such call. See `call`.
+    /// The process is ready when it makes a matching call. See `call`.
     CALL("call") {
         shape: Table(CallKeys::ALL),
         default: Unset,
         example: "{ dependency: queue, action: ReceiveMessage }",
     }
-    /// A line of its output contains this text.
+    /// The process is ready when a line of its output contains this text.
     OUTPUT("output") { shape: Text, default: Unset, example: "listening on" }
 }
 
-/// `started`, `listening`, `{ http: /path }`, `{ call: … }` or `{ output: … }`.
+/// Reads `started`, `listening`, `{ http: /path }`, `{ call: … }` or `{ output: … }`.
 fn read_ready<'n>(cx: &mut Context<'n>, node: &'n Node, process: &str) -> Option<Ready> {
-    let title = format!("`ready` of process `{process}`");
+    let title = format!("`processes.{process}.ready`");
     if let Value::Text(written) = &node.value {
         let known = &ProcessKeys::ALL.key(ProcessKeys::READY).shape.words();
         if choice(cx, node.span, title.clone(), written, known)? == "started" {
@@ -311,24 +309,24 @@ fn read_ready<'n>(cx: &mut Context<'n>, node: &'n Node, process: &str) -> Option
         return Some(Ready::Listening);
     }
     if !matches!(node.value, Value::Table(_)) {
-        let expected = "`started`, `listening`, or a table with `http`, `call` or `output`";
+        let expected = "`started`, `listening`, or a mapping with `http`, `call` or `output`";
         return wrong_type(cx, node, title, expected);
     }
     let table = Table::read(cx, node, ReadyKeys::ALL, title)?;
     let (key, node) =
         table.exactly_one(cx, &[ReadyKeys::HTTP, ReadyKeys::CALL, ReadyKeys::OUTPUT])?;
-    let what = table.what(key);
+    let key_path = table.key_path(key);
     match key {
         ReadyKeys::HTTP => {
-            let path = text(cx, node, &what)?;
-            cx.listening(node.anchor(), process, &what)?;
+            let path = text(cx, node, &key_path)?;
+            cx.listening(node.anchor(), process, &key_path)?;
             if !path.starts_with('/') {
-                let fault = RouteFault::NoSlash;
+                let error = RouteFault::NoSlash;
                 cx.report(
                     node.span,
                     Defect::Route {
                         written: path.to_owned(),
-                        fault,
+                        error,
                     },
                 );
                 return None;
@@ -336,7 +334,7 @@ fn read_ready<'n>(cx: &mut Context<'n>, node: &'n Node, process: &str) -> Option
             Some(Ready::Http(path.to_owned()))
         }
         ReadyKeys::CALL => {
-            let table = Table::read(cx, node, CallKeys::ALL, what)?;
+            let table = Table::read(cx, node, CallKeys::ALL, key_path)?;
             {
                 let calls = read_calls(cx, &table)?;
                 Some(Ready::Call {
@@ -345,17 +343,17 @@ fn read_ready<'n>(cx: &mut Context<'n>, node: &'n Node, process: &str) -> Option
                 })
             }
         }
-        _ => Some(Ready::Output(text(cx, node, &what)?.to_owned())),
+        _ => Some(Ready::Output(text(cx, node, &key_path)?.to_owned())),
     }
 }
 
-/// `dependency/queue`.
+/// Reads a queue reference of the form `dependency/queue`.
 pub(crate) fn read_queue<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
-    what: &str,
+    key_path: &str,
 ) -> Option<(DependencyName, String)> {
-    let written = text(cx, node, what)?;
+    let written = text(cx, node, key_path)?;
     let Some((dependency, queue)) = written.split_once('/') else {
         cx.report(
             node.span,
@@ -367,12 +365,12 @@ pub(crate) fn read_queue<'n>(
     };
     let names = cx.dependency(node.span, dependency)?;
     if let Some(protocol) = names.protocol.filter(|&protocol| !protocol.has_queues()) {
-        let (what, dependency) = (what.to_owned(), dependency.to_owned());
+        let (key_path, dependency) = (key_path.to_owned(), dependency.to_owned());
         let needed = crate::protocol::sqs::SQS;
         cx.report(
             node.span,
             Defect::WrongProtocol {
-                what,
+                key_path,
                 needed,
                 dependency,
                 protocol,

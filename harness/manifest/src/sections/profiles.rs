@@ -1,86 +1,87 @@
-//! Reading `profiles`: options of a run under one name.
+//! Reads `profiles`: named sets of run options.
 
 use rehearsal_core::driver::DRIVERS;
 
+use crate::error::problem::Expected;
 use crate::keys::{Shape, keys};
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::value::{choice, list, named_things, number, scalar, wrong_type};
+use crate::reader::value::{child_path, choice, list, named_things, number, scalar, wrong_type};
 use crate::values::noun::Noun;
 use crate::yaml::node::{Node, Value};
 
-/// Options of a run under one name.
+/// A named set of run options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Profile {
     pub name: String,
-    /// Each option with its values; flags are `true` or `false`.
+    /// Each option with its values. Flags have the value `true` or `false`.
     pub options: Vec<(String, Vec<String>)>,
 }
 
-/// Options that count from 1.
+/// The options that must be positive integers.
 const COUNTS: [&str; 3] = [
     ProfileKeys::JOBS,
     ProfileKeys::FAIL_FAST,
     ProfileKeys::REPEAT,
 ];
 
-/// More of anything than this is a slip of the pen.
+/// The upper limit for counts. A larger value is probably a typo.
 const MOST: u64 = 100_000;
 
 keys! {
-    ProfileKeys: "profile", "Options of a run";
+    ProfileKeys: "profile", "Profiles";
 
-    /// Only scenarios with these tags; of several, all must hold.
+    /// Runs only scenarios that match all of these tag expressions.
     TAGS("tags") {
         shape: AnyOf(&[Text, List(&Text)]),
         default: Described("all"),
         example: "not @slow",
     }
-    /// Only scenarios whose name matches one of these.
+    /// Runs only scenarios whose name matches one of these patterns.
     NAME("name") {
         shape: AnyOf(&[Text, List(&Text)]),
         default: Described("all"),
         example: "[K9, K10]",
     }
-    /// Only the K-th of N shares.
+    /// Runs only shard K of N, written as `K/N`.
     SHARD("shard") { shape: Text, default: Described("all"), example: "1/3" }
-    /// In which order they start: `defined`, or `random:SEED`.
+    /// The order in which scenarios start: `defined` or `random:SEED`.
     ORDER("order") { shape: Text, default: Literal("defined"), example: "random:7" }
-    /// How many scenarios run side by side.
+    /// The number of scenarios to run in parallel.
     JOBS("jobs") {
         shape: Integer,
-        default: Described("two for each core, up to four more while one is idle"),
+        default: Described("two per core, and up to four more while a core is idle"),
         example: "2",
     }
-    /// After how many that did not pass no further one starts.
+    /// Stops starting new scenarios after this many have not passed.
     FAIL_FAST("fail_fast") { shape: Integer, default: Described("never"), example: "1" }
-    /// How often each scenario runs.
+    /// The number of times to run each scenario.
     REPEAT("repeat") { shape: Integer, default: Literal("1"), example: "5" }
-    /// Further reports.
+    /// Additional reports to write, each as `FORMAT=PATH`.
     REPORT("report") {
         shape: AnyOf(&[Text, List(&Text)]),
         default: Described("none"),
         example: "[junit=target/junit.xml]",
     }
-    /// What stays of scenarios that passed: `all`, `failed` or `none`.
+    /// The scenarios whose files are kept after the run: `all`, `failed` or `none`.
     KEEP("keep") { shape: Text, default: Literal("failed"), example: "none" }
-    /// Where each run gets a directory.
+    /// The directory in which each run creates its report directory.
     REPORTS("reports") { shape: Text, default: Literal("reports"), example: "target/reports" }
-    /// Whether to wait for what happens by itself.
+    /// Waits for timeouts to expire in real time instead of skipping ahead.
     REAL_TIME("real_time") { shape: Flag, default: Literal("false"), example: "true" }
-    /// How processes are run.
+    /// The way processes are run: `processes` or `containers`.
     DRIVER("driver") {
         shape: Words(DRIVERS),
-        default: Described("as `driver` says"),
+        default: Described("the top-level `driver`"),
         example: "containers",
     }
-    /// Where every random choice comes from.
+    /// The seed for the random number generator.
     SEED("seed") { shape: Integer, default: Literal("1"), example: "42" }
-    /// Whether totals of scenarios that passed are shown.
+    /// Also shows the totals of scenarios that passed.
     VERBOSE("verbose") { shape: Flag, default: Literal("false"), example: "true" }
-    /// Whether nothing but what did not pass is shown.
+    /// Shows only scenarios that did not pass.
     QUIET("quiet") { shape: Flag, default: Literal("false"), example: "true" }
-    /// Whether to use colours: `auto`, `always` or `never`.
+    /// Controls colored output: `auto`, `always` or `never`.
     COLOR("color") {
         shape: Words(&["auto", "always", "never"]),
         default: Literal("auto"),
@@ -93,7 +94,7 @@ pub(crate) fn read_profiles<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<
     let profiles: Vec<_> = entries
         .into_iter()
         .map(|(name, node)| {
-            let table = Table::read(cx, node, ProfileKeys::ALL, format!("profile `{name}`"))?;
+            let table = Table::read(cx, node, ProfileKeys::ALL, child_path("`profiles`", name))?;
             let options: Vec<_> = ProfileKeys::ALL
                 .names
                 .iter()
@@ -116,26 +117,26 @@ fn read_option<'n>(
     key: &'static str,
     node: &'n Node,
 ) -> Option<Vec<String>> {
-    let what = table.what(key);
+    let key_path = table.key_path(key);
     let shape = &ProfileKeys::ALL.key(key).shape;
     if matches!(shape, Shape::Flag) {
         return match node.value {
             Value::Flag(flag, _) => Some(vec![flag.to_string()]),
-            _ => wrong_type(cx, node, what, "true or false"),
+            _ => wrong_type(cx, node, key_path, Expected::Boolean),
         };
     }
     if COUNTS.contains(&key) {
-        return Some(vec![number(cx, node, what, (1, MOST))?.to_string()]);
+        return Some(vec![number(cx, node, key_path, (1, MOST))?.to_string()]);
     }
     if matches!(shape, Shape::AnyOf(_)) && matches!(node.value, Value::List(_)) {
-        let items = list(cx, node, &what)?.iter();
-        let values: Vec<_> = items.map(|item| scalar(cx, item, &what)).collect();
+        let items = list(cx, node, &key_path)?.iter();
+        let values: Vec<_> = items.map(|item| scalar(cx, item, &key_path)).collect();
         let values: Option<Vec<_>> = values.into_iter().collect();
         return Some(values?.into_iter().map(str::to_owned).collect());
     }
-    let written = scalar(cx, node, &what)?;
+    let written = scalar(cx, node, &key_path)?;
     let Shape::Words(known) = shape else {
         return Some(vec![written.to_owned()]);
     };
-    choice(cx, node.span, what, written, known).map(|choice| vec![choice.to_owned()])
+    choice(cx, node.span, key_path, written, known).map(|choice| vec![choice.to_owned()])
 }

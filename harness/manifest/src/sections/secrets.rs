@@ -21,8 +21,8 @@ keys! {
         default: Described("none"),
         example: "[API_TOKEN]",
     }
-    /// Columns (`table.column`, or `column` for all tables) whose values are stored as digests. If
-    /// an `INSERT` does not list its columns, all its values are.
+    /// Columns whose values are stored as digests. Write `table.column`, or `column` for all
+    /// tables. If an `INSERT` has no column list, all of its values are stored as digests.
     COLUMNS("columns") {
         shape: List(&Text),
         default: Described("none"),

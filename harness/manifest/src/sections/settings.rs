@@ -1,33 +1,32 @@
-//! `settings`: named values that a scenario may set.
+//! Reads `settings`: named values that a scenario can override.
 
 use indexmap::IndexMap;
 
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::value::{named_things, scalar};
+use crate::reader::value::{child_path, named_things, scalar};
 use crate::values::noun::Noun;
 use crate::yaml::node::Node;
 
-/// A value that a scenario may set: `Given the attempt limit is 5`.
+/// A value that a scenario can override, as in `Given the attempt limit is 5`.
 #[derive(Clone, Debug)]
 pub struct Setting {
-    /// What holds unless a scenario says otherwise.
     pub default: String,
-    /// What it means, for `rehearse steps`.
+    /// The description that `rehearse steps` shows.
     pub doc: Option<String>,
 }
 
 keys! {
-    SettingKeys: "setting", "A value that a scenario may set";
+    SettingKeys: "setting", "Settings";
 
-    /// What holds unless a scenario says otherwise: a text, a number, or true or false.
+    /// The value to use if a scenario does not set one. It can be a string, number or boolean.
     DEFAULT("default") { shape: Scalar, default: Required, example: "3" }
-    /// What it means, for `rehearse steps`.
+    /// A description to show in `rehearse steps`.
     DOC("doc") {
         shape: Text,
         default: Described("none"),
-        example: "Attempts before a job is given up.",
+        example: "The maximum number of attempts per job.",
     }
 }
 
@@ -39,11 +38,11 @@ pub(crate) fn read_settings<'n>(
     let settings: Vec<_> = entries
         .into_iter()
         .map(|(name, node)| {
-            let table = Table::read(cx, node, SettingKeys::ALL, format!("setting `{name}`"))?;
-            let what = table.what(SettingKeys::DEFAULT);
+            let table = Table::read(cx, node, SettingKeys::ALL, child_path("`settings`", name))?;
+            let key_path = table.key_path(SettingKeys::DEFAULT);
             let default = table
                 .need(cx, SettingKeys::DEFAULT)
-                .and_then(|node| scalar(cx, node, &what));
+                .and_then(|node| scalar(cx, node, &key_path));
             let doc = table.text(cx, SettingKeys::DOC);
             let (default, doc) = (default?.to_owned(), doc?.map(|(doc, _)| doc.to_owned()));
             Some((name.to_owned(), Setting { default, doc }))

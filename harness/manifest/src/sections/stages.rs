@@ -1,4 +1,4 @@
-//! Reading `stages`.
+//! Reads `stages`: named points in the processing of a message.
 
 use std::collections::BTreeMap;
 
@@ -15,16 +15,18 @@ use crate::keys::keys;
 use crate::protocol::Wanted;
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::value::{named, named_things, scalar, text};
+use crate::reader::value::{child_path, named, named_things, scalar, text};
 use crate::values::noun::Noun;
 use crate::values::place::Holder;
 use crate::yaml::node::{Node, Value};
 
-/// So many of the nearest calls are told.
+/// The maximum number of similar calls to suggest.
 const SHOWN: usize = 3;
 
-/// The calls of these that are nearest to the one that a stage is bound to: what somebody
-/// meant who wrote it otherwise. None where it is announced, or nothing was called there.
+/// Describes the observed calls that are most similar to a stage's pattern, as a hint for a stage
+/// that was never reached.
+///
+/// Returns `None` if the stage is a checkpoint or its dependency was never called.
 pub fn instead<'s>(stage: &Stage, shapes: impl Iterator<Item = &'s Shape>) -> Option<String> {
     let Binding::Boundary {
         dependency,
@@ -43,44 +45,40 @@ pub fn instead<'s>(stage: &Stage, shapes: impl Iterator<Item = &'s Shape>) -> Op
         .collect();
     (!nearest.is_empty()).then(|| {
         format!(
-            "the nearest calls to the {dependency} that were seen: {}",
+            "the most similar calls to `{dependency}` were {}",
             nearest.join(", ")
         )
     })
 }
 
-/// A named point in a process's handling of a message.
+/// A named point in the processing of a message.
 #[derive(Clone, Debug)]
 pub struct Stage {
-    /// The roles that pass it.
+    /// The processes that can reach the stage.
     pub roles: Vec<RoleName>,
-    /// What it is bound to.
     pub binding: Binding,
-    /// Whether it concerns no message: what stands in its calls names none.
+    /// Whether the stage belongs to no message. Its calls are not searched for IDs.
     pub fleet: bool,
-    /// Values picked from the call, by name: a quarantine's label, say.
+    /// The values to capture from the call, by name.
     pub capture: BTreeMap<String, CapturePlace>,
-    /// What captured values must read for it to be passed.
+    /// The values that the captures must have for the stage to be reached.
     pub when: BTreeMap<String, String>,
-    /// The captured value that is the job of a message which the system makes here.
+    /// The capture that holds the ID of a new job that the system creates at this stage.
     pub makes: Option<String>,
-    /// What it means, for `rehearse steps`.
+    /// The description that `rehearse steps` shows.
     pub doc: Option<String>,
 }
 
-/// What a stage is bound to.
+/// The event that triggers a stage.
 #[derive(Clone, Debug)]
 pub enum Binding {
-    /// A boundary of the calls that match.
+    /// One side of a matching call.
     Boundary {
-        /// Which side of the call.
         side: Side,
-        /// The wire.
         dependency: DependencyName,
-        /// Which calls.
         pattern: Pattern,
     },
-    /// The process announces it at `$REHEARSE_CHECKPOINT_URL` under this name.
+    /// A checkpoint with this name, which the process sends to `$REHEARSE_CHECKPOINT_URL`.
     Checkpoint(String),
 }
 
@@ -97,54 +95,56 @@ pub(crate) fn read_stages<'n>(
 }
 
 keys! {
-    StageKeys: "stage", "A named point in the handling of a message";
+    StageKeys: "stage", "Stages";
 
-    /// Who passes it.
+    /// The process that reaches this stage, or a list of processes.
     PROCESS("process") { shape: AnyOf(&[Text, List(&Text)]), default: Required, example: "worker" }
-    /// Just before such a call reaches the dependency. See `call`.
+    /// Places the stage just before a matching call arrives at the dependency. See `call`.
     BEFORE("before") {
         shape: Table(CallKeys::ALL),
         default: Unset,
         example: "{ dependency: queue, action: DeleteMessage }",
     }
-    /// Just after its effect took place, before the process learns of it. See `call`.
+    /// Places the stage just after a matching call takes effect, before the process gets the reply.
+    /// See `call`.
     AFTER("after") {
         shape: Table(CallKeys::ALL),
         default: Unset,
         example: "{ dependency: database, transaction: insert into parcels }",
     }
-    /// The process announces it under this name at `${checkpoint.url}`.
+    /// Places the stage at a checkpoint with this name, which the process sends to
+    /// `${checkpoint.url}`.
     CHECKPOINT("checkpoint") { shape: Text, default: Unset, example: "packing" }
-    /// Values taken from the call, by name. See `capture`.
+    /// Values to capture from the call, by name. See `capture`.
     CAPTURE("capture") {
         shape: Map(&Table(CaptureKeys::ALL)),
         default: Described("none"),
         example: "{ label: { statement: insert into refused, bind: 2 } }",
     }
-    /// What captured values must read for the stage to be passed. Each row or entry of a batch is
-    /// taken by itself.
+    /// The values that the captures must have for the stage to be reached. Each row or batch entry
+    /// is tested separately.
     WHEN("when") {
         shape: Map(&Scalar),
         default: Described("always"),
         example: "{ status: failed }",
     }
-    /// The captured value that is the job of a message which the system makes here, for the message
-    /// that passes the stage (a fan-out). It is judged like a submitted one: `M1.1`, `M1.2` are
-    /// made for `M1`.
+    /// For a fan-out: the capture that holds the ID of a child job that your system creates at this
+    /// stage. Child jobs are checked like submitted ones. The children of `M1` are named `M1.1`,
+    /// `M1.2` and so on.
     CREATES("creates") { shape: Any, default: Described("none"), example: "part" }
-    /// Whether it concerns no single message: a pause of all consumers, say. Nothing in its calls
-    /// is taken for a message's id, and a receive passes it once, whatever it brought. A stage
-    /// before a receive is always such a stage.
+    /// Set this if the stage does not belong to a single message, such as a pause of all consumers.
+    /// Its calls are not searched for IDs, and a receive counts as one hit regardless of the
+    /// messages it returns. A stage before a receive is always global.
     GLOBAL("global") { shape: Flag, default: Literal("false"), example: "true" }
-    /// What it means, for `rehearse steps`.
+    /// A description to show in `rehearse steps`.
     DOC("doc") { shape: Text, default: Described("none"), example: "The parcel's row is durable." }
 }
 
 fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Stage> {
-    let table = Table::read(cx, node, StageKeys::ALL, format!("stage `{name}`"))?;
+    let table = Table::read(cx, node, StageKeys::ALL, child_path("`stages`", name))?;
     let roles = table
         .need(cx, StageKeys::PROCESS)
-        .and_then(|node| read_roles(cx, node, &table.what(StageKeys::PROCESS)));
+        .and_then(|node| read_roles(cx, node, &table.key_path(StageKeys::PROCESS)));
     let bound = table
         .exactly_one(
             cx,
@@ -163,18 +163,18 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
         (Some((_, Some((binding, holder)))), Some(node)) => read_captures(
             cx,
             node,
-            &table.what(StageKeys::CAPTURE),
+            &table.key_path(StageKeys::CAPTURE),
             *holder,
             has_rows(binding),
         ),
-        // Without a sound binding nobody knows what can be captured.
+        // The binding is invalid, so the captures cannot be checked.
         (_, Some(_)) => None,
         (_, None) => Some(BTreeMap::new()),
     };
     let makes = match (table.get(StageKeys::CREATES), &capture) {
         (Some(node), Some(capture)) => {
             let names: Vec<&str> = capture.keys().map(String::as_str).collect();
-            text(cx, node, &table.what(StageKeys::CREATES)).and_then(|name| {
+            text(cx, node, &table.key_path(StageKeys::CREATES)).and_then(|name| {
                 cx.one_of(node.span, Noun::Capture, name, &names)?;
                 Some(Some(name.to_owned()))
             })
@@ -183,7 +183,9 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
         (None, _) => Some(None),
     };
     let when = match (table.get(StageKeys::WHEN), &capture) {
-        (Some(node), Some(capture)) => read_when(cx, node, &table.what(StageKeys::WHEN), capture),
+        (Some(node), Some(capture)) => {
+            read_when(cx, node, &table.key_path(StageKeys::WHEN), capture)
+        }
         _ => Some(BTreeMap::new()),
     };
     let fleet = table.flag(cx, StageKeys::GLOBAL);
@@ -201,7 +203,7 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
     })
 }
 
-/// Whether rows are known where a stage is bound.
+/// Returns whether a stage with this binding has rows to capture columns from.
 fn has_rows(binding: &Binding) -> bool {
     match binding {
         Binding::Boundary {
@@ -228,7 +230,7 @@ fn read_when<'n>(
         .into_iter()
         .map(|(name, span, value)| {
             cx.one_of(span, Noun::Capture, name, &known)?;
-            let value = scalar(cx, value, &format!("`{name}` in {title}"))?;
+            let value = scalar(cx, value, &child_path(title, name))?;
             Some((name.to_owned(), value.to_owned()))
         })
         .collect();
@@ -236,7 +238,7 @@ fn read_when<'n>(
 }
 
 impl Stage {
-    /// The columns that it captures, each under its name.
+    /// Returns the capture name and column name of each captured column.
     pub fn columns(&self) -> impl Iterator<Item = (&String, &String)> {
         self.capture.iter().filter_map(|(name, place)| match place {
             CapturePlace::Column(column) => Some((name, column)),
@@ -244,26 +246,26 @@ impl Stage {
         })
     }
 
-    /// Whether it is passed with no message: one of the whole fleet, or before a receive,
-    /// when nobody knows what will be received.
+    /// Returns whether the stage is reached without a message. This includes stages before a
+    /// receive, when the message is not known yet.
     pub fn is_nobodys(&self) -> bool {
         self.fleet || self.is_at_receive(Side::Before)
     }
 
-    /// Whether its calls take messages from a queue.
+    /// Returns whether the stage's calls receive messages from a queue.
     pub fn is_bound_to_receive(&self) -> bool {
         matches!(&self.binding, Binding::Boundary { pattern, .. } if pattern.is_receive())
     }
 
-    /// Whether it stands on this side of a receive.
+    /// Returns whether the stage is on the given side of a receive call.
     pub fn is_at_receive(&self, wanted: Side) -> bool {
         matches!(&self.binding, Binding::Boundary { side, pattern, .. }
             if *side == wanted && pattern.is_receive())
     }
 }
 
-/// One process, or a list of them.
-fn read_roles<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Option<Vec<RoleName>> {
+/// Reads one process name or a list of them.
+fn read_roles<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<Vec<RoleName>> {
     let nodes = match &node.value {
         Value::List(items) if !items.is_empty() => items.as_slice(),
         _ => std::slice::from_ref(node),
@@ -271,7 +273,7 @@ fn read_roles<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Option<Ve
     let roles: Vec<_> = nodes
         .iter()
         .map(|node| {
-            let role = text(cx, node, what)?;
+            let role = text(cx, node, key_path)?;
             if role != OPERATOR || cx.names.operator.is_empty() {
                 cx.process(node.span, role)?;
             }
@@ -281,7 +283,8 @@ fn read_roles<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Option<Ve
     roles.into_iter().collect()
 }
 
-/// The binding, and where its calls can hold values (nowhere: bind values instead).
+/// Reads a binding. Also returns the kind of content that its calls carry, which is `None` for SQL
+/// and checkpoints.
 fn read_binding<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
@@ -292,11 +295,11 @@ fn read_binding<'n>(
         StageKeys::BEFORE => Side::Before,
         StageKeys::AFTER => Side::After,
         _ => {
-            let name = text(cx, node, &table.what(key))?;
+            let name = text(cx, node, &table.key_path(key))?;
             return Some((Binding::Checkpoint(name.to_owned()), None));
         }
     };
-    let calls = Table::read(cx, node, CallKeys::ALL, table.what(key))?;
+    let calls = Table::read(cx, node, CallKeys::ALL, table.key_path(key))?;
     let calls = read_calls(cx, &calls)?;
     let holder = calls.protocol.grammar().holder;
     let (dependency, pattern) = (calls.dependency, calls.pattern);
@@ -325,7 +328,7 @@ fn read_captures<'n>(
     let captures: Vec<_> = entries
         .into_iter()
         .map(|(name, node)| {
-            let place = read_capture(cx, node, format!("`{name}` in {title}"), holder, has_rows)?;
+            let place = read_capture(cx, node, child_path(title, name), holder, has_rows)?;
             Some((name.to_owned(), place))
         })
         .collect();

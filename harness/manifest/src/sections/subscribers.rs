@@ -1,6 +1,9 @@
-//! Subscribers: those of whom each gets a copy of a job and ends it for itself. They are what
-//! `of` in `terminal` names. It cannot be left to be seen: a job in two queues may as well be
-//! one line of work that went astray, and who never got a job shows on no wire.
+//! Subscribers in a fan-out, each of which receives its own queue message for a job and finishes it
+//! independently.
+//!
+//! Subscribers are declared with `terminal.*.subscriber` because they cannot be inferred from
+//! traffic. A job in two queues could also be a routing bug, and a subscriber that never receives a
+//! job makes no calls.
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::DependencyName;
@@ -10,18 +13,18 @@ use crate::error::problem::Defect;
 use crate::reader::context::Context;
 use crate::yaml::source::Span;
 
-/// One of several to whom a job is given, each in a queue of its own.
+/// One of several recipients of a job, each with its own queue.
 #[derive(Clone, Debug)]
 pub struct Subscriber {
-    /// Its first queue, as `dependency/queue`.
+    /// The subscriber's first queue, as `dependency/queue`.
     pub name: String,
-    /// The queues whose copies are its own.
+    /// The queues that belong to this subscriber.
     pub queues: Vec<(DependencyName, String)>,
-    /// Whether a job that another subscriber got is lost if it does not get it too.
+    /// Whether this subscriber must receive every job that another subscriber receives.
     pub every_job: bool,
 }
 
-/// Enters what an end says of its subscriber, and gives the place of that one.
+/// Adds a subscriber or extends an existing one, and returns its index.
 pub(crate) fn subscribe(
     cx: &mut Context<'_>,
     span: Span,
@@ -33,8 +36,8 @@ pub(crate) fn subscribe(
     let mut others = all.iter().filter(|it| it.queues[0] != *first);
     let shared = others.find_map(|it| it.queues.iter().find(|queue| queues.contains(queue)));
     if let Some((dependency, queue)) = shared {
-        let what = format!("queue `{dependency}/{queue}`");
-        cx.report(span, Defect::OfTwoSubscribers { what });
+        let key_path = format!("queue `{dependency}/{queue}`");
+        cx.report(span, Defect::OfTwoSubscribers { key_path });
         return None;
     }
     let place = known.unwrap_or_else(|| {
@@ -50,7 +53,7 @@ pub(crate) fn subscribe(
     Some(place)
 }
 
-/// Refuses an end whose stage ends a job for another subscriber already.
+/// Rejects a terminal state whose stage is already terminal for another subscriber.
 pub(crate) fn keep_apart(
     cx: &mut Context<'_>,
     span: Span,
@@ -59,8 +62,8 @@ pub(crate) fn keep_apart(
 ) -> Option<Terminal> {
     let mut same = earlier.values().filter(|it| it.stage == end.stage);
     if same.any(|it| it.subscriber != end.subscriber) {
-        let what = format!("stage `{}`", end.stage);
-        cx.report(span, Defect::OfTwoSubscribers { what });
+        let key_path = format!("stage `{}`", end.stage);
+        cx.report(span, Defect::OfTwoSubscribers { key_path });
         return None;
     }
     Some(end)

@@ -1,4 +1,4 @@
-//! Reading `totals` and `terminal`: how figures are counted and what ends a job.
+//! Reads `totals`, `terminal`, `order` and `parked`.
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, StageName};
@@ -10,24 +10,22 @@ use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::query::Query;
 use crate::reader::table::Table;
-use crate::reader::value::{list, named_things, number, text};
+use crate::reader::value::{child_path, item_path, list, named_things, number, text};
 use crate::values::noun::Noun;
 use crate::yaml::node::Node;
 use crate::yaml::source::Span;
 
 /// The names of totals that every system has.
 pub mod built_in_totals {
-    /// What lies in source queues: visible, in flight and delayed.
+    /// The messages in source queues, whether visible, in flight or delayed.
     pub const LEFT_IN_QUEUE: &str = "left in queue";
-    /// What lies in dead-letter queues.
+    /// The messages in dead-letter queues.
     pub const DEAD_LETTERS: &str = "dead letters";
-    /// Writes that services played by the harness performed.
+    /// The writes that stubs performed.
     pub const OUTSIDE_REQUESTS: &str = "outside requests";
-    /// Requests that such services did not perform, because they had performed one with
-    /// the same idempotency key.
+    /// The writes that stubs skipped because of a repeated idempotency key.
     pub const OUTSIDE_REPETITIONS: &str = "outside repetitions";
 
-    /// All of them.
     pub const ALL: &[&str] = &[
         LEFT_IN_QUEUE,
         DEAD_LETTERS,
@@ -36,34 +34,34 @@ pub mod built_in_totals {
     ];
 }
 
-/// How one total is counted.
+/// The definition of a total.
 #[derive(Clone, Debug)]
 pub struct Total {
-    /// Counted by the harness from what it witnessed.
+    /// The stage hits that the harness counts.
     pub witness: Option<Witness>,
-    /// The system's own claim: a query that gives one number, or rows of label and number.
+    /// The query that returns the system's own count.
     pub claim: Option<Claim>,
-    /// The labels that it is split by; none where it is one figure.
+    /// The labels that the total is split by. Empty for a single number.
     pub labels: Vec<String>,
-    /// What it is in every scenario, whenever all is quiet.
+    /// The value that the total must have whenever the system is idle.
     pub always: Option<i64>,
 }
 
-/// Counted from the history.
+/// A count of stage hits in the history.
 #[derive(Clone, Debug)]
 pub struct Witness {
-    /// Each passage of one of these stages adds one.
+    /// The stages whose hits add one.
     pub add: Vec<StageName>,
-    /// Each passage of one of these takes one away.
+    /// The stages whose hits subtract one.
     pub subtract: Vec<StageName>,
-    /// Count different messages instead of passages.
+    /// Whether to count distinct messages instead of hits.
     pub distinct: bool,
-    /// Split by the value captured under this name.
+    /// The capture to split the count by.
     pub by: Option<String>,
 }
 
 impl Witness {
-    /// What a passage of this stage adds to the figure.
+    /// Returns the amount that one hit of `stage` adds to the count.
     pub fn step(&self, stage: &StageName) -> i64 {
         i64::from(self.add.contains(stage)) - i64::from(self.subtract.contains(stage))
     }
@@ -73,37 +71,39 @@ impl Witness {
 #[derive(Clone, Debug)]
 pub struct Claim {
     pub dependency: DependencyName,
-    /// One row with one number; or rows of (text, number) for a total that is split.
-    /// `$1` is the job id where the claim is about one message.
+    /// The SQL text. A query for a split total returns rows of label and number. A query about one
+    /// message takes the job ID as `$1`.
     pub query: String,
 }
 
-/// What ends a job for good.
+/// A terminal state of a job.
 #[derive(Clone, Debug)]
 pub struct Terminal {
-    /// Its passage makes the end durable.
+    /// The stage at which the state becomes durable.
     pub stage: StageName,
-    /// Whose end it is, by its place among the manifest's subscribers; none: the job's, or that
-    /// of the subscriber whose copy its process received.
+    /// The index of the subscriber that this state belongs to.
+    ///
+    /// If unset, it belongs to the whole job, or to the subscriber whose queue message the process
+    /// received.
     pub subscriber: Option<usize>,
-    /// Whether the job's outside write must have been performed (exactly once).
+    /// Whether the job must have performed its external write exactly once.
     pub requires_write: bool,
-    /// The routes at each of which it must have been performed: `POST /parcels`.
+    /// The routes that the job must have written to, such as `POST /parcels`.
     pub writes: Vec<String>,
-    /// What is read of each message that ended so.
+    /// The check to run for each message that reaches this state.
     pub observed: Option<Observed>,
 }
 
-/// What the system itself says of a message that has its end.
+/// An observation and the value that it must return for a finished message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
     pub observation: String,
-    /// What it reads; none: anything but nothing.
+    /// The expected value. If unset, any non-empty value is accepted.
     pub reads: Option<String>,
 }
 
 impl Observed {
-    /// Whether this is what it reads of a message that ended.
+    /// Returns whether an observed value meets the expectation.
     pub fn is_met_by(&self, value: Option<&str>) -> bool {
         let value = value.map(str::trim).unwrap_or_default();
         match &self.reads {
@@ -113,16 +113,16 @@ impl Observed {
     }
 }
 
-/// A stage that nothing passes before another: sent before marked.
+/// An ordering constraint between two stages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Order {
-    /// Each passage of this stage with a message …
+    /// The later stage.
     pub stage: StageName,
-    /// … needs an earlier passage of this one with it.
+    /// The stage that the same message must reach first.
     pub after: StageName,
 }
 
-/// No figure of a rehearsal comes near it.
+/// The upper limit for `always`, far above any realistic total.
 const LARGEST: u64 = 1_000_000_000;
 
 pub(crate) fn read_totals<'n>(
@@ -138,40 +138,45 @@ pub(crate) fn read_totals<'n>(
 }
 
 keys! {
-    TotalKeys: "total", "How one figure is counted";
+    TotalKeys: "total", "Totals";
 
-    /// Counted by the harness from what it saw. See `witness`.
+    /// Counts the total from the stages that rehearse observes. See `observed`.
     OBSERVED("observed") {
-        shape: Table(WitnessKeys::ALL),
+        shape: Table(ObservedKeys::ALL),
         default: Described("none"),
         example: "{ add: [packed], distinct: true }",
     }
-    /// The system's own figure. See `claim`.
-    REPORTED("reported") { shape: Table(ClaimKeys::ALL), default: Described("none") }
-    /// Every label by which the total is split; steps name no other, and a figure under another
-    /// makes the verdict an error.
+    /// Reads the total from your system's database. If `observed` is also set, the two must match.
+    /// See `query`.
+    REPORTED("reported") { shape: Table(QueryKeys::ALL), default: Described("none") }
+    /// All labels that the total is split by. Steps can only use these labels. If a count has any
+    /// other label, the verdict is `error`.
     LABELS("labels") {
         shape: List(&Text),
-        default: Described("required with `by` in `witness`"),
+        default: Described("required if `observed` has `by`"),
         example: "[too many tries]",
     }
-    /// The figure that it is in every scenario whenever all is quiet: another one breaks a rule,
-    /// whatever the scenario asks. For promises that a query can tell: "results without a job" is
-    /// always 0.
-    ALWAYS("always") { shape: Integer, default: Described("any"), example: "0" }
+    /// The value that the total must have whenever the system is idle, in every scenario. Use this
+    /// for invariants. For example, "results without a job" must always be 0.
+    ALWAYS("always") { shape: Integer, default: Described("not checked"), example: "0" }
 }
 
 fn read_total<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Total> {
-    let table = Table::read(cx, node, TotalKeys::ALL, format!("total `{name}`"))?;
+    let table = Table::read(cx, node, TotalKeys::ALL, child_path("`totals`", name))?;
     let witness = match table.get(TotalKeys::OBSERVED) {
         None => Some(None),
-        Some(node) => read_witness(cx, node, table.what(TotalKeys::OBSERVED)).map(Some),
+        Some(node) => read_witness(cx, node, table.key_path(TotalKeys::OBSERVED)).map(Some),
     };
     let claim = match table.get(TotalKeys::REPORTED) {
         None => Some(None),
-        Some(node) => Table::read(cx, node, ClaimKeys::ALL, table.what(TotalKeys::REPORTED))
-            .and_then(|table| read_claim(cx, &table, (0, 2)))
-            .map(Some),
+        Some(node) => Table::read(
+            cx,
+            node,
+            QueryKeys::ALL,
+            table.key_path(TotalKeys::REPORTED),
+        )
+        .and_then(|table| read_claim(cx, &table, (0, 2)))
+        .map(Some),
     };
     if table
         .get(TotalKeys::OBSERVED)
@@ -193,7 +198,7 @@ fn read_total<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<To
     let always = match table.get(TotalKeys::ALWAYS) {
         None => None,
         Some(node) => {
-            let figure = number(cx, node, table.what(TotalKeys::ALWAYS), (0, LARGEST))?;
+            let figure = number(cx, node, table.key_path(TotalKeys::ALWAYS), (0, LARGEST))?;
             Some(i64::try_from(figure).ok()?)
         }
     };
@@ -205,8 +210,8 @@ fn read_total<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<To
     })
 }
 
-/// What a split total is split by. A label that nobody has would compare as 0, whatever
-/// was meant.
+/// Reads the labels of a split total. They must be declared, because a misspelled label would
+/// otherwise count as 0.
 fn read_labels<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
@@ -222,56 +227,61 @@ fn read_labels<'n>(
                 Defect::KeyDoesNotFit {
                     key: TotalKeys::LABELS,
                     table: table.title.clone(),
-                    belongs: "a total whose witness has `by`, or that has a claim alone",
+                    applies_to: "a total with `observed.by`, or with only `reported`",
                 },
             );
             return None;
         }
         (Some(node), _) => node,
     };
-    let what = table.what(TotalKeys::LABELS);
-    let labels: Option<Vec<String>> = list(cx, node, &what)?
+    let key_path = table.key_path(TotalKeys::LABELS);
+    let labels: Option<Vec<String>> = list(cx, node, &key_path)?
         .iter()
-        .map(|item| text(cx, item, &what).map(str::to_owned))
+        .map(|item| text(cx, item, &key_path).map(str::to_owned))
         .collect();
     let labels = labels?;
     if labels.is_empty() {
-        cx.report(node.span, Defect::Empty { what });
+        cx.report(node.span, Defect::Empty { key_path });
         return None;
     }
     Some(labels)
 }
 
 keys! {
-    WitnessKeys: "witness", "Counted from what was seen";
+    ObservedKeys: "observed", "Observed counts";
 
-    /// Each passage of one of these stages adds one.
+    /// Stages that add one to the total each time they are reached.
     ADD("add") { shape: List(&Text), default: Required, example: "[packed]" }
-    /// Each passage of one of these takes one away.
+    /// Stages that subtract one from the total each time they are reached.
     SUBTRACT("subtract") { shape: List(&Text), default: Described("none"), example: "[unpacked]" }
-    /// Count different messages, not passages. A passage that is nobody's does not count.
+    /// Counts distinct messages instead of stage hits. Hits that belong to no message are ignored.
     DISTINCT("distinct") { shape: Flag, default: Literal("false"), example: "true" }
-    /// Split by a value that each of the stages captures.
+    /// Splits the total by this captured value. Every listed stage must capture it.
     BY("by") { shape: Text, default: Described("not split"), example: "label" }
 }
 
 fn read_witness<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Option<Witness> {
-    let table = Table::read(cx, node, WitnessKeys::ALL, title)?;
-    let what = table.what(WitnessKeys::ADD);
-    let add = table.need(cx, WitnessKeys::ADD).and_then(|node| {
-        let stages = read_stage_names(cx, node, &what)?;
+    let table = Table::read(cx, node, ObservedKeys::ALL, title)?;
+    let key_path = table.key_path(ObservedKeys::ADD);
+    let add = table.need(cx, ObservedKeys::ADD).and_then(|node| {
+        let stages = read_stage_names(cx, node, &key_path)?;
         if stages.is_empty() {
-            cx.report(node.span, Defect::Empty { what: what.clone() });
+            cx.report(
+                node.span,
+                Defect::Empty {
+                    key_path: key_path.clone(),
+                },
+            );
             return None;
         }
         Some(stages)
     });
-    let subtract = match table.get(WitnessKeys::SUBTRACT) {
+    let subtract = match table.get(ObservedKeys::SUBTRACT) {
         None => Some(Vec::new()),
-        Some(node) => read_stage_names(cx, node, &table.what(WitnessKeys::SUBTRACT)),
+        Some(node) => read_stage_names(cx, node, &table.key_path(ObservedKeys::SUBTRACT)),
     };
-    let distinct = table.flag(cx, WitnessKeys::DISTINCT);
-    let by = table.text(cx, WitnessKeys::BY);
+    let distinct = table.flag(cx, ObservedKeys::DISTINCT);
+    let by = table.text(cx, ObservedKeys::BY);
     let (add, subtract) = (add?, subtract?);
     let by = by?.map(|(by, span)| {
         for stage in add.iter().chain(&subtract) {
@@ -288,7 +298,7 @@ fn read_witness<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Opti
     })
 }
 
-/// A stage that is there, with what it captures.
+/// A declared stage and the names of its captures.
 struct NamedStage<'n> {
     name: StageName,
     captured: Vec<&'n str>,
@@ -297,12 +307,12 @@ struct NamedStage<'n> {
 fn read_stage_names<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
-    what: &str,
+    key_path: &str,
 ) -> Option<Vec<NamedStage<'n>>> {
-    let stages: Vec<_> = list(cx, node, what)?
+    let stages: Vec<_> = list(cx, node, key_path)?
         .iter()
         .map(|item| {
-            let name = text(cx, item, what)?;
+            let name = text(cx, item, key_path)?;
             let captured = cx.stage(item.span, name)?;
             Some(NamedStage {
                 name: name.into(),
@@ -326,37 +336,38 @@ fn check_captured(cx: &mut Context<'_>, span: Span, stage: &NamedStage<'_>, by: 
     }
 }
 
-/// The name of a stage that is there.
+/// Reads the name of a declared stage.
 pub(crate) fn read_stage_name<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
-    what: &str,
+    key_path: &str,
 ) -> Option<StageName> {
-    let name = text(cx, node, what)?;
+    let name = text(cx, node, key_path)?;
     cx.stage(node.span, name)?;
     Some(name.into())
 }
 
 keys! {
-    OrderKeys: "order", "A stage that needs another one before it";
+    OrderKeys: "order", "Stage order";
 
     /// The later stage.
     STAGE("stage") { shape: Text, default: Required, example: "marked" }
-    /// The one that must come before it.
+    /// The stage that each message must reach first.
     AFTER("after") { shape: Text, default: Required, example: "accepted" }
 }
 
 pub(crate) fn read_order<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec<Order>> {
     let orders: Vec<_> = list(cx, node, "`order`")?
         .iter()
-        .map(|item| {
-            let table = Table::read(cx, item, OrderKeys::ALL, "`order`")?;
+        .enumerate()
+        .map(|(index, item)| {
+            let table = Table::read(cx, item, OrderKeys::ALL, item_path("`order`", index))?;
             let stage = table
                 .need(cx, OrderKeys::STAGE)
-                .and_then(|node| read_stage_name(cx, node, "`stage`"));
+                .and_then(|node| read_stage_name(cx, node, &table.key_path(OrderKeys::STAGE)));
             let after = table
                 .need(cx, OrderKeys::AFTER)
-                .and_then(|node| read_stage_name(cx, node, "`after`"));
+                .and_then(|node| read_stage_name(cx, node, &table.key_path(OrderKeys::AFTER)));
             Some(Order {
                 stage: stage?,
                 after: after?,
@@ -367,28 +378,28 @@ pub(crate) fn read_order<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec
 }
 
 pub(crate) fn read_resting<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec<StageName>> {
-    let stages = read_stage_names(cx, node, "`resting`")?;
+    let stages = read_stage_names(cx, node, "`parked`")?;
     Some(stages.into_iter().map(|stage| stage.name).collect())
 }
 
 keys! {
-    ClaimKeys: "claim", "The system's own figure";
+    QueryKeys: "query", "SQL queries";
 
-    /// A database.
+    /// The database to query.
     DEPENDENCY("dependency") { shape: Text, default: Required, example: "database" }
-    /// One number; or rows of a text and a number for a total that is split.
+    /// An SQL query that returns one value. For a split total, it returns rows of label and number.
     QUERY("query") { shape: Text, default: Required, example: "select count(*) from parcels" }
 }
 
-/// The keys `dependency` and `query`. The query is given so many values and has so many
-/// columns at most.
+/// Reads `dependency` and `query`. `limits` holds the number of parameters and the maximum number
+/// of columns.
 pub(crate) fn read_claim<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
     shape: (usize, usize),
 ) -> Option<Claim> {
     let dependency = table
-        .need_text(cx, ClaimKeys::DEPENDENCY)
+        .need_text(cx, QueryKeys::DEPENDENCY)
         .and_then(|(name, span)| {
             cx.dependency_speaking(
                 span,
@@ -398,7 +409,7 @@ pub(crate) fn read_claim<'n>(
             )?;
             Some(name.into())
         });
-    let written = table.need_text(cx, ClaimKeys::QUERY);
+    let written = table.need_text(cx, QueryKeys::QUERY);
     let (dependency, written): (DependencyName, _) = (dependency?, written?);
     let query = Query::new((&table.title, dependency.clone()), written, shape);
     query.check(cx);
@@ -409,10 +420,10 @@ pub(crate) fn read_claim<'n>(
     })
 }
 
-/// The keys `observation` and `reads`.
+/// Reads `observation` and `expected`.
 #[expect(
     clippy::option_option,
-    reason = "like every reader: none after a mistake, and then none if the keys are missing"
+    reason = "distinguishes an invalid key from an absent one"
 )]
 fn read_observed<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Option<Observed>> {
     let reads = table.text(cx, TerminalKeys::EXPECTED)?;
@@ -423,7 +434,7 @@ fn read_observed<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Option<O
                 Defect::KeyDoesNotFit {
                     key: TerminalKeys::EXPECTED,
                     table: table.title.clone(),
-                    belongs: "an end with `observation`",
+                    applies_to: "a terminal state with `observation`",
                 },
             );
             return None;
@@ -438,14 +449,14 @@ fn read_observed<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Option<O
     }))
 }
 
-/// Routes that take writes, each as `METHOD /path`.
-fn read_writes<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec<String>> {
+/// Reads a list of write routes, each as `METHOD /path`.
+fn read_writes<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<Vec<String>> {
     let dependencies = cx.names.dependencies.values();
     let known: Vec<&str> = dependencies.flat_map(|it| it.writes.clone()).collect();
-    let routes: Vec<Option<String>> = list(cx, node, "`writes`")?
+    let routes: Vec<Option<String>> = list(cx, node, key_path)?
         .iter()
         .map(|item| {
-            let route = text(cx, item, "a route of `writes`")?;
+            let route = text(cx, item, key_path)?;
             cx.one_of(item.span, Noun::WriteRoute, route, &known)?;
             let (method, path) = route.trim().split_once(char::is_whitespace)?;
             Some(format!("{} {}", method.to_ascii_uppercase(), path.trim()))
@@ -463,7 +474,7 @@ pub(crate) fn read_terminal<'n>(
         cx.report(
             node.anchor(),
             Defect::Empty {
-                what: "`terminal`".to_owned(),
+                key_path: "`terminal`".to_owned(),
             },
         );
         return None;
@@ -488,38 +499,39 @@ pub(crate) fn read_terminal<'n>(
 }
 
 keys! {
-    TerminalKeys: "terminal", "What ends a job for good";
+    TerminalKeys: "terminal", "Terminal states";
 
-    /// Its passage makes the end durable; it is passed after its call, or announced.
+    /// The stage at which this state becomes durable. It must use `after` or `checkpoint`.
     STAGE("stage") { shape: Text, default: Required, example: "packed" }
-    /// Whether the job's outside write must have been performed, exactly once. Some route must be a
-    /// write; of several any will do.
+    /// Requires the job to have performed an external write exactly once. A write to any route
+    /// satisfies this. Use `writes` to require specific routes.
     REQUIRES_WRITE("requires_write") { shape: Flag, default: Literal("false"), example: "true" }
-    /// Routes, as `on` names them, at each of which the job's write must have been performed,
-    /// exactly once.
+    /// Routes that the job must have written to exactly once each. Write them as they appear in
+    /// `on`.
     WRITES("writes") {
         shape: List(&Text),
         default: Described("none"),
         example: "[POST /charges, POST /mails]",
     }
-    /// An observation that is made of each message that ended so, once all is quiet: the end must
-    /// show there. It says of which message a row is, which a claim that counts rows does not.
+    /// An observation that confirms this state. It runs for each message in this state once the
+    /// system is idle. Unlike a total, it verifies that the stored data belongs to the right
+    /// message.
     OBSERVATION("observation") {
         shape: Text,
-        default: Described("not asked"),
-        example: "state on record",
+        default: Described("not checked"),
+        example: "stored state",
     }
-    /// What the observation reads then.
-    EXPECTED("expected") { shape: Text, default: Described("anything but nothing"), example: "packed" }
-    /// The queue of the subscriber whose end it is, where a job is given to several; or a list that
-    /// begins with it, of queues whose copies are that subscriber's. Ends that name the same queue
-    /// first are of one subscriber.
+    /// The value that `observation` must return.
+    EXPECTED("expected") { shape: Text, default: Described("any non-empty value"), example: "packed" }
+    /// For a fan-out: the queue of the subscriber that this state belongs to, or a list of that
+    /// subscriber's queues. The first queue identifies the subscriber.
     SUBSCRIBER("subscriber") {
         shape: AnyOf(&[Text, List(&Text)]),
-        default: Described("the job's, or of the subscriber whose copy its process has"),
+        default: Described("the whole job, or the subscriber whose message the process received"),
         example: "broker/audit",
     }
-    /// With `of`: whether a job that another subscriber got is lost if this one never gets it.
+    /// With `subscriber`: whether this subscriber must receive every job that another subscriber
+    /// receives.
     EVERY_JOB("every_job") { shape: Flag, default: Literal("true"), example: "false" }
 }
 
@@ -529,7 +541,7 @@ fn read_end<'n>(
     node: &'n Node,
     subscribers: &mut Vec<Subscriber>,
 ) -> Option<Terminal> {
-    let table = Table::read(cx, node, TerminalKeys::ALL, format!("end `{name}`"))?;
+    let table = Table::read(cx, node, TerminalKeys::ALL, child_path("`terminal`", name))?;
     let stage = table
         .need_text(cx, TerminalKeys::STAGE)
         .and_then(|(stage, span)| {
@@ -551,14 +563,20 @@ fn read_end<'n>(
     {
         cx.report(node.anchor(), Defect::NoWriteRoute);
     }
-    let writes = table.optional(cx, TerminalKeys::WRITES, read_writes);
+    let writes = table.optional(cx, TerminalKeys::WRITES, |cx, node| {
+        read_writes(cx, node, &table.key_path(TerminalKeys::WRITES))
+    });
     let observed = read_observed(cx, &table);
     let subscriber = if let Some(node) = table.get(TerminalKeys::SUBSCRIBER) {
-        let queues = read_consumed(cx, node, &table.what(TerminalKeys::SUBSCRIBER));
+        let queues = read_consumed(cx, node, &table.key_path(TerminalKeys::SUBSCRIBER));
         let said = queues.zip(table.flag(cx, TerminalKeys::EVERY_JOB))?;
         Some(subscribe(cx, node.anchor(), subscribers, said)?)
     } else {
-        table.refuse(cx, &[TerminalKeys::EVERY_JOB], "an end with `of`");
+        table.refuse(
+            cx,
+            &[TerminalKeys::EVERY_JOB],
+            "a terminal state with `subscriber`",
+        );
         None
     };
     Some(Terminal {

@@ -1,24 +1,20 @@
-//! Command lines that are written as one text: split at blanks, with quotes, and
-//! without a shell.
+//! Splits a command line into arguments without using a shell.
 
-/// Why a text is no command line.
+/// The error returned when a command line cannot be split.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandLineFault {
-    /// No word in it.
-    #[error("names no program")]
+    #[error("no program is given")]
     Empty,
-    /// A quote stays open.
-    #[error("has a quote that is never closed")]
+    #[error("unclosed quote")]
     OpenQuote,
-    /// Something only a shell understands.
-    #[error("has `{0}` in it, which only a shell understands")]
+    #[error("`{0}` requires a shell")]
     Shell(String),
 }
 
 const SHELL_WORDS: &[&str] = &["&&", "||", "|", ";", "&", ">", ">>", "<", "2>", "2>&1"];
 
-/// Splits a command line into words. A placeholder is never cut, even where its name
-/// has a blank in it.
+/// Splits a command line at whitespace, respecting quotes. Placeholders are never split, even if
+/// their name contains a space.
 pub fn split_command_line(line: &str) -> Result<Vec<String>, CommandLineFault> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;

@@ -1,4 +1,4 @@
-//! Places in JSON: `$.a.b[0]`, and `$['odd name']` for names with other characters.
+//! Parses and formats JSON paths such as `$.a.b[0]` and `$['odd name']`.
 
 use std::fmt::Write as _;
 
@@ -13,27 +13,21 @@ pub enum PathStep {
     Each,
 }
 
-/// Why a text is no JSON path.
+/// The error returned when a JSON path cannot be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JsonPathFault {
-    /// It does not begin with `$`.
-    #[error("does not begin with `$`")]
+    #[error("expected `$` at the start")]
     NoRoot,
-    /// A dot or bracket without a name.
-    #[error("has a dot or bracket with no name behind it")]
+    #[error("expected a name after `.`")]
     NoName,
-    /// A bracket stays open, or holds neither a number nor a quoted name.
-    #[error("has a bracket that is not `[0]`, `[*]` or `['name']`")]
+    #[error("expected `[0]`, `[*]` or `['name']`")]
     Bracket,
-    /// Something stands where a dot or bracket must.
-    #[error("has something other than `.name` or `[0]` in it")]
+    #[error("expected `.name` or `[0]`")]
     Unexpected,
-    /// `[*]` where one value is wanted.
-    #[error("has `[*]`, and one value is wanted here")]
+    #[error("`[*]` is not allowed because a single value is required")]
     Several,
 }
 
-/// Reads a path.
 pub(crate) fn parse_json_path(text: &str) -> Result<Vec<PathStep>, JsonPathFault> {
     let mut rest = text.strip_prefix('$').ok_or(JsonPathFault::NoRoot)?;
     let mut steps = Vec::new();
@@ -78,11 +72,10 @@ fn parse_bracket(bracket: &str) -> Result<(PathStep, &str), JsonPathFault> {
     Ok((PathStep::Element(element), after))
 }
 
-/// The path as a manifest writes it.
+/// Formats a path in manifest syntax.
 pub fn show_json_path(path: &[PathStep]) -> String {
     let mut text = "$".to_owned();
     for step in path {
-        // Writing to a String cannot fail.
         let _ = match step {
             PathStep::Member(name)
                 if !name.is_empty()
@@ -114,7 +107,7 @@ mod tests {
 
     #[test]
     fn a_faulty_path_says_what_is_wrong() {
-        for (text, fault) in [
+        for (text, error) in [
             ("id", JsonPathFault::NoRoot),
             ("$.", JsonPathFault::NoName),
             ("$..a", JsonPathFault::NoName),
@@ -123,7 +116,7 @@ mod tests {
             ("$.a[0", JsonPathFault::Bracket),
             ("$a", JsonPathFault::Unexpected),
         ] {
-            assert_eq!(parse_json_path(text), Err(fault), "{text}");
+            assert_eq!(parse_json_path(text), Err(error), "{text}");
         }
     }
 }

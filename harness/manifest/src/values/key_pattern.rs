@@ -1,9 +1,9 @@
-//! Keys as a manifest writes them: `jobs`, `rq:job:{job}`, `result:*`.
+//! Redis key patterns such as `jobs`, `rq:job:{job}` and `result:*`.
 
 use std::fmt;
 
-/// A pattern of keys. `*` stands for any text, `{job}` and `{message}` for a text without
-/// a colon, anything else for itself.
+/// A Redis key pattern. `*` matches any text, and `{job}` or `{message}` matches an ID without a
+/// colon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyPattern {
     written: String,
@@ -18,10 +18,10 @@ enum KeyPiece {
 }
 
 impl KeyPattern {
-    /// Reads what a manifest says; the part in braces that is not known, if one is not.
+    /// Parses a pattern.
     ///
     /// # Errors
-    /// With that part.
+    /// Returns the offending text if a brace is unclosed or encloses a `*`.
     pub fn parse(written: &str) -> Result<Self, String> {
         let (mut pieces, mut rest) = (Vec::new(), written);
         while !rest.is_empty() {
@@ -37,7 +37,7 @@ impl KeyPattern {
                 let (segment, after) = rest.split_at(close + 1);
                 match segment {
                     "{job}" | "{message}" => pieces.push(KeyPiece::Id),
-                    // Where a cluster looks for the part that it hashes.
+                    // Other braces are Redis Cluster hash tags, which are part of the key.
                     _ if !segment.contains(['*']) => {
                         pieces.push(KeyPiece::Literal(segment.to_owned()));
                     }
@@ -50,17 +50,18 @@ impl KeyPattern {
         Ok(Self { written, pieces })
     }
 
-    /// Whether it names an id.
+    /// Returns whether the pattern contains `{job}` or `{message}`.
     pub fn has_id(&self) -> bool {
         self.pieces.contains(&KeyPiece::Id)
     }
 
-    /// Holds a key against it; gives the id that it names.
+    /// Matches a key. Returns `None` if it does not match, and otherwise the ID that it contains,
+    /// if any.
     pub fn matches(&self, key: &str) -> Option<Option<String>> {
         matches(&self.pieces, key)
     }
 
-    /// As the server itself writes a pattern of keys.
+    /// Converts the pattern to a Redis glob.
     pub fn glob(&self) -> String {
         let mut glob = String::new();
         for piece in &self.pieces {
@@ -72,7 +73,7 @@ impl KeyPattern {
         glob
     }
 
-    /// The pattern for KEYS that matches this text alone.
+    /// Escapes text so that it matches literally in a Redis glob.
     pub fn escaped(text: &str) -> String {
         let mut glob = String::new();
         for character in text.chars() {
@@ -84,7 +85,7 @@ impl KeyPattern {
         glob
     }
 
-    /// The key that it stands for, where the id is known.
+    /// Returns the Redis key for the given ID.
     pub fn with_id(&self, id: &str) -> String {
         let pieces = self.pieces.iter().map(|piece| match piece {
             KeyPiece::Literal(text) => text.as_str(),
@@ -95,7 +96,10 @@ impl KeyPattern {
     }
 }
 
-#[expect(clippy::option_option, reason = "a key may fit and hold no id")]
+#[expect(
+    clippy::option_option,
+    reason = "a key can match without containing an ID"
+)]
 fn matches(pieces: &[KeyPiece], key: &str) -> Option<Option<String>> {
     let Some((first, rest)) = pieces.split_first() else {
         return key.is_empty().then_some(None);
@@ -129,7 +133,10 @@ impl fmt::Display for KeyPattern {
 mod tests {
     use super::*;
 
-    #[expect(clippy::option_option, reason = "a key may fit and hold no id")]
+    #[expect(
+        clippy::option_option,
+        reason = "a key can match without containing an ID"
+    )]
     fn found(pattern: &str, key: &str) -> Option<Option<String>> {
         KeyPattern::parse(pattern).unwrap().matches(key)
     }

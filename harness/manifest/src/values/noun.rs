@@ -1,8 +1,8 @@
-//! What the names in a manifest stand for.
+//! The kinds of named items in a manifest, for error messages.
 
 use std::fmt;
 
-/// What a name stands for.
+/// A kind of named item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Noun {
     Process,
@@ -31,32 +31,24 @@ impl fmt::Display for Noun {
             Self::Queue => "queue",
             Self::Stage => "stage",
             Self::Setting => "setting",
-            Self::Kind => "kind of message",
+            Self::Kind => "message kind",
             Self::Total => "total",
-            Self::End => "end of a job",
+            Self::End => "terminal state",
             Self::OperatorCommand => "operator command",
             Self::Observation => "observation",
             Self::Profile => "profile",
             Self::Capture => "captured value",
             Self::Action => "SQS action",
-            Self::Command => "command of Redis",
-            Self::Method => "method of AMQP",
-            Self::WriteRoute => "route that writes",
+            Self::Command => "Redis command",
+            Self::Method => "AMQP method",
+            Self::WriteRoute => "write route",
         })
     }
 }
 
 impl Noun {
-    /// Whether names of this kind are phrases that may have blanks.
+    /// Returns whether names of this kind may contain spaces.
     pub(crate) fn has_blanks(self) -> bool {
         !matches!(self, Self::Process | Self::Dependency | Self::Queue)
-    }
-
-    pub(crate) fn with_article(self) -> String {
-        let article = match self {
-            Self::End | Self::OperatorCommand | Self::Observation | Self::Action => "an",
-            _ => "a",
-        };
-        format!("{article} {self}")
     }
 }

@@ -1,72 +1,55 @@
-//! How an id is read out of what a place holds: `$.Message | json | $.job`.
+//! Parses decoding pipelines such as `$.Message | json | $.job`, which extract an ID from content.
 
 use std::fmt;
 
 use super::json_path::{JsonPathFault, PathStep, parse_json_path, show_json_path};
 use crate::suggestion::nearest;
 
-/// What is done to what a place holds, one after the other.
+/// A sequence of decoding and selection steps.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pipeline(pub Vec<Reading>);
 
-/// One thing that is done to a content.
+/// One step of a [`Pipeline`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reading {
-    /// A JSON path; `$` alone is the whole content.
+    /// Applies a JSON path. `$` selects the whole content.
     Select(Vec<PathStep>),
-    /// Base64 in any of its alphabets, with or without padding.
+    /// Decodes standard or URL-safe base64, with or without padding.
     Base64,
-    /// A text that is JSON.
+    /// Parses a string as JSON.
     Json,
-    /// Compressed by gzip.
     Gzip,
-    /// Compressed by zlib.
     Zlib,
-    /// `name=value&name=value`, percent-encoded.
+    /// Parses a URL-encoded form.
     Form,
 }
 
-/// The decoders by name.
+/// The names of all decoders.
 pub const DECODERS: &[&str] = &["base64", "json", "gzip", "zlib", "form"];
 
-/// Why a text is no pipeline.
+/// The error returned when a pipeline is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PipelineFault {
-    /// Nothing stands before, after or between bars.
-    #[error("has a `|` with nothing on one side")]
+    #[error("`|` needs a step on each side")]
     Empty,
-    /// No decoder has this name.
-    #[error("names `{written}`, which is no decoder")]
+    #[error("unknown decoder `{written}`")]
     Unknown {
-        /// As written.
         written: String,
-        /// What was probably meant.
+        /// The most similar decoder name.
         nearest: Option<String>,
     },
-    /// A part that begins with `$` and is no JSON path.
-    #[error("has the part `{part}`, which {fault}")]
-    JsonPath {
-        /// As written.
-        part: String,
-        fault: JsonPathFault,
-    },
-    /// A JSON path behind a decoder that leaves bytes.
-    #[error("looks with `{path}` into what `{decoder}` leaves, which is bytes")]
-    NotJson {
-        path: String,
-        /// What stands before it.
-        decoder: String,
-    },
-    /// A JSON path where the content is a plain text.
-    #[error("looks with `{path}` into a text")]
+    #[error("`{part}` is not a valid JSON path: {error}")]
+    JsonPath { part: String, error: JsonPathFault },
+    #[error("cannot apply `{path}` to the bytes that `{decoder}` returns")]
+    NotJson { path: String, decoder: String },
+    #[error("cannot apply `{path}` to a string")]
     Text { path: String },
-    /// A decoder of text or bytes behind `form`.
-    #[error("reads with `{decoder}` what `form` leaves, which is a table")]
+    #[error("cannot apply `{decoder}` to the fields that `form` returns")]
     Table { decoder: String },
 }
 
 impl Pipeline {
-    /// Reads what stands behind a name: `| base64 | json | $.id`.
+    /// Parses the steps that follow a header or attribute name.
     pub(crate) fn parse_tail(parts: &[&str]) -> Result<Self, PipelineFault> {
         let readings = parts.iter().map(|part| Reading::parse(part));
         let pipeline = Self(readings.collect::<Result<_, _>>()?);
@@ -77,12 +60,12 @@ impl Pipeline {
         pipeline.checked()
     }
 
-    /// Reads a whole pipeline, which begins with a JSON path.
+    /// Parses a pipeline that starts with a JSON path.
     pub(crate) fn parse(parts: &[&str]) -> Result<Self, PipelineFault> {
         let first = parts.first().copied().unwrap_or_default();
-        let path = parse_json_path(first).map_err(|fault| PipelineFault::JsonPath {
+        let path = parse_json_path(first).map_err(|error| PipelineFault::JsonPath {
             part: first.to_owned(),
-            fault,
+            error,
         })?;
         let mut readings = vec![Reading::Select(path)];
         for part in &parts[1..] {
@@ -111,7 +94,7 @@ impl Pipeline {
         Ok(self)
     }
 
-    /// Whether it can find several values on purpose.
+    /// Returns whether the pipeline contains `[*]`.
     pub fn finds_several(&self) -> bool {
         self.0.iter().any(
             |reading| matches!(reading, Reading::Select(path) if path.contains(&PathStep::Each)),
@@ -119,7 +102,7 @@ impl Pipeline {
     }
 }
 
-/// The parts between bars. A bar within quotes belongs to a name.
+/// Splits a pipeline at each `|` that is not inside quotes.
 pub(crate) fn split_pipeline(text: &str) -> Result<Vec<&str>, PipelineFault> {
     let (mut parts, mut start, mut quote) = (Vec::new(), 0, None);
     for (at, character) in text.char_indices() {
@@ -145,9 +128,9 @@ impl Reading {
         if part.starts_with('$') {
             return match parse_json_path(part) {
                 Ok(path) => Ok(Self::Select(path)),
-                Err(fault) => Err(PipelineFault::JsonPath {
+                Err(error) => Err(PipelineFault::JsonPath {
                     part: part.to_owned(),
-                    fault,
+                    error,
                 }),
             };
         }
@@ -236,7 +219,7 @@ mod tests {
         assert!(matches!(
             parse("id | json"),
             Err(PipelineFault::JsonPath {
-                fault: JsonPathFault::NoRoot,
+                error: JsonPathFault::NoRoot,
                 ..
             })
         ));

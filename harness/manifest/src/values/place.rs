@@ -1,22 +1,22 @@
-//! The location of an ID in a call.
+//! Selectors, which locate an ID in a call.
 
 use std::fmt;
 
 use super::key_pattern::KeyPattern;
 use super::pipeline::Pipeline;
 
-/// Where a job's id (or a message's name) stands in a call.
+/// The location of a job ID or message name in a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// In the body: `$.job_id`, `$.Message | json | $.job`.
+    /// The body.
     Body(Pipeline),
-    /// In the header with this name (lower case).
+    /// The header with this lowercase name.
     Header(String, Pipeline),
-    /// In the attribute of a queue message with this name.
+    /// The message attribute with this name.
     Attribute(String, Pipeline),
-    /// In the segment of the path that this pattern names `{job}` or `{message}`.
+    /// The path segment that the route marks as `{job}` or `{message}`.
     Path(String),
-    /// In a key of Redis, where this pattern names it.
+    /// The ID in a Redis key that matches this pattern.
     Key(KeyPattern),
 }
 
@@ -36,26 +36,26 @@ impl fmt::Display for Place {
     }
 }
 
-/// What is searched for a place.
+/// The kind of content that a selector is applied to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holder {
-    /// A request: body, header and path.
+    /// An HTTP request, which has a body, headers and a path.
     Request,
-    /// An answer: body and header.
+    /// An HTTP response, which has a body and headers.
     Answer,
-    /// A queue message: its body and its attributes.
+    /// A queue message, which has a body and attributes.
     QueueMessage,
-    /// A command of Redis: its keys, elements and fields.
+    /// A Redis command, which has keys, elements and fields.
     Command,
 }
 
 impl Holder {
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::Request => "a request",
-            Self::Answer => "an answer",
+            Self::Request => "an HTTP request",
+            Self::Answer => "an HTTP response",
             Self::QueueMessage => "a queue message",
-            Self::Command => "a command of Redis",
+            Self::Command => "a Redis command",
         }
     }
 }

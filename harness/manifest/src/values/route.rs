@@ -1,29 +1,23 @@
-//! Requests as a manifest writes them: `GET /items/{message}`.
+//! Parses request patterns such as `GET /items/{message}`.
 
-/// Why a text is no request.
+/// The error returned when a request pattern is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RouteFault {
-    /// One word, or more than two.
-    #[error("is not a method and a path")]
+    #[error("expected a method and a path")]
     Shape,
-    /// `get`, `FETCH/1`
-    #[error("has `{0}` where the method stands")]
+    #[error("`{0}` is not a valid method")]
     Method(String),
-    /// Something other than GET where things are only read.
-    #[error("has `{0}` where only `GET` can stand")]
+    #[error("expected `GET`, found `{0}`")]
     NotGet(String),
-    /// The path does not begin with a slash.
-    #[error("has a path that does not begin with `/`")]
+    #[error("the path must start with `/`")]
     NoSlash,
-    /// A query or fragment.
-    #[error("has a query or fragment, and only the path is compared")]
+    #[error("query strings and fragments are not supported")]
     Query,
-    /// `{thing}`
-    #[error("has the segment `{0}`, which is not known")]
+    #[error("`{0}` is not a valid path segment")]
     Segment(String),
 }
 
-/// Splits `METHOD /path`. The path is not looked into.
+/// Splits `METHOD /path` without validating the path's segments.
 pub(crate) fn split_request(text: &str) -> Result<(&str, &str), RouteFault> {
     let (method, path) = text
         .trim()
@@ -40,7 +34,7 @@ pub(crate) fn split_request(text: &str) -> Result<(&str, &str), RouteFault> {
     Ok((method, path))
 }
 
-/// Checks the path of a pattern: plain segments, `{message}`, `{job}` and `*`.
+/// Checks that each path segment is literal text, `{message}`, `{job}` or `*`.
 pub(crate) fn check_path_pattern(path: &str) -> Result<(), RouteFault> {
     if path.contains(char::is_whitespace) {
         return Err(RouteFault::Shape);

@@ -1,79 +1,70 @@
-//! Texts with placeholders: read when the manifest is loaded, filled in when a process
-//! starts or a message is submitted.
+//! Strings with `${…}` placeholders.
+//!
+//! Templates are parsed when the manifest is loaded, and rendered when a process starts or a
+//! message is submitted.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use serde_json::Value;
 
-/// A text with placeholders: `${database.url}`, `${setting.attempt limit}`, `${port}`,
-/// `${message.name}`, `${message.key}`, `${message.uuid}`, `${message.job}`, `${message.kind}`, `${root}`,
-/// `${queue.url}`, `${queue.jobs.url}`, `${checkpoint.url}`. `$$` writes a dollar.
+/// A string with placeholders such as `${database.url}` or `${setting.attempt limit}`. `$$` is a
+/// literal dollar sign.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Template {
-    /// In order.
     pub parts: Vec<TemplatePart>,
 }
 
 /// A piece of a [`Template`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TemplatePart {
-    /// As it stands.
     Text(String),
-    /// To be filled in: the dotted name between the braces.
+    /// The dotted name between the braces.
     Placeholder(String),
 }
 
-/// Gives a placeholder's value, or none if the name means nothing where it stands.
+/// A function that returns a placeholder's value, or `None` if it is not available.
 pub type Lookup<'l> = dyn Fn(&str) -> Option<String> + 'l;
 
-/// Why a text is no template.
+/// The error returned when a template cannot be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateFault {
-    /// `${name` without its brace.
-    #[error("a `${{` is never closed")]
+    #[error("unclosed `${{`")]
     Unclosed,
-    /// `${}`
-    #[error("a `${{}}` names nothing")]
+    #[error("empty placeholder `${{}}`")]
     Empty,
-    /// A dollar that is neither `$$` nor `${`.
-    #[error("a single `$` stands for nothing")]
+    /// A `$` that does not start `$$` or `${`.
+    #[error("unescaped `$`")]
     LoneDollar,
 }
 
-/// A placeholder has no value where it is used.
+/// The error returned when a placeholder has no value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`${{{name}}}` has no value here")]
+#[error("unknown placeholder `${{{name}}}`")]
 pub struct UnknownPlaceholder {
     /// The name between the braces.
     pub name: String,
 }
 
-/// A JSON body cannot be filled in.
+/// The error returned when a JSON body cannot be rendered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BodyError {
-    /// A placeholder in it has no value.
     #[error(transparent)]
     Placeholder(#[from] UnknownPlaceholder),
-    /// A string in it is no template. Never so in a manifest that was loaded.
-    #[error("`{text}` in a JSON body: {fault}")]
-    Template {
-        /// The string.
-        text: String,
-        /// What is wrong with it.
-        fault: TemplateFault,
-    },
+    /// A string is not a valid template. This cannot happen for a validated manifest.
+    #[error("invalid string `{text}` in a JSON body: {error}")]
+    Template { text: String, error: TemplateFault },
 }
 
 impl Template {
-    /// A template without placeholders.
+    /// Creates a template without placeholders.
     pub fn literal(text: impl Into<String>) -> Self {
         Self {
             parts: vec![TemplatePart::Text(text.into())],
         }
     }
 
-    /// Reads `…${name}…`; `$$` is a dollar.
+    /// Parses a template.
     pub fn parse(text: &str) -> Result<Self, TemplateFault> {
         let mut parts = Vec::new();
         let mut literal = String::new();
@@ -109,7 +100,7 @@ impl Template {
         Ok(Self { parts })
     }
 
-    /// The names of its placeholders, in order.
+    /// Returns the names of the placeholders, in order.
     pub fn placeholders(&self) -> impl Iterator<Item = &str> {
         self.parts.iter().filter_map(|part| match part {
             TemplatePart::Placeholder(name) => Some(name.as_str()),
@@ -117,7 +108,7 @@ impl Template {
         })
     }
 
-    /// Fills every placeholder in.
+    /// Substitutes all placeholders.
     pub fn render(&self, lookup: &Lookup<'_>) -> Result<String, UnknownPlaceholder> {
         let mut text = String::new();
         for part in &self.parts {
@@ -145,7 +136,7 @@ impl fmt::Display for Template {
     }
 }
 
-/// Fills the placeholders of named templates in: an environment, headers, attributes.
+/// Renders each value of a map, such as environment variables or headers.
 pub fn render_table(
     table: &BTreeMap<String, Template>,
     lookup: &Lookup<'_>,
@@ -156,13 +147,13 @@ pub fn render_table(
         .collect()
 }
 
-/// Fills the placeholders in the strings of a JSON value in.
+/// Renders every string value in a JSON tree. Object keys are not changed.
 pub fn render_json(value: &Value, lookup: &Lookup<'_>) -> Result<Value, BodyError> {
     Ok(match value {
         Value::String(text) => {
-            let template = Template::parse(text).map_err(|fault| BodyError::Template {
+            let template = Template::parse(text).map_err(|error| BodyError::Template {
                 text: text.clone(),
-                fault,
+                error,
             })?;
             Value::String(template.render(lookup)?)
         }

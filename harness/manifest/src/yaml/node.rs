@@ -1,5 +1,5 @@
-//! YAML as a tree in which each value knows its place. Duplicate keys are kept, so
-//! that they can be reported together with everything else.
+//! A YAML tree in which each value has a source span. Duplicate keys are kept, so that they can be
+//! reported together with other errors.
 
 use std::fmt;
 
@@ -9,24 +9,48 @@ use serde_yaml::Spanned;
 
 use super::source::{Source, Span};
 
-/// How deep values may be nested. Reading one level takes tens of kilobytes of stack
-/// without optimisation, and a manifest has no more than seven besides the body it submits.
+/// The maximum nesting depth. Each level uses tens of kilobytes of stack in a debug build. A
+/// manifest needs at most seven levels, apart from the submitted body.
 const DEEPEST: usize = 16;
 
-/// So many values a manifest has at most, those of aliases counted each time.
+/// The maximum number of nodes after aliases are expanded.
 const MOST: usize = 50_000;
 
-/// A value and where it stands.
+/// A YAML value and its location.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) value: Value,
-    /// Where the value is written (where it is used, for an alias).
+    /// The span of the value. For an alias, this is the span of the alias instead of the anchor.
     pub(crate) span: Span,
-    /// Where its key is written, if it stands under one.
+    /// The span of the value's key, if it is in a mapping.
     pub(crate) key: Option<Span>,
 }
 
-/// A value of the file. Numbers and truth values keep their spelling.
+/// The type of a YAML value, for error messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ValueKind {
+    Null,
+    Boolean,
+    Number,
+    String,
+    List,
+    Mapping,
+}
+
+impl fmt::Display for ValueKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Null => "no value",
+            Self::Boolean => "a boolean",
+            Self::Number => "a number",
+            Self::String => "a string",
+            Self::List => "a list",
+            Self::Mapping => "a mapping",
+        })
+    }
+}
+
+/// A YAML value. Numbers and booleans keep their source text.
 #[derive(Debug)]
 pub(crate) enum Value {
     Null,
@@ -38,24 +62,23 @@ pub(crate) enum Value {
 }
 
 impl Node {
-    /// Where something that is missing from this value is best shown.
+    /// Returns the span to highlight if something is missing from this value.
     pub(crate) fn anchor(&self) -> Span {
         self.key.unwrap_or(self.span)
     }
 
-    /// What kind of value it is, for messages.
-    pub(crate) fn found(&self) -> &'static str {
+    pub(crate) fn kind(&self) -> ValueKind {
         match self.value {
-            Value::Null => "nothing",
-            Value::Flag(..) => "a truth value",
-            Value::Number(_) => "a number",
-            Value::Text(_) => "a text",
-            Value::List(_) => "a list",
-            Value::Table(_) => "a table of keys",
+            Value::Null => ValueKind::Null,
+            Value::Flag(..) => ValueKind::Boolean,
+            Value::Number(_) => ValueKind::Number,
+            Value::Text(_) => ValueKind::String,
+            Value::List(_) => ValueKind::List,
+            Value::Table(_) => ValueKind::Mapping,
         }
     }
 
-    /// Reads a whole file.
+    /// Parses a whole file.
     pub(crate) fn parse(
         source: &Source<'_>,
         text: &str,
@@ -75,7 +98,7 @@ impl Node {
         match serde_yaml::from_str_with_options::<Spanned<Raw>>(text, options) {
             Ok(raw) => Ok(Self::from_raw(raw, source, None)),
             Err(error) => {
-                // Errors of the parser itself know their place by line and column only.
+                // Syntax errors have a line and column, but no byte offset.
                 let span = error
                     .location()
                     .map(|location| match location.span().byte_offset() {
@@ -119,7 +142,8 @@ impl Node {
     }
 }
 
-/// A plain scalar as written (`1.10` stays `1.10`), unless quotes or a tag stand there.
+/// Returns the source text of a plain scalar, so that `1.10` stays `1.10`. Falls back to `parsed`
+/// if it has quotes or a tag.
 fn spelling(written: &str, parsed: impl FnOnce() -> String) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '+' | '-' | '_');
     if !written.is_empty() && written.chars().all(plain) {
@@ -137,7 +161,7 @@ fn span(span: serde_yaml::Span) -> Span {
     }
 }
 
-/// The tree as serde hands it over.
+/// The tree as deserialized by serde.
 enum Raw {
     Null,
     Flag(bool),

@@ -1,25 +1,22 @@
-//! The text of a manifest, and places in it.
+//! The source text of a manifest: locations in it, and masking of its secrets.
 
-/// A stretch of the file, in bytes.
+/// A byte range in the file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span {
-    /// Where it begins.
     pub offset: usize,
-    /// How long it is.
     pub length: usize,
 }
 
-/// A stretch of the file as people count: line and column from 1.
+/// A span with its one-based line and column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Spot {
     pub line: usize,
     /// The column, in characters.
     pub column: usize,
-    /// The same in bytes.
     pub span: Span,
 }
 
-/// The text of a manifest under the name that messages show.
+/// The text of a manifest, with an index of its lines.
 #[derive(Debug)]
 pub(crate) struct Source<'t> {
     text: &'t str,
@@ -34,14 +31,14 @@ impl<'t> Source<'t> {
         Self { text, line_starts }
     }
 
-    /// The stretch as written, empty when the span does not fit the text.
+    /// Returns the text of a span, or an empty string if the span is out of range.
     pub(crate) fn slice(&self, span: Span) -> &'t str {
         self.text
             .get(span.offset..span.offset.saturating_add(span.length))
             .unwrap_or_default()
     }
 
-    /// The first occurrence of `needle` inside the span, else the span itself.
+    /// Returns the first occurrence of `needle` in the span, or the whole span if there is none.
     pub(crate) fn narrow(&self, span: Span, needle: &str) -> Span {
         match self.slice(span).find(needle) {
             Some(at) if !needle.is_empty() => Span {
@@ -52,7 +49,7 @@ impl<'t> Source<'t> {
         }
     }
 
-    /// The character at a line and column, both from 1.
+    /// Returns the span of the character at a one-based line and column.
     pub(crate) fn at(&self, line: u64, column: u64) -> Span {
         let index = |number: u64| usize::try_from(number.saturating_sub(1)).unwrap_or(usize::MAX);
         let start = self
@@ -69,7 +66,7 @@ impl<'t> Source<'t> {
         }
     }
 
-    /// Where a span stands, cut to the end of its first line.
+    /// Returns the location of a span, truncated to its first line.
     pub(crate) fn spot(&self, span: Span) -> Spot {
         let mut offset = span.offset.min(self.text.len());
         while !self.text.is_char_boundary(offset) {
@@ -124,7 +121,8 @@ impl<'t> Source<'t> {
                 if rest.starts_with(['|', '>']) {
                     block = Some(indent);
                 } else {
-                    // Only a plain value in a flow mapping certainly ends before the line does.
+                    // Only an unquoted value in a flow mapping is known to end before the end of
+                    // the line.
                     let is_plain = line[..colon].contains('{') && !rest.starts_with(['"', '\'']);
                     let end = rest.find([',', '}']).filter(|_| is_plain);
                     mask(&rest[..end.unwrap_or(rest.len())], line.len() - rest.len());
@@ -134,8 +132,8 @@ impl<'t> Source<'t> {
         spans
     }
 
-    /// The text with the passwords in addresses overwritten, of the same length, so that
-    /// spans still fit and nothing secret is shown.
+    /// Returns the text with URL passwords and secret variables replaced by `*`. The length is
+    /// unchanged, so spans stay valid.
     ///
     /// `secrets_keys` are the keys of the `secrets` section, which are not variable names.
     pub(crate) fn masked(&self, secrets_keys: &[&str]) -> String {
@@ -158,7 +156,7 @@ impl<'t> Source<'t> {
             let length = until(&self.text[offset..], "&#\"'").len();
             secret.push(Span { offset, length });
         }
-        // One whose scheme is misspelt is no less an address.
+        // Also mask passwords in URLs with a misspelled `://`.
         for (at, _) in self.text.match_indices('@') {
             let ends = |c: char| c.is_whitespace() || "\"'".contains(c);
             let word = self.text[..at].rsplit(ends).next().unwrap_or_default();
@@ -176,7 +174,7 @@ impl<'t> Source<'t> {
         secret.sort_unstable();
         let mut masked = String::with_capacity(self.text.len());
         for span in secret {
-            // A mask that begins inside another would only repeat it.
+            // Skip a span that starts inside one that is already masked.
             if span.offset >= masked.len() {
                 masked.push_str(&self.text[masked.len()..span.offset]);
                 masked.extend(std::iter::repeat_n('*', span.length));
@@ -187,7 +185,7 @@ impl<'t> Source<'t> {
     }
 }
 
-/// The text up to white space or one of these characters.
+/// Returns the text before the first whitespace or character in `ends`.
 fn until<'t>(text: &'t str, ends: &str) -> &'t str {
     text.split(|c: char| c.is_whitespace() || ends.contains(c))
         .next()

@@ -4,12 +4,12 @@ use indexmap::IndexMap;
 
 use crate::protocol::Config;
 
-/// What a manifest says of a broker.
+/// The AMQP-specific settings of a dependency.
 #[derive(Clone, Debug)]
 pub struct AmqpConfig {
-    /// The queues that are judged.
+    /// The queues to check.
     pub queues: IndexMap<String, AmqpQueue>,
-    /// Where an external broker has its management API, if not at the usual port.
+    /// The management API port of an external broker, if it is not the default.
     pub management_port: Option<u16>,
 }
 
@@ -32,15 +32,15 @@ impl Config for AmqpConfig {
     }
 }
 
-/// A queue of the manifest.
+/// An AMQP queue declared in the manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AmqpQueue {
-    /// Its name at the broker.
+    /// The queue's name on the broker.
     pub name: String,
-    /// The queue of the manifest that takes its dead letters.
+    /// The manifest name of its dead-letter queue.
     pub dead_letter: Option<String>,
-    /// Whether the manifest says that no process takes messages from it.
+    /// Whether the queue is marked `consumed: false`.
     pub unconsumed: bool,
-    /// Whether the harness declares it, and not the system.
+    /// Whether the harness declares the queue instead of the system.
     pub declare: bool,
 }

@@ -1,6 +1,6 @@
 //! The numbers and names of AMQP methods.
 
-/// Class and method.
+/// A class ID and a method ID.
 pub type Id = (u16, u16);
 
 pub mod id {
@@ -56,7 +56,7 @@ pub const CONSUME: &str = "basic.consume";
 const NACK: &str = "basic.nack";
 const REJECT: &str = "basic.reject";
 
-/// The methods that are calls.
+/// The methods that are recorded as calls.
 const CALLS: [(Id, &str); 24] = [
     (id::PUBLISH, PUBLISH),
     (id::DELIVER, DELIVER),
@@ -84,12 +84,12 @@ const CALLS: [(Id, &str); 24] = [
     (id::EXCHANGE_DELETE, "exchange.delete"),
 ];
 
-/// The names of all methods that are calls.
+/// Returns the names of all methods that are recorded as calls.
 pub fn known() -> Vec<&'static str> {
     CALLS.iter().map(|(_, name)| *name).collect()
 }
 
-/// The name of a method that is a call.
+/// Returns the name of a method, if it is recorded as a call.
 pub fn name(id: Id) -> Option<&'static str> {
     CALLS
         .iter()
@@ -97,12 +97,12 @@ pub fn name(id: Id) -> Option<&'static str> {
         .map(|(_, name)| *name)
 }
 
-/// Whether a method hands a message over.
+/// Returns whether a method delivers a message to a consumer.
 pub fn is_receive(name: &str) -> bool {
     [DELIVER, GET].contains(&name)
 }
 
-/// Whether a method ends a delivery.
+/// Returns whether a method acknowledges or rejects a delivery.
 pub fn settles(name: &str) -> bool {
     [ACK, NACK, REJECT].contains(&name)
 }

@@ -1,4 +1,4 @@
-//! How a manifest and a scenario describe AMQP.
+//! Describes AMQP for manifests and scenarios.
 
 mod config;
 pub mod method;
@@ -15,11 +15,11 @@ use rehearsal_core::shape::{Asked, Form};
 
 pub const AMQP: &dyn Protocol = &Amqp;
 
-/// The usual port of a broker.
+/// The default broker port.
 pub const PORT: u16 = 5672;
-/// The usual port of its management API.
+/// The default port of the management API.
 pub const MANAGEMENT_PORT: u16 = 15672;
-/// The same two with TLS.
+/// The default broker port with TLS.
 pub const TLS_PORT: u16 = 5671;
 pub const TLS_MANAGEMENT_PORT: u16 = 15671;
 
@@ -37,7 +37,7 @@ impl Protocol for Amqp {
     fn wording(&self) -> Wording {
         Wording {
             title: "AMQP",
-            call: "a method of AMQP",
+            call: "an AMQP method",
             nicknames: &["rabbitmq", "rabbit", "amqp"],
             passing_error: "CONNECTION_FORCED",
             outage_error: "CONNECTION_FORCED",
@@ -60,14 +60,15 @@ impl Protocol for Amqp {
         method::known()
     }
 
-    /// A misspelt method of the class `basic` counts too, so that it is refused as one.
+    /// Also accepts unknown `basic.*` methods, so that a typo is reported as an unknown AMQP
+    /// method.
     fn form(&self, written: &str) -> Option<Result<Form, NotAShape>> {
         let is_method = |word: &str| word.starts_with("basic.") || method::known().contains(&word);
         Form::of_action(written, is_method).map(Ok)
     }
 
     fn check_error(&self, code: &str) -> Result<(), &'static str> {
-        refusal::is_error(code).then_some(()).ok_or("no error of AMQP; write its name, such as NACK, PRECONDITION_FAILED or CONNECTION_FORCED")
+        refusal::is_error(code).then_some(()).ok_or("not a known AMQP error; use a name such as NACK, PRECONDITION_FAILED or CONNECTION_FORCED")
     }
 
     fn check_repetition(&self, action: Option<&str>) -> Result<(), Objection> {
@@ -75,8 +76,8 @@ impl Protocol for Amqp {
             return Ok(());
         }
         Err(Objection {
-            reason: "of the methods of AMQP only `basic.publish` can arrive twice",
-            help: Some("for a second delivery let the consumer lose its request at `basic.ack`"),
+            reason: "`basic.publish` is the only AMQP method that can be duplicated",
+            help: Some("to cause a redelivery, drop the consumer's `basic.ack` request"),
         })
     }
 

@@ -1,13 +1,13 @@
-//! The errors that a scenario can have a broker answer with.
+//! The AMQP errors that a scenario can inject.
 
-/// What an error ends.
+/// An injectable AMQP error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AmqpRefusal {
-    /// One publish: its confirm is negative.
+    /// Rejects one publish with a negative confirm.
     Nack,
-    /// The channel, with this reply code.
+    /// Closes the channel with this reply code.
     Channel(u16),
-    /// The connection, with this reply code.
+    /// Closes the connection with this reply code.
     Connection(u16),
 }
 
@@ -34,7 +34,7 @@ impl AmqpRefusal {
     }
 }
 
-/// Whether a scenario can ask for an error of this name.
+/// Returns whether `name` is an error that a scenario can inject.
 pub fn is_error(name: &str) -> bool {
     AmqpRefusal::named(name).is_some()
 }

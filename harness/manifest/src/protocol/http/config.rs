@@ -4,78 +4,72 @@ use crate::protocol::Config;
 use crate::values::place::Place;
 use crate::values::template::Template;
 
-/// What a manifest says of a service.
+/// The HTTP-specific settings of a dependency.
 #[derive(Clone, Debug)]
 pub struct HttpConfig {
-    /// What is asked of it, and what the harness answers when it plays it.
+    /// The expected requests, with the replies to send if the service is a stub.
     pub routes: Vec<Route>,
 }
 
 impl Config for HttpConfig {}
 
-/// One route of an outside service.
+/// One route of an external service.
 #[derive(Clone, Debug)]
 pub struct Route {
     pub method: String,
-    /// The path; a segment `{message}` takes the message's name, `{job}` its job id,
-    /// `*` anything.
+    /// The path pattern. `{message}` matches a message name, `{job}` a job ID, and `*` any segment.
     pub path: String,
-    /// Whether a request here is a write that counts toward the outside requests, where
-    /// the manifest says so; else its method tells ([`Route::writes`]).
+    /// Whether a request counts as an external write. If unset, [`Route::writes`] decides by its
+    /// method.
     pub write: Option<bool>,
-    /// Whether what is put, posted and deleted here is kept by key.
+    /// Whether the stub acts as a key-value store for this route.
     pub store: bool,
-    /// Where the request says which job it is for, or which jobs.
+    /// The selector for the job ID or IDs in a request.
     pub job: Option<Place>,
-    /// Where the request says for which group of jobs it is: a group has one write.
+    /// The selector for the ID of a group of jobs. Each group may be written once.
     pub group: Option<Place>,
-    /// The header whose value is honoured as an idempotency key: a write that was
-    /// performed under a key is not performed under it again. Empty is none.
+    /// The header that carries the idempotency key. An empty name disables deduplication.
     pub key_header: Option<Template>,
-    /// What it answers, one after the other; the last repeats. Never empty.
+    /// The replies to send, in order. The last one repeats. Never empty.
     pub replies: Vec<RouteReply>,
 }
 
 impl Route {
-    /// Whether a request with this method is an outside write. What a stub keeps by key is
-    /// state of its own, and no write unless the manifest says so.
+    /// Returns whether a request with this method is an external write. By default, requests to a
+    /// `store` route are not.
     pub fn writes(&self, method: &str) -> bool {
         self.write
             .unwrap_or_else(|| writes_by_method(method, self.store))
     }
 
-    /// Whether it may take a write at all.
+    /// Returns whether any request to this route can be an external write.
     pub fn may_write(&self) -> bool {
         self.writes(&self.method)
     }
 
-    /// How the manifest writes it: `POST /parcels`.
+    /// Formats the route as in the manifest: `POST /parcels`.
     pub fn on(&self) -> String {
         format!("{} {}", self.method, self.path)
     }
 }
 
-/// Whether a route is an outside write where the manifest does not say.
+/// Returns the default for a route's `write` key.
 pub(crate) fn writes_by_method(method: &str, store: bool) -> bool {
     !store && !super::reads(method)
 }
 
-/// One answer of a route.
+/// One reply of a stub.
 #[derive(Clone, Debug)]
 pub struct RouteReply {
-    /// The status code.
     pub status: u16,
-    /// What it holds.
     pub body: ReplyBody,
 }
 
-/// What a stub answers with.
+/// The body of a stub's reply.
 #[derive(Clone, Debug)]
 pub enum ReplyBody {
-    /// Nothing.
     Empty,
-    /// This text.
     Text(String),
-    /// The content of the message that the request is about, with its media type.
+    /// The content and media type of the message that the request refers to.
     Message,
 }

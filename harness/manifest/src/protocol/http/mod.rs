@@ -1,4 +1,4 @@
-//! How a manifest and a scenario describe HTTP.
+//! Describes HTTP for manifests and scenarios.
 
 mod config;
 
@@ -71,7 +71,7 @@ impl Protocol for Http {
     fn check_error(&self, code: &str) -> Result<(), &'static str> {
         match code.parse::<u16>() {
             Ok(200..600) => Ok(()),
-            _ => Err("no status code; write 200 to 599"),
+            _ => Err("not a valid HTTP status code; use a number from 200 to 599"),
         }
     }
 
@@ -103,7 +103,7 @@ fn is_method(word: &str) -> bool {
     word == "*" || METHODS.contains(&word.to_ascii_uppercase().as_str())
 }
 
-/// Whether a request with this method only reads, by what HTTP says of it (RFC 9110, 9.2.1).
+/// Returns whether a method is read-only (RFC 9110, section 9.2.1).
 pub fn reads(method: &str) -> bool {
     matches!(method, "GET" | "HEAD" | "OPTIONS")
 }

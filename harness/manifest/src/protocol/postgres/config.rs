@@ -4,10 +4,10 @@ use indexmap::IndexMap;
 
 use crate::protocol::Config;
 
-/// The tables of a database that serve as queues.
+/// The PostgreSQL-specific settings of a dependency.
 #[derive(Clone, Debug)]
 pub struct PgConfig {
-    /// Tables that serve as queues.
+    /// Tables that are used as queues.
     pub queues: IndexMap<String, TableQueue>,
 }
 
@@ -32,36 +32,38 @@ impl Config for PgConfig {
     }
 }
 
-/// A table, or some rows of one, that serve as a queue. All but names are SQL.
+/// A queue that is stored in a table. Conditions and expressions are SQL fragments.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableQueue {
     pub table: String,
-    /// What tells its rows apart.
+    /// The expression that identifies a row.
     pub id: String,
-    /// Which of its rows belong to the queue.
+    /// The condition for rows that belong to this queue.
     pub only: Option<String>,
-    /// Which of them wait.
+    /// The condition for rows that are waiting.
     pub waiting: String,
-    /// Which of them somebody works on; without it those that a transaction has locked.
+    /// The condition for rows that are in flight. If unset, a row is in flight while a transaction
+    /// locks it.
     pub in_hand: Option<String>,
-    /// Whether a row that waits can be claimed now.
+    /// The condition for waiting rows that can be claimed now.
     pub due: Option<String>,
-    /// What is another with each claim.
+    /// An expression whose value changes each time a row is claimed.
     pub claim: Option<String>,
-    /// Parts of names of functions that work on its rows.
+    /// Substrings of the names of functions that operate on the queue's rows.
     pub calls: Vec<String>,
-    /// How the harness puts something there: `$1` is the body; it returns the id.
+    /// The statement that enqueues a message. It takes the body as `$1` and returns the ID.
     pub put: Option<String>,
-    /// How the harness makes a row due whose owner is dead: `$1` is its id as text.
+    /// The statement that releases a row after its worker has exited. It takes the ID as text in
+    /// `$1`.
     pub expire: Option<String>,
-    /// The queue of the manifest that takes what was given up.
+    /// The manifest name of its dead-letter queue.
     pub dead_letter: Option<String>,
-    /// Whether the manifest says that no process takes messages from it.
+    /// Whether the queue is marked `consumed: false`.
     pub unconsumed: bool,
 }
 
 impl TableQueue {
-    /// The column that holds the id, if it is one.
+    /// Returns the ID column without its table prefix or quotes.
     pub fn id_column(&self) -> &str {
         let name = self.id.rsplit('.').next().unwrap_or_default();
         name.trim_matches('"')

@@ -1,4 +1,4 @@
-//! How a manifest and a scenario describe PostgreSQL.
+//! Describes PostgreSQL for manifests and scenarios.
 
 mod config;
 
@@ -49,7 +49,7 @@ impl Protocol for Postgres {
         }
     }
 
-    /// Any words may be part of a statement.
+    /// Accepts any text, because any text can be part of a statement.
     fn form(&self, written: &str) -> Option<Result<Form, NotAShape>> {
         Form::of_statement(written).map(Ok)
     }
@@ -58,12 +58,12 @@ impl Protocol for Postgres {
         let is_sqlstate = code.len() == 5 && code.bytes().all(|byte| byte.is_ascii_alphanumeric());
         is_sqlstate
             .then_some(())
-            .ok_or("no SQLSTATE; write five characters, such as 40001")
+            .ok_or("not a valid SQLSTATE; use a five-character code such as 40001")
     }
 
     fn check_repetition(&self, _: Option<&str>) -> Result<(), Objection> {
         Err(Objection {
-            reason: "a database connection repeats no call",
+            reason: "database calls cannot be duplicated",
             help: None,
         })
     }
@@ -85,7 +85,8 @@ impl Protocol for Postgres {
         true
     }
 
-    /// A statement that only reads, or moves a lease, may fail to last in a right system.
+    /// Only mutates inserts and commits. A correct system can tolerate losing a read or a lease
+    /// update.
     fn misdeeds(&self, asked: &Asked) -> &'static [Misdeed] {
         match asked {
             Asked::Statements(statements) if inserts(statements) => {
@@ -97,7 +98,7 @@ impl Protocol for Postgres {
     }
 }
 
-/// Whether a statement puts a row somewhere.
+/// Returns whether any of the statements is an `INSERT`.
 fn inserts(statements: &str) -> bool {
     statements
         .split("; ")

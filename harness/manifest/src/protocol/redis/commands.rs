@@ -1,22 +1,22 @@
-//! What is known of commands by their names: which keys they name, and what they do.
+//! Classifies Redis commands by their effects and by the positions of their keys.
 
-/// Which arguments are keys.
+/// The positions of the keys among a command's arguments.
 pub enum KeyPositions {
     None,
     First,
-    /// The one behind the subcommand.
+    /// The argument after the subcommand.
     Second,
     FirstTwo,
     All,
-    /// All but the last, which is a time.
+    /// All arguments except the last, which is a timeout.
     AllButLast,
-    /// Every second one.
+    /// Every other argument, starting with the first.
     Pairs,
-    /// As many as the argument at this place says, right behind it.
+    /// The argument at this index is the number of keys, and the keys follow it.
     Counted(usize),
-    /// The first, and as many as the second says.
+    /// A destination key, then the number of source keys, then the source keys.
     Stored,
-    /// Half of what follows `STREAMS`.
+    /// The first half of the arguments after `STREAMS`.
     Streams,
 }
 
@@ -51,7 +51,7 @@ pub fn keys_of(name: &str) -> KeyPositions {
     }
 }
 
-/// Commands that change nothing, whatever they answer.
+/// Commands that never modify data.
 pub const READS: &[&str] = &[
     "PING",
     "ECHO",
@@ -171,13 +171,14 @@ pub const READS: &[&str] = &[
     "SORT_RO",
 ];
 
-/// Commands that say what a key is to hold, whatever it held.
+/// Commands that overwrite a value regardless of its previous state, and are therefore idempotent.
 pub const SETTLING: &[&str] = &[
     "SET", "SETEX", "PSETEX", "MSET", "HSET", "HMSET", "GETSET", "ZADD",
 ];
 
-/// Commands whose nought says that they did nothing. Others answer a count of something
-/// else: HSET and ZADD say nought of a member that they changed.
+/// Commands for which a reply of 0 means that nothing changed.
+///
+/// `HSET` and `ZADD` are not listed, because they also return 0 after updating an existing member.
 pub const NOUGHT_IS_NOTHING: &[&str] = &[
     "DEL",
     "UNLINK",
@@ -211,8 +212,7 @@ pub const NOUGHT_IS_NOTHING: &[&str] = &[
     "SUNIONSTORE",
 ];
 
-/// Commands that take elements of a list, a sorted set or a stream group: which they took
-/// stands in their answer.
+/// Commands that take elements from a queue and return them in the reply.
 pub const RECEIVES: &[&str] = &[
     "LPOP",
     "RPOP",
@@ -236,7 +236,7 @@ pub const RECEIVES: &[&str] = &[
     "XAUTOCLAIM",
 ];
 
-/// Words that are commands of Redis and could be nothing else in a step of a feature.
+/// Other command names that identify a call in a step as a Redis command.
 const NAMES: &[&str] = &[
     "APPEND",
     "BITFIELD",
@@ -312,14 +312,14 @@ const NAMES: &[&str] = &[
     "BRPOPLPUSH",
 ];
 
-/// Whether a word is the name of a command that a person can mean.
+/// Returns whether `name` is a known Redis command.
 pub fn is_known(name: &str) -> bool {
     [NAMES, RECEIVES, READS, NOUGHT_IS_NOTHING]
         .iter()
         .any(|names| names.contains(&name))
 }
 
-/// The names of all commands that are known.
+/// Returns the names of all known commands, sorted.
 pub fn known() -> Vec<&'static str> {
     let mut names: Vec<&str> = [NAMES, RECEIVES, READS, NOUGHT_IS_NOTHING].concat();
     names.sort_unstable();
@@ -327,7 +327,7 @@ pub fn known() -> Vec<&'static str> {
     names
 }
 
-/// Whether a command takes elements from where they wait.
+/// Returns whether a command takes elements from a queue.
 pub fn is_receive(name: &str) -> bool {
     RECEIVES.contains(&name)
 }

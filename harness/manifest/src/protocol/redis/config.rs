@@ -5,10 +5,10 @@ use indexmap::IndexMap;
 use super::RedisQueue;
 use crate::protocol::Config;
 
-/// What a manifest says of a Redis, or of what speaks like it.
+/// The Redis-specific settings of a dependency.
 #[derive(Clone, Debug)]
 pub struct RedisConfig {
-    /// What serves as a queue there.
+    /// The Redis keys that are used as queues.
     pub queues: IndexMap<String, RedisQueue>,
 }
 

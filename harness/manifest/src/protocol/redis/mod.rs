@@ -1,4 +1,4 @@
-//! How a manifest and a scenario describe Redis.
+//! Describes Redis for manifests and scenarios.
 
 pub mod commands;
 mod config;
@@ -32,7 +32,7 @@ impl Protocol for Redis {
     fn wording(&self) -> Wording {
         Wording {
             title: "Redis",
-            call: "a command of Redis",
+            call: "a Redis command",
             nicknames: &["redis", "cache"],
             passing_error: "LOADING",
             outage_error: "LOADING",
@@ -57,9 +57,10 @@ impl Protocol for Redis {
 
     fn check_error(&self, code: &str) -> Result<(), &'static str> {
         let is_word = code.bytes().all(|byte| byte.is_ascii_uppercase());
-        is_word
-            .then_some(())
-            .ok_or("no error of Redis; write its first word, such as LOADING, READONLY, OOM or ERR")
+        is_word.then_some(()).ok_or(
+            "not a valid Redis error; use the first word of the error, such as LOADING, \
+             READONLY, OOM or ERR",
+        )
     }
 
     fn receiving(&self) -> Option<Receiving> {
@@ -76,8 +77,9 @@ impl Protocol for Redis {
     }
 }
 
-/// Whether Redis answers a command so that a tap can answer in its place: one that sends a
-/// job, takes one off, settles one, or moves a lease.
+/// Returns whether the proxy can fake a success reply to a command.
+///
+/// The listed commands enqueue, remove or acknowledge a job, or update a lease.
 fn is_pretended(command: &str) -> bool {
     const PRETENDED: [&str; 12] = [
         "DEL", "UNLINK", "HDEL", "ZREM", "SREM", "XDEL", "XACK", "LREM", "LPUSH", "RPUSH", "ZADD",

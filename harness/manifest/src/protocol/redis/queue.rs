@@ -1,36 +1,35 @@
-//! What a queue is in Redis, as a manifest describes it.
+//! The configuration of a queue that is stored in Redis.
 
 use super::KeyPattern;
 
-/// A queue: a key, and how what waits there is taken and done with.
+/// A queue that is stored in a Redis key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RedisQueue {
-    /// What kind of key it is.
     pub kind: KeyKind,
-    /// Where elements are while somebody works on them: lists, sorted sets or hashes.
+    /// The lists, sorted sets or hashes that hold elements while they are in flight.
     pub processing: Vec<KeyPattern>,
-    /// The queue of the manifest that takes what was given up.
+    /// The manifest name of its dead-letter queue.
     pub dead_letter: Option<String>,
-    /// Whether the manifest says that no process takes messages from it.
+    /// Whether the queue is marked `consumed: false`.
     pub unconsumed: bool,
 }
 
-/// What kind of key a queue is.
+/// The Redis data type of a queue.
 #[derive(Clone, Debug, PartialEq)]
 pub enum KeyKind {
-    /// A list: elements are pushed and popped.
-    List { key: String },
-    /// A stream that a group of consumers reads.
+    List {
+        key: String,
+    },
+    /// A stream that is read by a consumer group.
     Stream {
         key: String,
-        /// The group's name.
         group: String,
     },
-    /// A sorted set: members wait for a time or for their turn.
+    /// A sorted set, ordered by due time or priority.
     Sorted {
         key: String,
-        /// The key that a worker sets for a member while it works on it, which stays in
-        /// the set until it is done.
+        /// The Redis key that a worker sets to claim a member. The member stays in the set until it
+        /// is finished.
         claim: Option<KeyPattern>,
     },
 }
@@ -44,7 +43,8 @@ impl RedisQueue {
         }
     }
 
-    /// What it is called at its dependency: several groups may read one stream.
+    /// Returns the queue's name on the server. A stream's name includes the group, because several
+    /// groups can read one stream.
     pub fn name(&self) -> String {
         match &self.kind {
             KeyKind::Stream { key, group } => format!("{key}/{group}"),
@@ -52,7 +52,7 @@ impl RedisQueue {
         }
     }
 
-    /// Whether the server itself knows for how long an element is somebody's.
+    /// Returns whether Redis itself tracks how long an element stays claimed.
     pub fn has_visibility(&self) -> bool {
         matches!(
             self.kind,

@@ -4,17 +4,17 @@ use rehearsal_core::shape::commands::without_ids;
 
 use super::commands::is_known;
 
-/// Between the commands of a transaction.
+/// The separator between the commands of a transaction.
 const SEPARATOR: char = ';';
 
-/// Whether a text names commands of Redis, in capitals, with at most a few keys.
+/// Returns whether the text looks like uppercase Redis commands and their keys.
 pub fn are_commands(written: &str) -> bool {
     written.split(SEPARATOR).all(|one| {
         let words: Vec<&str> = one.split_whitespace().collect();
         match words.as_slice() {
-            // `GET /parcels` is a request.
+            // `GET /parcels` is an HTTP request.
             [_, key, ..] if key.starts_with('/') || *key == "*" => false,
-            // SQL has these words too, and goes on with more.
+            // These words also start SQL statements, which usually have more than two words.
             ["SET" | "COPY" | "MOVE" | "SELECT" | "EXISTS", rest @ ..] => {
                 is_known(words[0]) && rest.len() == 1 && words[0] != "SELECT"
             }
@@ -24,7 +24,7 @@ pub fn are_commands(written: &str) -> bool {
     })
 }
 
-/// What a person wrote, ids taken out of keys.
+/// Splits the text into commands and replaces the IDs in their keys with placeholders.
 pub fn wanted(written: &str) -> Vec<String> {
     let commands = written.split(SEPARATOR).map(|one| {
         let mut words = one.split_whitespace();

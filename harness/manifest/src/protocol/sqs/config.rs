@@ -7,10 +7,10 @@ use indexmap::IndexMap;
 use crate::protocol::{Config, DeadLetter};
 use crate::values::template::Template;
 
-/// What a manifest says of a queue service.
+/// The SQS-specific settings of a dependency.
 #[derive(Clone, Debug)]
 pub struct SqsConfig {
-    /// The queues that each rehearsal gets.
+    /// The queues to create for each rehearsal.
     pub queues: IndexMap<String, Queue>,
 }
 
@@ -46,32 +46,31 @@ impl Config for SqsConfig {
     }
 }
 
-/// A queue that each rehearsal gets afresh.
+/// An SQS queue that is created for each rehearsal.
 #[derive(Clone, Debug, Default)]
 pub struct Queue {
-    /// SQS attributes by their AWS names, except the redrive policy. Values may hold
-    /// placeholders of settings.
+    /// The SQS attributes by their AWS names, except for the redrive policy. Values may refer to
+    /// settings.
     pub attributes: BTreeMap<String, Template>,
-    /// The queue that takes what was received too often, and how often is allowed.
     pub dead_letter: Option<DeadLetter>,
-    /// Whether nobody takes messages from it: what is sent there stays.
+    /// Whether the queue is marked `consumed: false`.
     pub unconsumed: bool,
 }
 
 /// The attribute that makes a queue a FIFO queue.
 pub const FIFO_QUEUE: &str = "FifoQueue";
 
-/// How the name of a FIFO queue ends.
+/// The required suffix of a FIFO queue's name.
 pub const FIFO_NAME: &str = ".fifo";
 
 impl Queue {
-    /// Whether the queue of this name in the manifest is a FIFO queue.
+    /// Returns whether this is a FIFO queue, given its manifest name.
     pub fn is_fifo(&self, name: &str) -> bool {
         let attribute = self.attributes.get(FIFO_QUEUE);
         name.ends_with(FIFO_NAME) || attribute == Some(&Template::literal("true"))
     }
 
-    /// What the queue of this name in the manifest is called at its service.
+    /// Returns the queue's name on the server, given its manifest name.
     pub fn name(&self, name: &str) -> String {
         let lacks_end = self.is_fifo(name) && !name.ends_with(FIFO_NAME);
         format!("{name}{}", if lacks_end { FIFO_NAME } else { "" })

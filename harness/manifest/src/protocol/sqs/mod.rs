@@ -1,4 +1,4 @@
-//! How a manifest and a scenario describe SQS.
+//! Describes SQS for manifests and scenarios.
 
 mod config;
 
@@ -25,7 +25,7 @@ impl Protocol for Sqs {
     fn wording(&self) -> Wording {
         Wording {
             title: "SQS",
-            call: "an action of SQS",
+            call: "an SQS action",
             nicknames: &[],
             passing_error: "ServiceUnavailable",
             outage_error: "InternalFailure",
@@ -47,7 +47,7 @@ impl Protocol for Sqs {
         ACTIONS.to_vec()
     }
 
-    /// A misspelt action counts too, so that it is refused as one.
+    /// Also accepts unknown actions, so that a typo is reported as an unknown SQS action.
     fn form(&self, written: &str) -> Option<Result<Form, NotAShape>> {
         Form::of_action(written, is_action).map(Ok)
     }
@@ -56,7 +56,7 @@ impl Protocol for Sqs {
         let is_name = code.starts_with(|first: char| first.is_ascii_alphabetic());
         is_name
             .then_some(())
-            .ok_or("no error of SQS; write its name, such as InternalError")
+            .ok_or("not a valid SQS error; use a name such as InternalError")
     }
 
     fn abilities(&self) -> &'static [Ability] {
@@ -122,7 +122,8 @@ const ACTIONS: &[&str] = &[
     "RemovePermission",
 ];
 
-/// Actions of SQS are written in one word, with more than one capital: `DeleteMessage`.
+/// Returns whether a word looks like an SQS action: mixed case with several capitals, as in
+/// `DeleteMessage`.
 fn is_action(word: &str) -> bool {
     word.starts_with(|c: char| c.is_ascii_uppercase())
         && word.chars().all(|c| c.is_ascii_alphabetic())

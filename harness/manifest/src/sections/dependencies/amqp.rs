@@ -1,4 +1,4 @@
-//! Reading what concerns an AMQP broker: its queues and its management port.
+//! Reads the queues and the management port of an AMQP dependency.
 
 use indexmap::IndexMap;
 
@@ -23,7 +23,12 @@ pub(super) fn read_amqp<'n>(
     }
     let queues = match table.get(DependencyKeys::QUEUES) {
         None => Some(IndexMap::new()),
-        Some(node) => read_queues(cx, node, &table.what(DependencyKeys::QUEUES), read_queue),
+        Some(node) => read_queues(
+            cx,
+            node,
+            &table.key_path(DependencyKeys::QUEUES),
+            read_queue,
+        ),
     };
     let management_port = match table.get(DependencyKeys::MANAGEMENT_PORT) {
         None => None,
@@ -31,7 +36,7 @@ pub(super) fn read_amqp<'n>(
             let port = number(
                 cx,
                 node,
-                table.what(DependencyKeys::MANAGEMENT_PORT),
+                table.key_path(DependencyKeys::MANAGEMENT_PORT),
                 (1, 65_535),
             )?;
             u16::try_from(port).ok()
@@ -44,24 +49,25 @@ pub(super) fn read_amqp<'n>(
 }
 
 keys! {
-    AmqpQueueKeys: "queue of RabbitMQ", "One queue in RabbitMQ";
+    AmqpQueueKeys: "RabbitMQ queue", "Queues in RabbitMQ";
 
-    /// Its name at the broker.
+    /// The queue's name on the broker.
     NAME("name") {
         shape: Text,
         default: Described("its name in the manifest"),
         example: "default.DQ",
     }
-    /// The queue of the manifest that takes what was given up.
+    /// The manifest name of this queue's dead-letter queue.
     DEAD_LETTER("dead_letter") { shape: Text, default: Described("none"), example: "failed" }
-    /// Whether some process takes messages from it. While it holds any and no `consumes` names it,
-    /// it is not quiet, and in the end an `error`; dead letters aside.
+    /// Set this to `false` if no process receives from the queue. Otherwise, messages in a queue
+    /// without a consumer keep the system from becoming idle, and the verdict is `error`.
+    /// Dead-letter queues are exempt.
     CONSUMED("consumed") { shape: Flag, default: Literal("true"), example: "false" }
-    /// Whether the harness declares it before the system starts: durable, and with its dead letters
-    /// routed to `dead_letter`.
+    /// Makes rehearse declare the queue before your system starts. The queue is durable and routes
+    /// dead letters to `dead_letter`.
     DECLARE("declare") {
         shape: Flag,
-        default: Described("`false`: the system does"),
+        default: Described("`false`"),
         example: "true",
     }
 }
@@ -69,6 +75,7 @@ keys! {
 fn read_queue<'n>(
     cx: &mut Context<'n>,
     name: &str,
+    title: &str,
     node: &'n Node,
     names: &[&str],
 ) -> Option<AmqpQueue> {
@@ -81,7 +88,7 @@ fn read_queue<'n>(
     if matches!(node.value, Value::Null) {
         return Some(queue);
     }
-    let table = Table::read(cx, node, AmqpQueueKeys::ALL, format!("queue `{name}`"))?;
+    let table = Table::read(cx, node, AmqpQueueKeys::ALL, title)?;
     queue.unconsumed = !table.flag(cx, AmqpQueueKeys::CONSUMED)?;
     queue.declare = table.flag_or(cx, AmqpQueueKeys::DECLARE, false)?;
     if let Some((at_broker, _)) = table.text(cx, AmqpQueueKeys::NAME)? {

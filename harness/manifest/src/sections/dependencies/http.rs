@@ -7,9 +7,9 @@ use crate::protocol::http::{HttpConfig, ReplyBody, Route, RouteReply, writes_by_
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{choice, list, scalar, text};
+use crate::reader::value::{choice, item_path, list, scalar, text};
 use crate::sections::pattern::read_request_pattern;
-use crate::sections::place::{PlaceKeys, check_header, read_place};
+use crate::sections::place::{SelectorKeys, check_header, read_place};
 use crate::values::place::{Holder, Place};
 use crate::values::template::Template;
 use crate::yaml::node::{Node, Value};
@@ -24,7 +24,7 @@ pub(super) fn read_http<'n>(
     let routes = match table.get(DependencyKeys::ROUTES) {
         None if stub => table.need(cx, DependencyKeys::ROUTES).map(|_| Vec::new())?,
         None => Vec::new(),
-        Some(node) => read_routes(cx, node, &table.what(DependencyKeys::ROUTES), stub)?,
+        Some(node) => read_routes(cx, node, &table.key_path(DependencyKeys::ROUTES), stub)?,
     };
     Some(HttpConfig { routes })
 }
@@ -40,7 +40,7 @@ fn read_routes<'n>(
         .iter()
         .enumerate()
         .map(|(index, node)| {
-            let title = format!("route {} of {title}", index + 1);
+            let title = item_path(title, index);
             read_route(cx, node, title, stub)
         })
         .collect();
@@ -48,50 +48,50 @@ fn read_routes<'n>(
 }
 
 keys! {
-    RouteKeys: "route", "One route of an outside service";
+    RouteKeys: "route", "HTTP routes";
 
-    /// The request, with `{message}`, `{job}` or `*` as segments.
+    /// The method and path to match. A path segment can be `{message}`, `{job}` or `*`.
     ON("on") { shape: Text, default: Required, example: "POST /parcels" }
-    /// Whether such a request is an outside write: it is counted, and of each job performed once at
-    /// each route.
+    /// Whether a matching request is an external write. Writes are counted, and each job may write
+    /// to each route only once.
     WRITE("write") {
         shape: Flag,
-        default: Described("by its method: all but GET, HEAD and OPTIONS, where nothing is stored"),
+        default: Described("`true`, except for GET, HEAD, OPTIONS and routes with `store`"),
         example: "false",
     }
-    /// Whether what is put, posted and deleted here is kept, and given back by GET: 404 once it was
-    /// deleted. The key is the path, and behind a path without `{…}` or `*` the job. Declared
-    /// messages are there from the beginning, with their content or the text of `reply`; at paths
-    /// with `{job}` only where no route of them puts or posts anything. It holds for all routes
-    /// with the same paths.
+    /// Makes the stub act as a key-value store for all routes with this path. PUT and POST store a
+    /// value, GET returns it, and GET after DELETE returns 404. The key is the path, plus the job
+    /// ID if the path has no wildcard. The store starts with an entry for each declared message,
+    /// holding its content or the text of `reply`. A path with `{job}` starts empty if it has a PUT
+    /// or POST route.
     STORE("store") { shape: Flag, default: Literal("false"), example: "true" }
-    /// Where the request says which job it is for. Where a list stands there, one write is for all
-    /// of them. See `place`.
+    /// Selects the job ID in the request. If it selects a list, the request counts as one write for
+    /// each job in it. See `selector`.
     JOB("job") {
         shape: Any,
-        default: Described("the segment in `on`, if any"),
+        default: Described("the `{job}` or `{message}` segment of `on`, if any"),
         example: "{ body: $.order }",
     }
-    /// Where the request says for which group of jobs it is: a callback when a batch is done, say.
-    /// A group has one write. See `place`.
+    /// Selects the ID of a group of jobs, for example in a callback for a finished batch. Each
+    /// group may be written only once. See `selector`.
     GROUP("group") { shape: Any, default: Described("none"), example: "{ body: $.batch }" }
-    /// Of a route that writes: the service honours idempotency keys. See `idempotency`.
+    /// Declares that the service deduplicates writes by an idempotency key. See `idempotency`.
     IDEMPOTENCY("idempotency") {
         shape: Table(IdempotencyKeys::ALL),
-        default: Described("it performs every write"),
+        default: Described("no deduplication"),
         example: "{ header: Idempotency-Key }",
     }
-    /// What the stub answers. See `reply`.
+    /// The stub's reply. See `reply`.
     REPLY("reply") {
         shape: Table(ReplyKeys::ALL),
-        default: Described("200 with nothing"),
+        default: Described("status 200 with an empty body"),
         example: "{ status: 202 }",
     }
-    /// Instead of `reply`: what it answers one after the other, whoever asks; the last repeats. An
-    /// error (400 and above) performs nothing, here as in `reply`.
+    /// A sequence of replies to use instead of `reply`. All callers share the sequence, and the
+    /// last reply repeats. A request that gets status 400 or above does not count as a write.
     REPLIES("replies") {
         shape: List(&Table(ReplyKeys::ALL)),
-        default: Described("`reply` alone"),
+        default: Described("the value of `reply`"),
         example: "[{ status: 503 }, { status: 201 }]",
     }
 }
@@ -103,9 +103,9 @@ fn read_route<'n>(
     stub: bool,
 ) -> Option<Route> {
     let table = Table::read(cx, node, RouteKeys::ALL, title)?;
-    let what = table.what(RouteKeys::ON);
+    let key_path = table.key_path(RouteKeys::ON);
     let on = table.need(cx, RouteKeys::ON).and_then(|node| {
-        let written = text(cx, node, &what)?;
+        let written = text(cx, node, &key_path)?;
         read_request_pattern(cx, node, written)
     });
     let write = match table.get(RouteKeys::WRITE) {
@@ -122,9 +122,9 @@ fn read_route<'n>(
                 .as_ref()
                 .is_none_or(|(method, _)| writes_by_method(method, store == Some(true)));
             if write.is_some_and(|write| !write.unwrap_or(by_method)) {
-                table.refuse(cx, &[RouteKeys::IDEMPOTENCY], "a route that writes");
+                table.refuse(cx, &[RouteKeys::IDEMPOTENCY], "a route that is a write");
             }
-            read_idempotency(cx, node, &table.what(RouteKeys::IDEMPOTENCY)).map(Some)
+            read_idempotency(cx, node, &table.key_path(RouteKeys::IDEMPOTENCY)).map(Some)
         }
         None => Some(None),
     };
@@ -158,8 +158,11 @@ fn read_route<'n>(
     })
 }
 
-/// Where a request says for whom it is.
-#[expect(clippy::option_option, reason = "absent, or there and unsound")]
+/// Reads a route's `job` or `group` selector.
+#[expect(
+    clippy::option_option,
+    reason = "distinguishes an invalid key from an absent one"
+)]
 fn read_place_of_route<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
@@ -169,15 +172,15 @@ fn read_place_of_route<'n>(
     let Some(node) = table.get(key) else {
         return Some(None);
     };
-    let what = table.what(key);
-    let place = read_place(cx, node, &what, Holder::Request)?;
+    let key_path = table.key_path(key);
+    let place = read_place(cx, node, &key_path, Holder::Request)?;
     if let (Place::Path(segment), Some(path)) = (&place, path)
         && !path.split('/').any(|part| part == format!("{{{segment}}}"))
     {
         let defect = Defect::PlaceDoesNotFit {
-            what,
-            key: PlaceKeys::PATH,
-            holder: "this route",
+            key_path,
+            key: SelectorKeys::PATH,
+            holder: "a route without that path segment",
         };
         cx.report(node.span, defect);
         return None;
@@ -185,7 +188,7 @@ fn read_place_of_route<'n>(
     Some(Some(place))
 }
 
-/// `reply`, or `replies` one after the other; without either an empty answer.
+/// Reads `reply` or `replies`. The default is an empty 200 response.
 fn read_replies<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
@@ -202,21 +205,19 @@ fn read_replies<'n>(
     match (table.get(RouteKeys::REPLY), table.get(RouteKeys::REPLIES)) {
         (None, None) => Some(vec![(plain, span)]),
         (Some(node), None) => {
-            read_reply(cx, node, &table.what(RouteKeys::REPLY)).map(|one| vec![one])
+            read_reply(cx, node, &table.key_path(RouteKeys::REPLY)).map(|one| vec![one])
         }
         (None, Some(node)) => {
-            let title = table.what(RouteKeys::REPLIES);
+            let title = table.key_path(RouteKeys::REPLIES);
             let items = list(cx, node, &title)?;
             if items.is_empty() {
-                cx.report(node.span, Defect::Empty { what: title });
+                cx.report(node.span, Defect::Empty { key_path: title });
                 return None;
             }
             let replies: Vec<_> = items
                 .iter()
                 .enumerate()
-                .map(|(index, node)| {
-                    read_reply(cx, node, &format!("reply {} of {title}", index + 1))
-                })
+                .map(|(index, node)| read_reply(cx, node, &item_path(&title, index)))
                 .collect();
             replies.into_iter().collect()
         }
@@ -228,19 +229,18 @@ fn read_replies<'n>(
 }
 
 keys! {
-    IdempotencyKeys: "idempotency", "A service that honours keys";
+    IdempotencyKeys: "idempotency", "Idempotency keys";
 
-    /// The header that carries the key. Its value may name settings; if it is empty then, no key is
-    /// honoured.
+    /// The header that carries the idempotency key. It can refer to a setting, and an empty value
+    /// disables deduplication.
     HEADER("header") { shape: Text, default: Required, example: "Idempotency-Key" }
 }
 
-/// `{ header: Idempotency-Key }`.
 fn read_idempotency<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<Template> {
     let table = Table::read(cx, node, IdempotencyKeys::ALL, title)?;
-    let what = table.what(IdempotencyKeys::HEADER);
+    let key_path = table.key_path(IdempotencyKeys::HEADER);
     let node = table.need(cx, IdempotencyKeys::HEADER)?;
-    let written = text(cx, node, &what)?;
+    let written = text(cx, node, &key_path)?;
     let header = cx.template(node.span, written, &Placeholders::of_settings(&cx.names))?;
     if header.placeholders().next().is_none() {
         check_header(cx, node.span, written)?;
@@ -249,12 +249,12 @@ fn read_idempotency<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Op
 }
 
 keys! {
-    ReplyKeys: "reply", "What a stub answers";
+    ReplyKeys: "reply", "Stub replies";
 
     /// The status code, from 200 to 599.
     STATUS("status") { shape: Integer, default: Literal("200"), example: "202" }
-    /// `empty`; `message`: the content of the message that the request is about, with its media
-    /// type; or a text. See `reply body`.
+    /// The response body: `empty`, `message` or `{ text: … }`. `message` returns the content and
+    /// media type of the message that the request refers to. See `reply body`.
     BODY("body") {
         shape: AnyOf(&[Word("empty"), Word("message"), Table(ReplyBodyKeys::ALL)]),
         default: Literal("empty"),
@@ -267,9 +267,8 @@ fn read_reply<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<(
     let status = table.number(cx, ReplyKeys::STATUS, (200, 599));
     let body = match table.get(ReplyKeys::BODY) {
         None => Some((ReplyBody::Empty, node.span)),
-        Some(node) => {
-            read_reply_body(cx, node, &table.what(ReplyKeys::BODY)).map(|body| (body, node.span))
-        }
+        Some(node) => read_reply_body(cx, node, &table.key_path(ReplyKeys::BODY))
+            .map(|body| (body, node.span)),
     };
     let (body, span) = body?;
     let status = u16::try_from(status?).ok()?;
@@ -277,19 +276,19 @@ fn read_reply<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<(
 }
 
 keys! {
-    ReplyBodyKeys: "reply body", "A text as an answer";
+    ReplyBodyKeys: "reply body", "Text replies";
 
-    /// The text.
+    /// The text of the response body.
     TEXT("text") { shape: Text, default: Required, example: "accepted" }
 }
 
-/// `empty`, `message`, or `{ text: … }`.
+/// Reads `empty`, `message` or `{ text: … }`.
 fn read_reply_body<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<ReplyBody> {
     if matches!(node.value, Value::Table(_)) {
         let table = Table::read(cx, node, ReplyBodyKeys::ALL, title)?;
-        let what = table.what(ReplyBodyKeys::TEXT);
+        let key_path = table.key_path(ReplyBodyKeys::TEXT);
         let node = table.need(cx, ReplyBodyKeys::TEXT)?;
-        return scalar(cx, node, &what).map(|text| ReplyBody::Text(text.to_owned()));
+        return scalar(cx, node, &key_path).map(|text| ReplyBody::Text(text.to_owned()));
     }
     let written = text(cx, node, title)?;
     match choice(

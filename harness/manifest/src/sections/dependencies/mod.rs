@@ -1,4 +1,4 @@
-//! Reading `dependencies`.
+//! Reads `dependencies`. Each protocol's own keys are read in a submodule.
 
 pub(crate) mod amqp;
 pub(crate) mod http;
@@ -31,83 +31,79 @@ use crate::protocol::{self, Config, Protocol};
 use crate::reader::context::Context;
 use crate::reader::placeholders::RESERVED;
 use crate::reader::table::Table;
-use crate::reader::value::{choice, named_things, number, text};
+use crate::reader::value::{child_path, choice, named_things, number, text};
 use crate::values::noun::Noun;
 use crate::yaml::node::Node;
 use crate::yaml::source::Span;
 
-/// What processes talk to.
+/// A database, queue or service that processes connect to.
 #[derive(Clone, Debug)]
 pub struct Dependency {
     pub protocol: &'static dyn Protocol,
-    /// What its protocol read from its own keys.
+    /// The protocol-specific settings.
     pub config: Arc<dyn Config>,
-    /// Where it comes from.
     pub provide: Provide,
-    /// Whether an address beyond loopback is accepted.
+    /// Whether a non-loopback address is allowed.
     pub allow_external: bool,
-    /// What is encrypted on the way to it.
     pub tls: TlsOptions,
 }
 
 impl Dependency {
-    /// The routes of a service that the harness plays.
+    /// Returns the routes of an HTTP dependency. Other protocols have none.
     pub fn routes(&self) -> &[Route] {
         let service = self.config.get::<HttpConfig>();
         service.map_or(&[], |service| &service.routes)
     }
 }
 
-/// Where a dependency comes from.
+/// The way a dependency is provided.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Provide {
-    /// Started by the harness.
+    /// The harness starts the server.
     Embedded,
-    /// Played by the harness.
+    /// The harness simulates the service.
     Stub,
-    /// Started by the harness in a container.
+    /// The harness starts the server in a container.
     Container {
-        /// The image; if none, one that the harness builds.
+        /// The image, or `None` if the harness builds one.
         image: Option<String>,
-        /// The port that it listens on.
+        /// The port inside the container.
         port: u16,
         environment: BTreeMap<String, String>,
     },
-    /// A process of the system, which listens.
+    /// One of the system's listening processes is the service.
     Process { process: RoleName },
-    /// Somebody else's, at this URL.
-    External {
-        /// Where it answers.
-        url: String,
-    },
+    /// The server is already running.
+    External { url: String },
 }
 
-/// `provide: container` of a dependency.
+/// Reads the keys of a dependency with `provide: container`.
 pub(crate) fn read_provided<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
     protocol: &'static dyn Protocol,
 ) -> Option<Provide> {
     let image = match table.get(DependencyKeys::IMAGE) {
-        // There is none of ours for a service that we do not know.
+        // The harness cannot build an image for this protocol.
         None if !protocol.grammar().has_image => {
             table.need(cx, DependencyKeys::IMAGE).map(|_| None)
         }
         None => Some(None),
-        Some(node) => {
-            text(cx, node, &table.what(DependencyKeys::IMAGE)).map(|image| Some(image.to_owned()))
-        }
+        Some(node) => text(cx, node, &table.key_path(DependencyKeys::IMAGE))
+            .map(|image| Some(image.to_owned())),
     };
     let usual = protocol.grammar().port;
     let port = match (table.get(DependencyKeys::PORT), usual) {
         (None, Some(usual)) => Some(usual),
         (None, None) => table.need(cx, DependencyKeys::PORT).and(None),
-        (Some(node), _) => number(cx, node, table.what(DependencyKeys::PORT), (1, 65_535))
+        (Some(node), _) => number(cx, node, table.key_path(DependencyKeys::PORT), (1, 65_535))
             .and_then(|port| u16::try_from(port).ok()),
     };
     let environment = match table.get(DependencyKeys::ENVIRONMENT) {
         None => Some(BTreeMap::new()),
-        Some(node) => read_plain_environment(cx, node, &table.what(DependencyKeys::ENVIRONMENT)),
+        Some(node) => {
+            read_plain_environment(cx, node, &table.key_path(DependencyKeys::ENVIRONMENT))
+        }
     };
     Some(Provide::Container {
         image: image?,
@@ -129,84 +125,83 @@ pub(crate) fn read_dependencies<'n>(
 }
 
 keys! {
-    DependencyKeys: "dependency", "What processes talk to";
+    DependencyKeys: "dependency", "Dependencies";
 
-    /// `postgres`, `sqs`, `http`, `redis` (Valkey too) or `amqp` (RabbitMQ).
+    /// The protocol: `postgres`, `sqs`, `http`, `redis` (also for Valkey) or `amqp` (RabbitMQ).
     PROTOCOL("protocol") { shape: Protocol, default: Required, example: "postgres" }
-    /// `embedded`: the harness starts it (postgres, sqs, redis, amqp). `container`: the harness
-    /// starts it in a container. `stub`: the harness plays it (http). `process`: a process of the
-    /// manifest is it (http). `external`: it is somebody else's, at `url`.
+    /// The source of the dependency. `embedded` starts a local server (all protocols except HTTP).
+    /// `container` starts one in a container. `stub` simulates an HTTP service. `process` uses one
+    /// of your processes as an HTTP service. `external` connects to an existing server at `url`.
     PROVIDE("provide") {
         shape: Words(&["embedded", "container", "stub", "process", "external"]),
         default: Required,
         example: "embedded",
     }
-    /// The process that is the service; it listens. Others reach it by taps, at
-    /// `${<dependency>.url}`, through all its deaths; while it is down they are turned away.
+    /// With `provide: process`: the listening process that implements the service. Other processes
+    /// reach it at `${<dependency>.url}`, which stays the same across restarts. Connections are
+    /// refused while it is down.
     PROCESS("process") {
         shape: Text,
         default: Described("required for `process`"),
         example: "bank",
     }
-    /// Where an external one answers. A password in it is masked in every report. With `https://`,
-    /// `rediss://` or an `sslmode` from `require` up it is reached over TLS and verified
-    /// (docs/tls.md).
+    /// With `provide: external`: the server's URL. Any password in it is masked in reports.
+    /// `https://`, `rediss://` and an `sslmode` of `require` or stricter enable TLS with
+    /// certificate verification (docs/guides/tls.md).
     URL("url") {
         shape: Text,
         default: Described("required for `external`"),
         example: "http://127.0.0.1:9324",
     }
-    /// The image of one in a container. For postgres and sqs the harness builds one if none is
-    /// named.
+    /// With `provide: container`: the image to run.
     IMAGE("image") {
         shape: Text,
-        default: Described("ours; required for http, redis and amqp"),
+        default: Described("built by rehearse for PostgreSQL and SQS; otherwise required"),
         example: "postgres:18",
     }
-    /// The port that the container listens on.
+    /// With `provide: container`: the port that the server listens on.
     PORT("port") {
         shape: Integer,
-        default: Described("`5432`, `9324`, `6379`, `5672`; required for http"),
+        default: Described("`5432` (PostgreSQL), `9324` (SQS), `6379` (Redis), `5672` (AMQP); required for HTTP"),
         example: "4566",
     }
-    /// The port of an external RabbitMQ's management API, on the host of `url`. With `amqps://` it
-    /// speaks HTTPS.
+    /// The port of an external RabbitMQ server's management API, on the same host as `url`. It uses
+    /// HTTPS if `url` starts with `amqps://`.
     MANAGEMENT_PORT("management_port") {
         shape: Integer,
         default: Described("`15672`; `15671` with `amqps://`"),
         example: "443",
     }
-    /// The container's environment. A database also gets `POSTGRES_PASSWORD`.
+    /// With `provide: container`: the container's environment variables. PostgreSQL also gets
+    /// `POSTGRES_PASSWORD`.
     ENVIRONMENT("environment") {
         shape: Map(&Scalar),
         default: Described("none"),
         example: "{ SERVICES: sqs }",
     }
-    /// Whether an external one may be elsewhere than on this machine. The harness kills processes
-    /// and purges queues.
+    /// Allows `url` to point to another machine. Use this with care, because rehearse kills
+    /// processes and purges queues.
     ALLOW_EXTERNAL("allow_external") { shape: Flag, default: Literal("false"), example: "true" }
-    /// Whether its taps offer TLS to the system, with a certificate authority of the run that
-    /// processes are told to trust. Its URLs then begin with `https://` or `rediss://`; to that of
-    /// a database add the `sslmode` you want.
-    TLS("tls") { shape: Flag, default: Described("whether `url` asks for TLS"), example: "true" }
-    /// A PEM file, relative to the manifest, with the authority of an external one's certificate,
-    /// or with that certificate itself.
+    /// Makes the proxies accept TLS connections from your processes. Each run creates a certificate
+    /// authority and configures the processes to trust it. HTTP and Redis URLs then start with
+    /// `https://` or `rediss://`. For PostgreSQL, add an `sslmode` to the URL yourself.
+    TLS("tls") { shape: Flag, default: Described("`true` if `url` uses TLS"), example: "true" }
+    /// A PEM file with the external server's certificate or its certificate authority. The path is
+    /// relative to the manifest.
     CA("ca") {
         shape: Text,
-        default: Described("the roots of this machine"),
+        default: Described("the system's root certificates"),
         example: "certs/rds.pem",
     }
-    /// sqs over `https://`: requests are signed anew for this region, with the AWS credentials in
-    /// the harness's environment.
+    /// For SQS over `https://`: the AWS region. The proxy signs each request again for this region,
+    /// using the AWS credentials in rehearse's environment.
     REGION("region") {
         shape: Text,
-        default: Described("that in a `url` of AWS; else nothing is signed anew"),
+        default: Described("the region in an AWS `url`; otherwise requests are not signed again"),
         example: "eu-central-1",
     }
-    /// sqs: the queues that each rehearsal gets afresh, by name. See `queue`. redis: what serves as
-    /// a queue, by name. See `queue of Redis`. amqp: the queues that are judged, by name. See
-    /// `queue of RabbitMQ`. postgres: tables that serve as queues, by name. See `queue of
-    /// PostgreSQL`.
+    /// The dependency's queues, by name. SQS queues are created for each rehearsal. See `SQS
+    /// queue`, `Redis queue`, `RabbitMQ queue` or `PostgreSQL queue`.
     QUEUES("queues") {
         shape: Map(&AnyOf(&[
             Table(QueueKeys::ALL),
@@ -215,14 +210,13 @@ keys! {
             Table(TableQueueKeys::ALL),
             Null,
         ])),
-        default: Described("required for sqs"),
+        default: Described("required for SQS"),
         example: "{ orders: {} }",
     }
-    /// http: what is answered, and which requests are writes: a list. A request to a stub that fits
-    /// none is answered with 404 and makes the verdict an error; so does one to a service that the
-    /// harness does not play, if it may have written (anything but GET, HEAD, OPTIONS) and was
-    /// answered without an error. A process of the system without any route is not asked for them.
-    /// See `route`.
+    /// For HTTP: the expected requests and their replies. If a request matches no route, a stub
+    /// returns 404 and the verdict is `error`. For a real service, an unmatched request causes
+    /// `error` only if it succeeds and is not GET, HEAD or OPTIONS. With `provide: process` and no
+    /// routes, requests are not checked. See `route`.
     ROUTES("routes") {
         shape: List(&Table(RouteKeys::ALL)),
         default: Described("required for `stub`"),
@@ -234,25 +228,25 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
         cx,
         node,
         DependencyKeys::ALL,
-        format!("dependency `{name}`"),
+        child_path("`dependencies`", name),
     )?;
     let protocol = table
         .need_text(cx, DependencyKeys::PROTOCOL)
         .and_then(|(written, span)| {
-            let what = table.what(DependencyKeys::PROTOCOL);
+            let key_path = table.key_path(DependencyKeys::PROTOCOL);
             let known: Vec<_> = protocol::all().map(Protocol::key).collect();
-            choice(cx, span, what, written, &known)?;
+            choice(cx, span, key_path, written, &known)?;
             cx.names.dependencies.get(name)?.protocol
         });
     let allow_external = table.flag(cx, DependencyKeys::ALLOW_EXTERNAL);
     let provide = table
         .need_text(cx, DependencyKeys::PROVIDE)
         .and_then(|(written, span)| {
-            let what = table.what(DependencyKeys::PROVIDE);
+            let key_path = table.key_path(DependencyKeys::PROVIDE);
             let written = choice(
                 cx,
                 span,
-                what,
+                key_path,
                 written,
                 &table.words(DependencyKeys::PROVIDE),
             )?;
@@ -321,18 +315,24 @@ fn read_config<'n>(
     })
 }
 
-/// Reads a table of queues. `read_queue` gets a queue's name, its node and the names of all queues.
+/// Reads a mapping of queues. `read_queue` gets a queue's name, key path and node, and the names of
+/// all queues.
 fn read_queues<'n, T>(
     cx: &mut Context<'n>,
     node: &'n Node,
     title: &str,
-    read_queue: impl Fn(&mut Context<'n>, &str, &'n Node, &[&str]) -> Option<T>,
+    read_queue: impl Fn(&mut Context<'n>, &str, &str, &'n Node, &[&str]) -> Option<T>,
 ) -> Option<IndexMap<String, T>> {
     let entries = named_things(cx, node, title, Noun::Queue, &[])?;
     let names: Vec<_> = entries.iter().map(|&(name, _)| name).collect();
     let queues: Vec<_> = entries
         .iter()
-        .map(|&(name, node)| Some((name.to_owned(), read_queue(cx, name, node, &names)?)))
+        .map(|&(name, node)| {
+            Some((
+                name.to_owned(),
+                read_queue(cx, name, &child_path(title, name), node, &names)?,
+            ))
+        })
         .collect();
     queues.into_iter().collect()
 }
@@ -402,10 +402,10 @@ fn read_provide<'n>(
     }
 }
 
-/// The process that is the service.
+/// Reads the keys of a dependency with `provide: process`.
 fn read_process<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Provide> {
     let (written, span) = table.need_text(cx, DependencyKeys::PROCESS)?;
-    cx.listening(span, written, &table.what(DependencyKeys::PROCESS))?;
+    cx.listening(span, written, &table.key_path(DependencyKeys::PROCESS))?;
     Some(Provide::Process {
         process: RoleName::new(written),
     })
@@ -431,7 +431,7 @@ fn read_url<'n>(
         cx.report(
             span,
             Defect::Url {
-                what: table.what(DependencyKeys::URL),
+                key_path: table.key_path(DependencyKeys::URL),
                 protocol,
             },
         );
@@ -446,7 +446,7 @@ fn read_url<'n>(
     Some(written.to_owned())
 }
 
-/// Whether a URL's host is this machine, by its spelling alone.
+/// Returns whether `host` is `localhost` or a loopback address, without resolving it.
 fn is_loopback(host: &str) -> bool {
     let address = host.trim_start_matches('[').trim_end_matches(']');
     host.eq_ignore_ascii_case("localhost")

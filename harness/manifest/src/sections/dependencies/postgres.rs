@@ -1,4 +1,4 @@
-//! Reading tables that serve as queues, and the profiles that describe those of a library.
+//! Reads queues that are stored in PostgreSQL tables, and the profiles for queue libraries.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,12 +21,17 @@ use crate::yaml::source::Source;
 pub(super) fn read_postgres<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<PgConfig> {
     let queues = match table.get(DependencyKeys::QUEUES) {
         None => IndexMap::new(),
-        Some(node) => read_queues(cx, node, &table.what(DependencyKeys::QUEUES), read_queue)?,
+        Some(node) => read_queues(
+            cx,
+            node,
+            &table.key_path(DependencyKeys::QUEUES),
+            read_queue,
+        )?,
     };
     Some(PgConfig { queues })
 }
 
-/// What is known of libraries, by the name of the file.
+/// The built-in profiles, one file per library.
 const BUILT_IN: [&str; 4] = [
     include_str!("profiles/graphile_worker.yaml"),
     include_str!("profiles/pgmq.yaml"),
@@ -34,7 +39,7 @@ const BUILT_IN: [&str; 4] = [
     include_str!("profiles/procrastinate.yaml"),
 ];
 
-/// What a profile says of a queue; the manifest's own words go before it.
+/// Default values for a queue's keys. Keys in the manifest override them.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Profile {
@@ -61,81 +66,85 @@ enum Words {
 type Profiles = BTreeMap<String, Profile>;
 
 keys! {
-    TableQueueKeys: "queue of PostgreSQL", "One queue in PostgreSQL";
+    TableQueueKeys: "PostgreSQL queue", "Queues in PostgreSQL";
 
-    /// A profile that says the other keys: `procrastinate`, `pgqueuer`, `graphile_worker`, `pgmq`,
-    /// or `FILE#NAME`.
+    /// A profile that supplies defaults for the other keys: `procrastinate`, `pgqueuer`,
+    /// `graphile_worker`, `pgmq`, or `FILE#NAME` for your own.
     USES("uses") { shape: Text, default: Described("none"), example: "procrastinate" }
-    /// The table.
+    /// The table that stores the queue.
     TABLE("table") {
         shape: Text,
-        default: Described("required, unless the profile says it"),
+        default: Described("required unless the profile sets it"),
         example: "jobs",
     }
-    /// What tells its rows apart.
+    /// The column or SQL expression that identifies a row.
     ID("id") { shape: Text, default: Literal("id"), example: "job_id" }
-    /// Which rows are the queue's.
+    /// An SQL condition for the rows that belong to this queue.
     WHERE("where") { shape: Text, default: Described("all"), example: "queue_name = 'mails'" }
-    /// Which rows wait.
+    /// An SQL condition for rows that are waiting to be processed.
     WAITING("waiting") {
         shape: Text,
-        default: Described("required, unless the profile says it"),
+        default: Described("required unless the profile sets it"),
         example: "status = 'new'",
     }
-    /// Which rows somebody works on.
+    /// An SQL condition for rows that a worker is processing.
     IN_FLIGHT("in_flight") {
         shape: Text,
-        default: Described("those that an open transaction holds and was handed"),
+        default: Described("rows that an open transaction has locked and returned"),
         example: "status = 'taken'",
     }
-    /// Whether a row that waits can be claimed now.
+    /// An SQL condition for waiting rows that can be claimed now.
     DUE("due") { shape: Text, default: Described("always"), example: "run_at <= now()" }
-    /// What is another with each claim.
+    /// An SQL expression whose value changes each time a row is claimed. It detects when another
+    /// worker takes over a row.
     CLAIM("claim") {
         shape: Text,
-        default: Described("what replies hand over"),
+        default: Described("inferred from the rows that queries return"),
         example: "locked_at",
     }
-    /// Parts of the names of functions whose arguments are ids of rows, one or a list.
+    /// Substrings of the names of SQL functions that take row IDs as arguments.
     CALLS("calls") {
         shape: AnyOf(&[Text, List(&Text)]),
         default: Described("none"),
         example: "finish_job",
     }
-    /// How the harness puts a message there: `$1` is the body as text, the id is returned. Needed
-    /// for `submit: { queue: … }`.
+    /// The statement that enqueues a message. It gets the body as text in `$1` and must return the
+    /// ID. Required if `submit` uses this queue.
     INSERT("insert") {
         shape: Text,
         default: Described("none"),
         example: "insert into jobs (body) values ($1::jsonb) returning id",
     }
-    /// How a row of the dead is made due at once: `$1` is its id as text.
+    /// The statement that makes a row available again immediately after its worker has exited. It
+    /// gets the row ID as text in `$1`.
     EXPIRE("expire") {
         shape: Text,
-        default: Described("the system's own timers run"),
+        default: Described("wait for the system's own timeout"),
         example: "update jobs set status = 'new' where id = $1::bigint",
     }
-    /// The queue of the manifest that takes what was given up.
+    /// The manifest name of this queue's dead-letter queue.
     DEAD_LETTER("dead_letter") { shape: Text, default: Described("none"), example: "failed" }
-    /// Whether some process takes messages from it. While it holds any and no `consumes` names it,
-    /// it is not quiet, and in the end an `error`; dead letters aside.
+    /// Set this to `false` if no process receives from the queue. Otherwise, messages in a queue
+    /// without a consumer keep the system from becoming idle, and the verdict is `error`.
+    /// Dead-letter queues are exempt.
     CONSUMED("consumed") { shape: Flag, default: Literal("true"), example: "false" }
 }
 
 fn read_queue<'n>(
     cx: &mut Context<'n>,
     name: &str,
+    title: &str,
     node: &'n Node,
     names: &[&str],
 ) -> Option<TableQueue> {
-    let table = Table::read(cx, node, TableQueueKeys::ALL, format!("queue `{name}`"))?;
+    let table = Table::read(cx, node, TableQueueKeys::ALL, title)?;
     let profile = match table.text(cx, TableQueueKeys::USES)? {
         None => Profile::default(),
         Some((uses, span)) => match profile(cx, uses) {
             Ok(profile) => profile,
-            Err(why) => {
+            Err(reason) => {
                 let uses = uses.to_owned();
-                cx.report(span, Defect::QueueProfile { uses, why });
+                cx.report(span, Defect::QueueProfile { uses, reason });
                 return None;
             }
         },
@@ -152,7 +161,11 @@ fn read_queue<'n>(
         (None, None) => table.need_text(cx, key).map(|(text, _)| text.to_owned()),
     };
     let calls = match table.get(TableQueueKeys::CALLS) {
-        Some(node) => Some(read_words(cx, node, &table.what(TableQueueKeys::CALLS))?),
+        Some(node) => Some(read_words(
+            cx,
+            node,
+            &table.key_path(TableQueueKeys::CALLS),
+        )?),
         None => profile.calls.map(|words| match words {
             Words::One(word) => vec![word],
             Words::Several(words) => words,
@@ -184,28 +197,29 @@ fn read_queue<'n>(
     })
 }
 
-/// One text, or a list of them.
-fn read_words<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Option<Vec<String>> {
+/// Reads a string or a list of strings.
+fn read_words<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<Vec<String>> {
     let nodes = match &node.value {
         Value::List(items) => items.as_slice(),
         _ => std::slice::from_ref(node),
     };
     let words: Vec<_> = nodes
         .iter()
-        .map(|node| text(cx, node, what).map(str::to_owned))
+        .map(|node| text(cx, node, key_path).map(str::to_owned))
         .collect();
     words.into_iter().collect()
 }
 
-/// A profile by its name: one that is built in, or `FILE#NAME`, relative to the manifest.
+/// Loads a built-in profile by name, or a `FILE#NAME` profile relative to the manifest.
 fn profile(cx: &mut Context<'_>, uses: &str) -> Result<Profile, String> {
     if let Some((file, name)) = uses.split_once('#') {
         let path = cx.root.join(file);
         let text = fs::read_to_string(&path)
-            .map_err(|error| format!("{} cannot be read: {error}", path.display()))?;
+            .map_err(|error| format!("cannot read `{}`: {error}", path.display()))?;
         let text = upgrade_profiles(cx, &path, &text)?;
-        let profiles: Profiles = serde_yaml::from_str(&text)
-            .map_err(|error| format!("{} describes no queues: {error}", path.display()))?;
+        let profiles: Profiles = serde_yaml::from_str(&text).map_err(|error| {
+            format!("`{}` is not a valid profile file: {error}", path.display())
+        })?;
         return named(&profiles, name);
     }
     named(&built_in(), uses)
@@ -233,13 +247,13 @@ fn upgrade_profiles(cx: &mut Context<'_>, path: &Path, text: &str) -> Result<Str
 fn named(profiles: &Profiles, name: &str) -> Result<Profile, String> {
     profiles.get(name).cloned().ok_or_else(|| {
         let known: Vec<&str> = profiles.keys().map(String::as_str).collect();
-        format!("there is no such profile; there are {}", known.join(", "))
+        format!("no profile has this name (available: {})", known.join(", "))
     })
 }
 
 fn built_in() -> Profiles {
     let read = |text: &&str| -> Profiles {
-        serde_yaml::from_str(text).expect("the profiles that are built in are tested")
+        serde_yaml::from_str(text).expect("built-in profiles should be valid")
     };
     BUILT_IN.iter().flat_map(read).collect()
 }

@@ -15,12 +15,17 @@ use crate::yaml::node::{Node, Value};
 pub(super) fn read_redis<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<RedisConfig> {
     let queues = match table.get(DependencyKeys::QUEUES) {
         None => IndexMap::new(),
-        Some(node) => read_queues(cx, node, &table.what(DependencyKeys::QUEUES), read_queue)?,
+        Some(node) => read_queues(
+            cx,
+            node,
+            &table.key_path(DependencyKeys::QUEUES),
+            read_queue,
+        )?,
     };
     Some(RedisConfig { queues })
 }
 
-/// The keys that say what kind of queue it is.
+/// The manifest keys that select the queue's Redis data type.
 const KINDS: &[&str] = &[
     RedisQueueKeys::LIST,
     RedisQueueKeys::STREAM,
@@ -28,47 +33,50 @@ const KINDS: &[&str] = &[
 ];
 
 keys! {
-    RedisQueueKeys: "queue of Redis", "One queue in Redis";
+    RedisQueueKeys: "Redis queue", "Queues in Redis";
 
-    /// The key of a list. An element is received when it is popped or moved.
+    /// The Redis key of a list. An element counts as received when it is popped or moved.
     LIST("list") { shape: Text, default: Unset, example: "jobs" }
-    /// The key of a stream that a group reads. An entry is received when the group reads or claims
-    /// it, and done with XACK.
+    /// The Redis key of a stream. An entry counts as received when the consumer group reads or
+    /// claims it, and as finished after `XACK`.
     STREAM("stream") { shape: Text, default: Unset, example: "events" }
-    /// The key of a sorted set.
+    /// The Redis key of a sorted set.
     SORTED_SET("sorted_set") { shape: Text, default: Unset, example: "arq:queue" }
-    /// The group's name.
+    /// With `stream`: the name of the consumer group.
     GROUP("group") { shape: Text, default: Described("required for `stream`"), example: "workers" }
-    /// Where an element is while somebody works on it: the key of a list, a sorted set, a set or a
-    /// hash, or several. `*` stands for any text. It is done when it leaves there.
+    /// One or more Redis keys that hold elements while they are being processed. Each can be a
+    /// list, set, sorted set or hash, and `*` matches any text. An element is finished when it is
+    /// removed from there.
     PROCESSING("processing") {
         shape: AnyOf(&[Text, List(&Text)]),
-        default: Described("none: what is popped is done"),
+        default: Described("none; an element is finished when it is popped"),
         example: "jobs:processing:*",
     }
-    /// With `sorted_set`: the key that a worker sets for a member that it works on; the member is
-    /// done when it leaves the set.
+    /// With `sorted_set`: the Redis key that a worker sets to claim a member. The member is
+    /// finished when it is removed from the set.
     CLAIM("claim") {
         shape: Text,
-        default: Described("none: a member that is popped is received"),
+        default: Described("none; a member is received when it is popped"),
         example: "arq:in-progress:{job}",
     }
-    /// The queue of the manifest that takes what was given up.
+    /// The manifest name of this queue's dead-letter queue.
     DEAD_LETTER("dead_letter") { shape: Text, default: Described("none"), example: "failed" }
-    /// Whether some process takes messages from it. While it holds any and no `consumes` names it,
-    /// it is not quiet, and in the end an `error`; dead letters aside.
+    /// Set this to `false` if no process receives from the queue. Otherwise, messages in a queue
+    /// without a consumer keep the system from becoming idle, and the verdict is `error`.
+    /// Dead-letter queues are exempt.
     CONSUMED("consumed") { shape: Flag, default: Literal("true"), example: "false" }
 }
 
 fn read_queue<'n>(
     cx: &mut Context<'n>,
     name: &str,
+    title: &str,
     node: &'n Node,
     names: &[&str],
 ) -> Option<RedisQueue> {
-    let table = Table::read(cx, node, RedisQueueKeys::ALL, format!("queue `{name}`"))?;
+    let table = Table::read(cx, node, RedisQueueKeys::ALL, title)?;
     let (kind, node) = table.exactly_one(cx, KINDS)?;
-    let key = text(cx, node, &table.what(kind))?.to_owned();
+    let key = text(cx, node, &table.key_path(kind))?.to_owned();
     if kind != RedisQueueKeys::STREAM {
         table.refuse(cx, &[RedisQueueKeys::GROUP], "a `stream`");
     }
@@ -90,14 +98,14 @@ fn read_queue<'n>(
         _ => {
             let claim = match table.get(RedisQueueKeys::CLAIM) {
                 None => None,
-                Some(node) => Some(read_key(cx, node, &table.what(RedisQueueKeys::CLAIM))?),
+                Some(node) => Some(read_key(cx, node, &table.key_path(RedisQueueKeys::CLAIM))?),
             };
             KeyKind::Sorted { key, claim }
         }
     };
     let processing = match table.get(RedisQueueKeys::PROCESSING) {
         None => Vec::new(),
-        Some(node) => read_keys(cx, node, &table.what(RedisQueueKeys::PROCESSING))?,
+        Some(node) => read_keys(cx, node, &table.key_path(RedisQueueKeys::PROCESSING))?,
     };
     let dead_letter = match table.text(cx, RedisQueueKeys::DEAD_LETTER)? {
         None => None,
@@ -111,12 +119,15 @@ fn read_queue<'n>(
     })
 }
 
-/// One key, or a list of them.
-fn read_keys<'n>(cx: &mut Context<'n>, node: &'n Node, what: &str) -> Option<Vec<KeyPattern>> {
+/// Reads one Redis key pattern or a list of them.
+fn read_keys<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Option<Vec<KeyPattern>> {
     let nodes = match &node.value {
         Value::List(items) => items.as_slice(),
         _ => std::slice::from_ref(node),
     };
-    let keys: Vec<_> = nodes.iter().map(|node| read_key(cx, node, what)).collect();
+    let keys: Vec<_> = nodes
+        .iter()
+        .map(|node| read_key(cx, node, key_path))
+        .collect();
     keys.into_iter().collect()
 }

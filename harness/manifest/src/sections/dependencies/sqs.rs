@@ -12,13 +12,13 @@ use crate::protocol::sqs::{FIFO_QUEUE, QUEUE_ATTRIBUTES, Queue, SqsConfig};
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{named, named_things, template};
+use crate::reader::value::{child_path, named, named_things, template};
 use crate::suggestion::nearest;
 use crate::values::noun::Noun;
 use crate::values::template::Template;
 use crate::yaml::node::{Node, Value};
 
-/// Those that are whole numbers, with what SQS takes.
+/// The integer attributes, each with the minimum and maximum that SQS accepts.
 const NUMBERS: &[(&str, u64, u64)] = &[
     ("DelaySeconds", 0, 900),
     ("KmsDataKeyReusePeriodSeconds", 60, 86_400),
@@ -28,7 +28,7 @@ const NUMBERS: &[(&str, u64, u64)] = &[
     ("VisibilityTimeout", 0, 43_200),
 ];
 
-/// Those that only a FIFO queue has.
+/// The attributes that only apply to FIFO queues.
 const FIFO_ATTRIBUTES: &[&str] = &[
     "ContentBasedDeduplication",
     "DeduplicationScope",
@@ -37,7 +37,7 @@ const FIFO_ATTRIBUTES: &[&str] = &[
 
 pub(super) fn read_sqs<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<SqsConfig> {
     let node = table.need(cx, DependencyKeys::QUEUES)?;
-    let queues = read_queues(cx, node, &table.what(DependencyKeys::QUEUES))?;
+    let queues = read_queues(cx, node, &table.key_path(DependencyKeys::QUEUES))?;
     Some(SqsConfig { queues })
 }
 
@@ -51,7 +51,7 @@ fn read_queues<'n>(
         cx.report(
             node.anchor(),
             Defect::Empty {
-                what: title.to_owned(),
+                key_path: title.to_owned(),
             },
         );
         return None;
@@ -59,7 +59,12 @@ fn read_queues<'n>(
     let names: Vec<_> = entries.iter().map(|&(name, _)| name).collect();
     let queues: Vec<_> = entries
         .iter()
-        .map(|&(name, node)| Some((name.to_owned(), read_queue(cx, name, node, &names)?)))
+        .map(|&(name, node)| {
+            Some((
+                name.to_owned(),
+                read_queue(cx, name, &child_path(title, name), node, &names)?,
+            ))
+        })
         .collect();
     let queues: IndexMap<String, Queue> = queues.into_iter().collect::<Option<_>>()?;
     for (name, node) in entries {
@@ -77,33 +82,34 @@ fn read_queues<'n>(
 }
 
 keys! {
-    QueueKeys: "queue", "One queue";
+    QueueKeys: "SQS queue", "Queues in SQS";
 
-    /// SQS attributes by their AWS names, with AWS' units. Values may name settings. A queue with
-    /// `FifoQueue: true`, or a name that ends in `.fifo`, is a FIFO queue; its name at the service
-    /// ends in `.fifo`.
+    /// SQS queue attributes, with their AWS names and units. Values can refer to settings. For a
+    /// FIFO queue, set `FifoQueue: true` or end the name with `.fifo`. Its name on the server ends
+    /// with `.fifo` in both cases.
     ATTRIBUTES("attributes") {
         shape: Map(&Scalar),
-        default: Described("AWS' defaults"),
+        default: Described("the AWS defaults"),
         example: "{ VisibilityTimeout: 30 }",
     }
-    /// The queue that takes what was received too often. See `dead_letter`.
+    /// The redrive policy for messages that are received too many times. See `dead_letter`.
     DEAD_LETTER("dead_letter") { shape: Table(DeadLetterKeys::ALL), default: Described("none") }
-    /// Whether some process takes messages from it. Where messages lie in a queue of which nobody
-    /// is said or seen to take any, it never counts as quiet, and the verdict is `error`.
+    /// Set this to `false` if no process receives from the queue. Otherwise, messages in a queue
+    /// without a consumer keep the system from becoming idle, and the verdict is `error`.
     CONSUMED("consumed") { shape: Flag, default: Literal("true"), example: "false" }
 }
 
 fn read_queue<'n>(
     cx: &mut Context<'n>,
     name: &str,
+    title: &str,
     node: &'n Node,
     queues: &[&str],
 ) -> Option<Queue> {
     if matches!(node.value, Value::Null) {
         return Some(Queue::default());
     }
-    let table = Table::read(cx, node, QueueKeys::ALL, format!("queue `{name}`"))?;
+    let table = Table::read(cx, node, QueueKeys::ALL, title)?;
     let placeholders = Placeholders::of_settings(&cx.names);
     let attributes = match table.get(QueueKeys::ATTRIBUTES) {
         None => Some(BTreeMap::new()),
@@ -111,13 +117,21 @@ fn read_queue<'n>(
             cx,
             name,
             node,
-            &table.what(QueueKeys::ATTRIBUTES),
+            &table.key_path(QueueKeys::ATTRIBUTES),
             &placeholders,
         ),
     };
     let dead_letter = match table.get(QueueKeys::DEAD_LETTER) {
         None => Some(None),
-        Some(node) => read_dead_letter(cx, name, node, queues, &placeholders).map(Some),
+        Some(node) => read_dead_letter(
+            cx,
+            name,
+            &table.key_path(QueueKeys::DEAD_LETTER),
+            node,
+            queues,
+            &placeholders,
+        )
+        .map(Some),
     };
     let consumed = table.flag(cx, QueueKeys::CONSUMED);
     Some(Queue {
@@ -134,7 +148,7 @@ fn read_attributes<'n>(
     title: &str,
     placeholders: &Placeholders,
 ) -> Option<BTreeMap<String, Template>> {
-    let mut whole = true;
+    let mut is_valid = true;
     let mut attributes = BTreeMap::new();
     for (name, key, value) in named(cx, node, title)? {
         if !QUEUE_ATTRIBUTES.contains(&name) {
@@ -146,19 +160,19 @@ fn read_attributes<'n>(
                     nearest,
                 },
             );
-            whole = false;
+            is_valid = false;
         }
-        let what = format!("`{name}` in {title}");
+        let key_path = child_path(title, name);
         let number = NUMBERS.iter().find(|(number, ..)| *number == name);
-        if let Some((_, least, most)) = number
-            && !is_number(cx, value, &what, (*least, *most))
+        if let Some((_, min, max)) = number
+            && !is_number(cx, value, &key_path, (*min, *max))
         {
-            whole = false;
+            is_valid = false;
             continue;
         }
-        match template(cx, value, &what, placeholders) {
+        match template(cx, value, &key_path, placeholders) {
             Some(value) => _ = attributes.insert(name.to_owned(), value),
-            None => whole = false,
+            None => is_valid = false,
         }
     }
     let fifo = Queue {
@@ -170,36 +184,37 @@ fn read_attributes<'n>(
         if FIFO_ATTRIBUTES.contains(&name) && !fifo {
             let (name, queue) = (name.to_owned(), queue.to_owned());
             cx.report(key, Defect::FifoAttribute { name, queue });
-            whole = false;
+            is_valid = false;
         }
         let is_true = attributes.get(name) == Some(&Template::literal("true"));
         if name == FIFO_QUEUE && !is_true {
             cx.report(value.span, Defect::QueueType);
-            whole = false;
+            is_valid = false;
         }
     }
-    whole.then_some(attributes)
+    is_valid.then_some(attributes)
 }
 
-/// Whether a value is a whole number in a range, in quotes or not, or has placeholders:
-/// what these come to is known in a scenario.
-fn is_number(cx: &mut Context<'_>, node: &Node, what: &str, (least, most): (u64, u64)) -> bool {
+/// Checks that a value, quoted or not, is an integer in the given range.
+///
+/// Values with placeholders are accepted, because they are only resolved when a scenario runs.
+fn is_number(cx: &mut Context<'_>, node: &Node, key_path: &str, (min, max): (u64, u64)) -> bool {
     let written = match &node.value {
         Value::Number(written) => written,
         Value::Text(written) if !written.contains("${") => written,
-        // Told where the template is read.
+        // Other types are reported when the value is read as a template.
         _ => return true,
     };
     let fits = written
         .parse()
-        .is_ok_and(|number| (least..=most).contains(&number));
+        .is_ok_and(|number| (min..=max).contains(&number));
     if !fits {
-        let (what, written) = (what.to_owned(), written.clone());
+        let (key_path, written) = (key_path.to_owned(), written.clone());
         let defect = Defect::OutOfRange {
-            what,
+            key_path,
             written,
-            least,
-            most,
+            min,
+            max,
         };
         cx.report(node.span, defect);
     }
@@ -207,56 +222,57 @@ fn is_number(cx: &mut Context<'_>, node: &Node, what: &str, (least, most): (u64,
 }
 
 keys! {
-    DeadLetterKeys: "dead_letter", "A redrive policy";
+    DeadLetterKeys: "dead_letter", "Redrive policies";
 
-    /// Another queue of the same dependency.
+    /// The dead-letter queue. It must belong to the same dependency.
     QUEUE("queue") { shape: Text, default: Required, example: "orders-dead" }
-    /// How many receives are allowed: a number from 1 to 1000, or a setting.
+    /// The number of receives after which SQS moves a message to the dead-letter queue, from 1 to
+    /// 1000. It can refer to a setting.
     MAX_RECEIVES("max_receives") {
         shape: Scalar,
         default: Required,
         example: r#""${setting.max receives}""#,
     }
-    /// How many failed attempts the system allows before it gives a message up itself. If
-    /// `max_receives` leaves no room for them and the hand-over, the harness warns.
+    /// The number of failed attempts after which your system gives up on a message. You get a
+    /// warning if `max_receives` is too low to allow these attempts plus one receive for giving up.
     ATTEMPTS("attempts") {
         shape: Scalar,
-        default: Described("no warning"),
+        default: Described("not checked"),
         example: r#""${setting.attempt limit}""#,
     }
-    /// How many receives beyond those are to be expected. What a scenario's faults add is added by
-    /// itself.
+    /// The number of receives to allow for in addition to `attempts`. Receives caused by a
+    /// scenario's faults are added automatically.
     EXTRA_RECEIVES("extra_receives") {
         shape: Scalar,
         default: Literal("0"),
-        example: r#""${setting.expected setbacks}""#,
+        example: "2",
     }
 }
 
 fn read_dead_letter<'n>(
     cx: &mut Context<'n>,
     name: &str,
+    title: &str,
     node: &'n Node,
     queues: &[&str],
     placeholders: &Placeholders,
 ) -> Option<DeadLetter> {
-    let title = format!("`dead_letter` of queue `{name}`");
     let table = Table::read(cx, node, DeadLetterKeys::ALL, title)?;
     let queue = table
         .need_text(cx, DeadLetterKeys::QUEUE)
         .and_then(|target| check_dead_letter(cx, name, target, queues));
-    let what = table.what(DeadLetterKeys::MAX_RECEIVES);
+    let key_path = table.key_path(DeadLetterKeys::MAX_RECEIVES);
     let max_receives = table
         .need(cx, DeadLetterKeys::MAX_RECEIVES)
         .and_then(|node| {
-            if !is_number(cx, node, &what, (1, 1000)) {
+            if !is_number(cx, node, &key_path, (1, 1000)) {
                 return None;
             }
-            template(cx, node, &what, placeholders)
+            template(cx, node, &key_path, placeholders)
         });
     let mut optional = |key: &'static str| match table.get(key) {
         None => Some(None),
-        Some(node) => template(cx, node, &table.what(key), placeholders).map(Some),
+        Some(node) => template(cx, node, &table.key_path(key), placeholders).map(Some),
     };
     let (attempts, setbacks) = (
         optional(DeadLetterKeys::ATTEMPTS),

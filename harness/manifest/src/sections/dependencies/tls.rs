@@ -12,21 +12,21 @@ use crate::error::tls::TlsFault;
 use crate::protocol::Protocol;
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::tls::{Wish, is_encrypted, report_tls_fault, wish};
+use crate::reader::tls::{TlsRequest, is_encrypted, parse_tls_request, report_tls_error};
 use crate::yaml::source::Span;
 
-/// What is encrypted on the way to a dependency.
+/// The TLS settings of a dependency.
 #[derive(Clone, Debug, Default)]
 pub struct TlsOptions {
-    /// Whether its taps offer TLS to the system.
+    /// Whether the proxies accept TLS connections from the system.
     pub offered: bool,
-    /// How it is verified, if it is reached over TLS.
+    /// The way the server's certificate is verified, or `None` if the server does not use TLS.
     pub verification: Option<Verification>,
-    /// The AWS region that its requests are signed for.
+    /// The AWS region to sign requests for.
     pub region: Option<String>,
 }
 
-/// Reads `tls`, `ca` and `region` of a dependency, and what its `url` asks for.
+/// Reads a dependency's `tls`, `ca` and `region` keys, and the TLS options in its `url`.
 pub(crate) fn read_tls<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
@@ -48,14 +48,14 @@ pub(crate) fn read_tls<'n>(
         table.refuse(
             cx,
             &[DependencyKeys::CA],
-            "a dependency whose `url` asks for TLS",
+            "a dependency whose `url` uses TLS",
         );
     }
     let Some(url) = encrypted.filter(|_| protocol == crate::protocol::sqs::SQS) else {
         table.refuse(
             cx,
             &[DependencyKeys::REGION],
-            "an SQS whose `url` begins with `https://`",
+            "an SQS dependency whose `url` starts with `https://`",
         );
         return Some(options);
     };
@@ -65,7 +65,7 @@ pub(crate) fn read_tls<'n>(
                 .chars()
                 .all(|c| c.is_ascii_alphanumeric() || c == '-') =>
         {
-            return report_tls_fault(cx, span, region.to_owned(), TlsFault::Region);
+            return report_tls_error(cx, span, region.to_owned(), TlsFault::Region);
         }
         Some((region, _)) => Some(region),
         None => url.host_str().and_then(aws_region),
@@ -82,12 +82,16 @@ fn read_verification<'n>(
     let span = table.get(DependencyKeys::URL)?.span;
     let (mut file, mut any_name) = (None, false);
     for (name, value) in url.query_pairs() {
-        let asked = format!("{name}={value}");
-        match wish(&name, &value) {
-            Some(Wish::Maybe) => return report_tls_fault(cx, span, asked, TlsFault::Undecided),
-            Some(Wish::EndToEnd) => return report_tls_fault(cx, span, asked, TlsFault::EndToEnd),
-            Some(Wish::Trust) => file = Some(read_file(cx, span, &value)?),
-            Some(Wish::Tls) => any_name |= value == "verify-ca",
+        let option = format!("{name}={value}");
+        match parse_tls_request(&name, &value) {
+            Some(TlsRequest::Optional) => {
+                return report_tls_error(cx, span, option, TlsFault::Undecided);
+            }
+            Some(TlsRequest::EndToEnd) => {
+                return report_tls_error(cx, span, option, TlsFault::EndToEnd);
+            }
+            Some(TlsRequest::TrustFile) => file = Some(read_file(cx, span, &value)?),
+            Some(TlsRequest::Tls) => any_name |= value == "verify-ca",
             None => {}
         }
     }
@@ -97,7 +101,7 @@ fn read_verification<'n>(
     Some(match file {
         Some(file) if any_name => Verification::FileAnyName(file),
         Some(file) => Verification::File(file),
-        // Anybody can get a certificate from those, so the name always counts.
+        // Anyone can get a certificate from a public authority, so always check the host name.
         None => Verification::SystemRoots,
     })
 }
@@ -106,7 +110,7 @@ fn read_file(cx: &mut Context<'_>, span: Span, written: &str) -> Option<PathBuf>
     let file = cx.root.join(written);
     match read_certificates(&file) {
         Ok(_) => Some(file),
-        Err(error) => report_tls_fault(
+        Err(error) => report_tls_error(
             cx,
             span,
             written.to_owned(),
@@ -115,14 +119,14 @@ fn read_file(cx: &mut Context<'_>, span: Span, written: &str) -> Option<PathBuf>
     }
 }
 
-/// The region in the name of an SQS endpoint of AWS.
+/// Extracts the region from the host name of an AWS SQS endpoint.
 fn aws_region(host: &str) -> Option<&str> {
     let domains = [".amazonaws.com", ".amazonaws.com.cn", ".api.aws"];
     let own = domains
         .iter()
         .find_map(|domain| host.strip_suffix(domain))?;
     match own.split('.').collect::<Vec<_>>()[..] {
-        // `sqs.s3.…` would be somebody's bucket.
+        // `sqs.s3.…` is an S3 bucket named `sqs`, which anyone could own.
         ["sqs" | "sqs-fips", region] | [_, "sqs", region, "vpce"] if !region.starts_with("s3") => {
             Some(region)
         }
@@ -130,24 +134,24 @@ fn aws_region(host: &str) -> Option<&str> {
     }
 }
 
-/// How a dependency's certificate is verified. It always is.
+/// The way a server's certificate is verified. Verification cannot be disabled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verification {
-    /// It bears the host's name, and a root of this machine vouches for it.
+    /// Checks the host name, and trusts the system's root certificates.
     SystemRoots,
-    /// It bears the host's name, and this PEM file holds it or its authority.
+    /// Checks the host name, and trusts the certificates in this PEM file.
     File(PathBuf),
-    /// The same under any name: `sslmode=verify-ca`.
+    /// Trusts this PEM file without checking the host name, as in `sslmode=verify-ca`.
     FileAnyName(PathBuf),
 }
 
-/// The certificates of a PEM file, at least one.
+/// Reads the certificates in a PEM file. Fails if there are none.
 pub fn read_certificates(file: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
     let text = std::fs::read(file)?;
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
     let certificates = certificates.map_err(io::Error::other)?;
     if certificates.is_empty() {
-        return Err(io::Error::other("it holds no certificate in PEM"));
+        return Err(io::Error::other("the file contains no PEM certificate"));
     }
     Ok(certificates)
 }

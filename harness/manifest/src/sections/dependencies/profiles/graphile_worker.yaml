@@ -1,7 +1,7 @@
-# Graphile Worker 0.16 and later: what is given up for good stays locked by nobody.
+# Graphile Worker 0.16 and later. A permanently failed job stays in the table, unlocked.
 graphile_worker:
   table: graphile_worker._private_jobs
-  # Jobs of the crontab are nobody's.
+  # Exclude cron jobs, which do not belong to any message.
   where: &own payload -> '_cron' is null
   waiting: locked_at is null and attempts < max_attempts
   in_flight: locked_at is not null

@@ -1,4 +1,4 @@
-# PGMQ: say `table: pgmq.q_NAME`. A message in hand is one that is hidden and was read.
+# PGMQ. Set `table: pgmq.q_NAME` in the manifest. A message is in flight if it has been read and is invisible.
 pgmq:
   id: msg_id
   waiting: vt <= clock_timestamp() or read_ct = 0

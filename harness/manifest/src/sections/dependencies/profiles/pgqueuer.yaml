@@ -1,4 +1,4 @@
-# PgQueuer: rows leave the table when their job is over, and go to a log.
+# PgQueuer. Finished jobs are moved from this table to a log table.
 pgqueuer:
   table: pgqueuer
   waiting: status = 'queued'

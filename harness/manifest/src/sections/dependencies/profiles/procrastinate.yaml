@@ -1,7 +1,7 @@
-# procrastinate 3: the table and the functions of its own schema.
+# Procrastinate 3, with its default schema.
 procrastinate:
   table: procrastinate_jobs
-  # Periodic jobs are nobody's.
+  # Exclude periodic jobs, which do not belong to any message.
   where: &own not (args ? 'timestamp' and task_name in (select task_name from procrastinate_periodic_defers))
   waiting: status = 'todo'
   in_flight: status = 'doing'
