@@ -1,5 +1,6 @@
 # yaml-language-server: $schema=docs/manifest.schema.json
-# What the harness knows of the document service. Nothing of it stands anywhere else.
+# The manifest of the document service in system/. The scenarios in features/ use the names
+# defined here. See docs/reference/manifest.md for every key.
 version: 1
 name: document-service
 
@@ -18,9 +19,9 @@ dependencies:
         attributes: { VisibilityTimeout: "${setting.visibility timeout}" }
         dead_letter:
           queue: jobs-dead
-          max_receives: ${setting.max receives}
+          max_receives: ${setting.max receive count}
           attempts: ${setting.attempt limit}
-          extra_receives: ${setting.expected setbacks}
+          extra_receives: ${setting.extra receive allowance}
       jobs-dead: {}
   document-store:
     protocol: http
@@ -28,43 +29,85 @@ dependencies:
     routes:
       - { on: "GET /documents/{message}", reply: { status: 200, body: message } }
       - { on: GET /healthz, reply: { status: 200 } }
-  outside:
+  # An external service that must be notified exactly once per document.
+  partner:
     protocol: http
     provide: stub
     routes:
       - on: POST /notifications
         write: true
         job: { body: $.job_id }
-        idempotency: { header: "${setting.honoured key header}" }
+        idempotency: { header: "${setting.partner idempotency header}" }
         reply: { status: 202 }
       - { on: GET /healthz, reply: { status: 200 } }
 
-# Run once per run against the database that every rehearsal's own is copied from.
+# Runs once against a template database. Each scenario gets its own copy of that database.
 prepare:
   - command: [target/debug/document-service, migrate]
     environment: { DATABASE_URL: "${database.url}" }
 
+# Values that a scenario can override, as in `Given the attempt limit is 5`.
 settings:
-  attempt limit: { default: 3, doc: Failed attempts of a job before it is quarantined. }
-  concurrency: { default: 1, doc: How many messages one worker has in hand. }
-  visibility timeout: { default: 30, doc: "Seconds a received message stays invisible." }
-  retry backoff: { default: 0s, doc: The first wait after a failed attempt; SQS counts whole seconds. }
-  outbox lag: { default: 1m, doc: How long a row may wait before the outbox counts as lagging. }
-  trial length: { default: 5, doc: Messages that must end without a crash before a fleet on trial takes more than one. }
-  quarantine share: { default: 100, doc: "Percentage of recent jobs quarantined at which the fleet stops; 100 is off." }
-  quarantine capacity: { default: 1000, doc: Open records that quarantine holds. }
-  lease: { default: 5s, doc: How long a silent worker counts as alive. }
-  grace: { default: 5s, doc: How long work in hand may go on after SIGTERM. }
-  publish batch: { default: 1, doc: How many rows the publisher sends in one call. }
-  publish backoff: { default: 50ms, doc: The first wait after a send failed for a passing reason. }
-  job deadline: { default: 1m, doc: How long one attempt may take before it is timed out. }
-  database timeout: { default: 5s, doc: How long one statement may take. }
-  outside timeout: { default: 5s, doc: How long the outside service may take to answer. }
-  outside key header: { default: "", doc: The header that carries an idempotency key to the outside service. }
-  honoured key header: { default: "", doc: The header whose idempotency keys the outside service honours; it performs every write if there is none. }
-  reconcile again: { default: 1s, doc: After how long a dead letter whose job may still be committed is looked at again. }
-  expected setbacks: { default: 0, doc: Receives beyond the attempts and their hand-over that the redrive policy must leave room for. }
-  max receives: { default: 10, doc: Receives before SQS moves a message to the dead-letter queue. }
+  attempt limit:
+    doc: Number of failed attempts before a job is quarantined.
+    default: 3
+  concurrency:
+    doc: Maximum number of messages in flight per worker.
+    default: 1
+  visibility timeout:
+    doc: Seconds for which a received message stays invisible.
+    default: 30
+  retry backoff:
+    doc: Initial delay after a failed attempt. SQS supports only whole seconds.
+    default: 0s
+  outbox lag limit:
+    doc: Age of the oldest unsent row at which the outbox reports lag.
+    default: 1m
+  trial length:
+    doc: Number of messages in a row that must finish without a crash to end a trial.
+    default: 5
+  quarantine threshold:
+    doc: Percentage of recent jobs that may be quarantined before the fleet stops. 100 disables the check.
+    default: 100
+  quarantine capacity:
+    doc: Maximum number of unresolved quarantine records.
+    default: 1000
+  lease:
+    doc: Time without a heartbeat after which a worker is presumed dead.
+    default: 5s
+  grace period:
+    doc: Time that jobs in flight get to finish after SIGTERM.
+    default: 5s
+  publish batch size:
+    doc: Maximum number of rows that the publisher sends in one call.
+    default: 1
+  publish backoff:
+    doc: Initial delay after a transient send error.
+    default: 50ms
+  job deadline:
+    doc: Time limit for one attempt.
+    default: 1m
+  database timeout:
+    doc: Time limit for one SQL statement.
+    default: 5s
+  partner timeout:
+    doc: Time limit for a response from the partner.
+    default: 5s
+  idempotency header:
+    doc: Header in which the worker sends an idempotency key. Empty for none.
+    default: ""
+  partner idempotency header:
+    doc: Header that the partner stub uses to deduplicate requests. If empty, it applies every request.
+    default: ""
+  reconcile interval:
+    doc: Delay before the reconciler rechecks a dead letter whose job can still be committed.
+    default: 1s
+  extra receive allowance:
+    doc: Receives that the redrive policy must allow beyond the attempts and the one that quarantines the job.
+    default: 0
+  max receive count:
+    doc: Number of receives before SQS moves a message to the dead-letter queue.
+    default: 10
 
 processes:
   api:
@@ -72,7 +115,7 @@ processes:
     environment:
       DATABASE_URL: ${database.url}
       LISTEN: ${listen}
-      OUTBOX_LAG: ${setting.outbox lag}
+      OUTBOX_LAG: ${setting.outbox lag limit}
     listens: true
     ready: { http: /healthz }
   publisher:
@@ -84,7 +127,7 @@ processes:
       DATABASE_TIMEOUT: ${setting.database timeout}
       DATABASE_RETRY: 200ms
       POLL_INTERVAL: 50ms
-      PUBLISH_BATCH: ${setting.publish batch}
+      PUBLISH_BATCH: ${setting.publish batch size}
       PUBLISH_BACKOFF: ${setting.publish backoff}
     ready: { call: { dependency: database, statement: from outbox } }
   worker:
@@ -95,16 +138,16 @@ processes:
       QUEUE_ENDPOINT: ${queue.url}
       QUEUE_URL: ${queue.jobs.url}
       DOCUMENT_STORE_URL: ${document-store.url}
-      OUTSIDE_URL: ${outside.url}
+      OUTSIDE_URL: ${partner.url}
       ATTEMPT_LIMIT: ${setting.attempt limit}
       CONCURRENCY: ${setting.concurrency}
       VISIBILITY_TIMEOUT: "${setting.visibility timeout}s"
       WAIT_TIME: 1s
       RETRY_BACKOFF: ${setting.retry backoff}
-      GRACE: ${setting.grace}
+      GRACE: ${setting.grace period}
       LEASE: ${setting.lease}
       TRIAL_LENGTH: ${setting.trial length}
-      QUARANTINE_SHARE: ${setting.quarantine share}
+      QUARANTINE_SHARE: ${setting.quarantine threshold}
       QUARANTINE_CAPACITY: ${setting.quarantine capacity}
       PROBE_INTERVAL: 50ms
       OUTAGE_PAUSE: 100ms
@@ -112,13 +155,14 @@ processes:
       DATABASE_TIMEOUT: ${setting.database timeout}
       DATABASE_RETRY: 200ms
       QUEUE_PAUSE: 100ms
-      OUTSIDE_TIMEOUT: ${setting.outside timeout}
-      OUTSIDE_IDEMPOTENCY_HEADER: ${setting.outside key header}
-      EXPECTED_SETBACKS: ${setting.expected setbacks}
+      OUTSIDE_TIMEOUT: ${setting.partner timeout}
+      OUTSIDE_IDEMPOTENCY_HEADER: ${setting.idempotency header}
+      EXPECTED_SETBACKS: ${setting.extra receive allowance}
     memory: 256MiB
-    # It asks the fleet before each receive, and while the fleet is stopped it receives nothing.
+    # The worker reads the fleet mode before each receive. A receive cannot signal readiness,
+    # because a stopped fleet makes none.
     ready: { call: { dependency: database, statement: "paused_reason, trial_left from fleet" } }
-  # Runs where a scenario starts it.
+  # Runs only in scenarios that start it.
   reconciler:
     command: [target/debug/document-service, reconciler]
     instances: 0
@@ -129,19 +173,21 @@ processes:
       DEAD_LETTER_URL: ${queue.jobs-dead.url}
       DOCUMENT_STORE_URL: ${document-store.url}
       WAIT_TIME: 1s
-      RECONCILE_AGAIN: ${setting.reconcile again}
+      RECONCILE_AGAIN: ${setting.reconcile interval}
       DATABASE_RETRY: 200ms
       QUEUE_PAUSE: 100ms
       LEASE: ${setting.lease}
     ready: { call: { dependency: queue, action: ReceiveMessage } }
 
+# The publisher polls constantly. It counts as idle when no row is waiting to be sent.
 background:
   - process: publisher
     dependency: database
     statement: from outbox
     backlog: { dependency: database, query: "select count(*) from outbox where state = 'unsent'" }
 
-# What the workers may take. A stop, or a person's pause, leaves messages in the queue.
+# The modes that control how many messages workers receive. Messages may stay in the queue while
+# the fleet is stopped or paused by an operator.
 consumption:
   process: worker
   mode:
@@ -151,7 +197,7 @@ consumption:
                   when paused_reason = 'operator' then 'paused by an operator'
                   when paused_reason is not null then 'paused'
                   when trial_left is not null then 'trial' else 'normal' end as mode from fleet
-  # A pending job without an owner waits in a queue for its next receive, which judges it.
+  # Open attempts of dead workers. Pending jobs are excluded, because their next receive closes them.
   orphaned_attempts:
     dependency: database
     query: >-
@@ -164,6 +210,7 @@ consumption:
   resumed: [resumed, resumed-by-operator]
   stopped: stopped
 
+# How to submit a message, and how to find its job ID in the traffic to each dependency.
 messages:
   submit:
     process: api
@@ -176,178 +223,181 @@ messages:
     queue: [{ body: $.job_id }]
     database: any-bind
     document-store: [{ path: message }]
-    outside: [{ body: $.job_id }]
+    partner: [{ body: $.job_id }]
   kinds:
     harmless: { content: features/content/harmless.txt, type: text/plain }
-    page: { content: features/content/harmless.html, type: text/html }
-    paper: { content: features/content/harmless.pdf, type: application/pdf }
-    unreadable: { content: features/content/latin1.txt, type: image/x-unknown }
+    html: { content: features/content/harmless.html, type: text/html }
+    pdf: { content: features/content/harmless.pdf, type: application/pdf }
+    unsupported: { content: features/content/latin1.txt, type: image/x-unknown }
     malformed: { content: features/content/malformed.pdf, type: application/pdf }
     poison: { content: features/content/poison.pdf, type: application/pdf, kills: worker }
-    explosive: { content: features/content/bomb.pdf, type: application/pdf, kills: worker }
+    memory-hungry: { content: features/content/bomb.pdf, type: application/pdf, kills: worker }
 
+# Named points in processing. Scenarios inject faults at them and check that they were reached.
 stages:
   submitted:
-    doc: The job and its outbox row are durable; the client does not know yet.
+    doc: The job and its outbox row are committed. The client has no response yet.
     process: api
     after: { dependency: database, transaction: insert into jobs }
     capture: { job: { statement: insert into jobs, bind: 1 } }
-  recording:
-    doc: The API is about to make the job and its outbox row durable.
+  submitting:
+    doc: The API is about to commit the job and its outbox row.
     process: api
     before: { dependency: database, transaction: insert into jobs }
   sending:
-    doc: The outbox row was read; the queue does not have the message yet.
+    doc: The publisher has read the outbox row and is about to send it.
     process: publisher
     before: { dependency: queue, action: SendMessage }
   accepted:
-    doc: The queue took the message; the outbox row is not marked yet.
+    doc: The queue has accepted the message. The outbox row is not marked yet.
     process: publisher
     after: { dependency: queue, action: SendMessage }
   unsendable:
-    doc: The queue refused the row for good; it is set aside in the outbox.
+    doc: The queue has permanently rejected the row, which stays in the outbox.
     process: publisher
     after: { dependency: database, transaction: "update outbox set state = 'unsendable'" }
   marked:
-    doc: The outbox row is marked delivered.
+    doc: The outbox row is marked as delivered.
     process: publisher
     after: { dependency: database, transaction: "update outbox set state = 'delivered'" }
   received:
-    doc: The queue handed a message over; the worker does not know yet.
+    doc: The queue has delivered a message. The worker has not seen the reply yet.
     process: worker
     after: { dependency: queue, action: ReceiveMessage }
   attempt-recorded:
-    doc: The attempt's row is durable; nothing else happened.
+    doc: The attempt is committed. No work has been done yet.
     process: worker
     after: { dependency: database, transaction: insert into attempts }
   decoding:
-    doc: The attempt's row is durable; nothing of the body was read yet.
+    doc: The worker is about to decode the message body.
     process: worker
     checkpoint: decoding
   started:
-    doc: The attempt is started; the document was not asked for yet.
+    doc: The attempt is marked as started. The document has not been requested yet.
     process: worker
     after: { dependency: database, transaction: "set state = 'started'" }
   read:
-    doc: The document store answered; the worker does not know yet.
+    doc: The document store has responded. The worker has not seen the response yet.
     process: worker
     after: { dependency: document-store, request: "GET /documents/*" }
   processing:
-    doc: The document was read; the parser is about to run.
+    doc: The worker has read the document and is about to parse it.
     process: worker
     checkpoint: processing
-  outside-intended:
-    doc: The intent of the outside write is durable; the request has not left yet.
+  intent-recorded:
+    doc: The intent to write to the partner is committed. The request has not been sent yet.
     process: worker
     after: { dependency: database, transaction: insert into outside_writes }
-  outside-asked:
-    doc: The request is about to reach the outside service.
+  partner-sending:
+    doc: The request is about to reach the partner.
     process: worker
-    before: { dependency: outside, request: POST /notifications }
-  outside-sent:
-    doc: The outside service performed the write; the worker does not know yet.
+    before: { dependency: partner, request: POST /notifications }
+  partner-sent:
+    doc: The partner has applied the write. The worker has not seen the response yet.
     process: worker
-    after: { dependency: outside, request: POST /notifications }
+    after: { dependency: partner, request: POST /notifications }
     capture: { key: { header: idempotency-key } }
-  outside-answered:
-    doc: The answer of the outside service is durable; the result is not.
+  response-recorded:
+    doc: The partner's response is committed. The result is not committed yet.
     process: worker
     after: { dependency: database, transaction: update outside_writes w set }
   finishing:
-    doc: The worker is about to write result and status.
+    doc: The worker is about to write the result and the job state.
     process: worker
     before: { dependency: database, statement: "update jobs set state = 'succeeded'" }
   committing:
-    doc: Result and status are written; nothing of it is durable yet.
+    doc: The result and the job state are written but not committed.
     process: worker
     before: { dependency: database, transaction: insert into results }
   committed:
-    doc: Result and status are durable; the message is not deleted yet.
+    doc: The result and the job state are committed. The message is not deleted yet.
     process: worker
     after: { dependency: database, transaction: insert into results }
-  charging:
-    doc: A death is about to be put down to the message that was in hand.
+  attributing-crash:
+    doc: A worker is about to count another worker's crash against the message that was in flight.
     process: worker
     before: { dependency: database, transaction: "update attempts set state = $3, counted = $4, reason = $5, ended_at" }
   quarantined:
-    doc: The quarantine record is durable; the message is not deleted yet.
+    doc: The quarantine record is committed. The message is not deleted yet.
     process: [worker, reconciler, operator]
     after: { dependency: database, transaction: insert into quarantine }
     capture: { label: { statement: insert into quarantine, bind: 2 } }
   stepped-back:
-    doc: The received copy was no attempt (finished job, living owner, or hand-over).
+    doc: The receive started no attempt, because the job is finished, running elsewhere or due for quarantine.
     process: worker
     after: { dependency: database, transaction: "set state = 'stepped_back'" }
   paused:
-    doc: The fleet's pause is durable; nothing may be received from here on.
+    doc: The fleet is paused. Workers must stop receiving.
     global: true
     process: worker
     after: { dependency: database, transaction: "update fleet set paused_reason = $1, paused_at" }
     capture: { reason: { statement: "update fleet set paused_reason = $1", bind: 1 } }
-  deaths-blamed:
-    doc: A dependency was ill when several messages killed workers; their charges are taken back.
+  crashes-excused:
+    doc: Recent crashes no longer count, because a dependency was down when they happened.
     global: true
     process: worker
     after: { dependency: database, transaction: "where paused_reason = 'several deaths'" }
   resumed:
-    doc: The end of the fleet's pause is durable.
+    doc: The fleet's pause has ended.
     global: true
     process: worker
     after: { dependency: database, transaction: "update fleet set paused_reason = null" }
   stopped:
-    doc: The fleet's stop is durable; only an operator resumes it.
+    doc: The fleet is stopped until an operator resumes it.
     global: true
     process: worker
     after: { dependency: database, transaction: update fleet set stopped_reason = $1 }
     capture: { reason: { statement: update fleet set stopped_reason = $1, bind: 1 } }
-  on-trial:
-    doc: The fleet is on trial; a crash during a trial begins it anew.
+  trial-started:
+    doc: A crash has started or restarted a trial.
     global: true
     process: worker
     after: { dependency: database, transaction: update fleet set trial_left = $2 }
-  trial-over:
-    doc: The last message that a trial needed ended without a crash.
+  trial-ended:
+    doc: The last message of a trial has finished without a crash.
     global: true
     process: worker
     after: { dependency: database, transaction: update fleet set trial_left = null }
   resumed-by-operator:
-    doc: An operator's end of a stop or a pause is durable.
+    doc: An operator has ended a stop or a pause.
     global: true
     process: operator
     after: { dependency: database, transaction: update fleet set stopped_reason = null }
   replayed:
-    doc: An operator's replay is durable; a new series of attempts begins.
+    doc: An operator has replayed the job, which resets its attempt count.
     process: operator
     after: { dependency: database, transaction: series = series + 1 }
   stop-requested:
-    doc: The worker was asked to stop, and that is durable.
+    doc: The worker has recorded that it was asked to stop.
     process: worker
     after: { dependency: database, transaction: set stop_requested_at }
   released:
-    doc: The worker let its message be received again.
+    doc: The worker has released the message for redelivery.
     process: worker
     after: { dependency: queue, action: ChangeMessageVisibility }
-  received-dead:
-    doc: The dead-letter queue handed a message over; the reconciler does not know yet.
+  dead-letter-received:
+    doc: The dead-letter queue has delivered a message. The reconciler has not seen the reply yet.
     process: [reconciler, operator]
     after: { dependency: queue, action: ReceiveMessage, queue: jobs-dead }
-  found-dead:
-    doc: The reconciler found that nobody can commit the job any more; nothing of it is durable yet.
+  recording-failure:
+    doc: No worker can commit the job anymore, and the reconciler is about to mark it as failed.
     process: [reconciler, operator]
     before: { dependency: database, transaction: insert into failures }
-  given-up:
-    doc: The job of a dead letter is failed; the message is not deleted yet.
+  failure-recorded:
+    doc: The job is marked as failed. Its dead letter is not deleted yet.
     process: [reconciler, operator]
     after: { dependency: database, transaction: insert into failures }
   reconciled:
-    doc: The dead letter was deleted.
+    doc: The dead letter is deleted.
     process: [reconciler, operator]
     after: { dependency: queue, action: DeleteMessage, queue: jobs-dead }
   deleted:
-    doc: The queue deleted the message; the worker does not know yet.
+    doc: The queue has deleted the message. The worker has not seen the reply yet.
     process: worker
     after: { dependency: queue, action: DeleteMessage }
 
+# Counts that scenarios check. If a total is both observed by the proxies and reported by the
+# service, the two values must match.
 totals:
   attempts started:
     observed: { add: [attempt-recorded], subtract: [stepped-back] }
@@ -361,14 +411,13 @@ totals:
     observed: { add: [quarantined], distinct: true, by: label }
     labels: [attempt limit, timed out, outcome unknown, undecodable, unknown job]
     reported: { dependency: database, query: "select label, count(distinct coalesce(job_id::text, message_id)) from quarantine group by label" }
-
   failed:
-    observed: { add: [given-up], distinct: true }
+    observed: { add: [failure-recorded], distinct: true }
     reported: { dependency: database, query: "select count(*) from failures" }
   unsendable:
     reported: { dependency: database, query: "select count(*) from outbox where state = 'unsendable'" }
-  # Every document whose text can be read says this, and nothing more or less.
-  results with another text:
+  # The query lists the exact text of every valid document in features/content/.
+  results with unexpected text:
     reported:
       dependency: database
       query: >-
@@ -377,20 +426,20 @@ totals:
          '# Harmless Nothing in this document harms a parser.',
          'Nothing in this document harms a parser.')
     always: 0
-  jobs and results that contradict each other:
+  inconsistent jobs and results:
     reported: { dependency: database, query: "select count(*) from jobs j full join results r on r.job_id = j.id where (j.state = 'succeeded') is distinct from (r.job_id is not null)" }
     always: 0
-  results that their outside write does not bear out:
+  results without a matching write:
     reported:
       dependency: database
       query: >-
         select count(*) from results r left join outside_writes w using (job_id)
         where r.message_id is not null and (w.state is distinct from 'performed' or w.text <> r.text)
     always: 0
-  jobs with other metadata than were sent:
+  jobs with altered metadata:
     reported: { dependency: database, query: "select count(*) from jobs where metadata <> jsonb_build_object('sender', 'rehearsal', 'copies', array[1, 2])" }
     always: 0
-  attempts left open by what has its end:
+  open attempts of finished jobs:
     reported:
       dependency: database
       query: >-
@@ -399,26 +448,27 @@ totals:
           and (j.state <> 'pending' or j.id is null and exists (select 1 from quarantine q where q.message_id = a.message_id))
     always: 0
 
+# Each job must finish in exactly one of these states.
 terminal:
-  failed: { stage: given-up }
+  failed: { stage: failure-recorded }
   completed: { stage: committed, requires_write: true }
   quarantined: { stage: quarantined }
 
-# From here on a job may end once more.
+# After this stage, a job may reach a terminal state again.
 replay: replayed
 
-# Rests in the outbox, where a person sees it.
+# An unsendable row is not lost. It stays in the outbox, where an operator can see it.
 parked: [unsendable]
 
 order:
   - { stage: marked, after: accepted }
-  # Nothing is processed, and nothing leaves, without a row that says so.
+  # The worker must record each attempt and each write before it performs them.
   - { stage: processing, after: attempt-recorded }
   - { stage: processing, after: started }
-  - { stage: outside-asked, after: outside-intended }
+  - { stage: partner-sending, after: intent-recorded }
 
-# Judged once everything is quiet: no attempt without a receive, and whatever ends at the
-# limit had that many, and is kept whole.
+# Checked when the system is idle. Every attempt needs a receive. A job that is quarantined at the
+# attempt limit must have used all its attempts, and its content must be stored intact.
 attempts:
   started: attempts started
   exhausted:
@@ -426,10 +476,11 @@ attempts:
     by: label
     label: attempt limit
     limit: ${setting.attempt limit}
-    counted: counted on record
-    content: content on record
-    last_stage: stage on record
+    counted: recorded failure count
+    content: recorded content
+    last_stage: recorded stage
 
+# Commands that a scenario can run, as in `When the operator runs replay for M2`.
 operator:
   reconcile:
     command: [target/debug/document-service, operator, reconcile, --json]
@@ -438,21 +489,22 @@ operator:
       QUEUE_ENDPOINT: ${queue.url}
       DEAD_LETTER_URL: ${queue.jobs-dead.url}
       DOCUMENT_STORE_URL: ${document-store.url}
-      RECONCILE_AGAIN: ${setting.reconcile again}
+      RECONCILE_AGAIN: ${setting.reconcile interval}
       LEASE: ${setting.lease}
   outbox: { command: [target/debug/document-service, operator, outbox, --json], environment: { DATABASE_URL: "${database.url}" } }
   list: { command: [target/debug/document-service, operator, list, --json], environment: { DATABASE_URL: "${database.url}" } }
   show: { command: [target/debug/document-service, operator, show, "${message.job}", --json], environment: { DATABASE_URL: "${database.url}" } }
   cause: { command: [target/debug/document-service, operator, cause, "${message.job}", "${argument}"], environment: { DATABASE_URL: "${database.url}" } }
   resolve: { command: [target/debug/document-service, operator, resolve, "${message.job}", "${argument}"], environment: { DATABASE_URL: "${database.url}" } }
-  done: { command: [target/debug/document-service, operator, resolve, "${message.job}", done], environment: { DATABASE_URL: "${database.url}" } }
-  looked: { command: [target/debug/document-service, operator, resolve, "${message.job}", not-done, --checked, "${argument}"], environment: { DATABASE_URL: "${database.url}" } }
-  found: { command: [target/debug/document-service, operator, resolve, "${message.job}", done, --checked, "${argument}"], environment: { DATABASE_URL: "${database.url}" } }
+  resolve-done: { command: [target/debug/document-service, operator, resolve, "${message.job}", done], environment: { DATABASE_URL: "${database.url}" } }
+  confirm-not-done: { command: [target/debug/document-service, operator, resolve, "${message.job}", not-done, --checked, "${argument}"], environment: { DATABASE_URL: "${database.url}" } }
+  confirm-done: { command: [target/debug/document-service, operator, resolve, "${message.job}", done, --checked, "${argument}"], environment: { DATABASE_URL: "${database.url}" } }
   status: { command: [target/debug/document-service, operator, status, --json], environment: { DATABASE_URL: "${database.url}" } }
   pause: { command: [target/debug/document-service, operator, pause], environment: { DATABASE_URL: "${database.url}" } }
   resume: { command: [target/debug/document-service, operator, resume], environment: { DATABASE_URL: "${database.url}" } }
   replay: { command: [target/debug/document-service, operator, replay, "${message.job}"], environment: { DATABASE_URL: "${database.url}" } }
 
+# Values that a scenario can read, as in `Then the client state of M1 is "succeeded"`.
 observations:
   state: { dependency: database, query: "select state from jobs where id = $1::uuid" }
   client state: { process: api, request: "/jobs/${message.job}", json: $.state }
@@ -460,67 +512,71 @@ observations:
   client sender: { process: api, request: "/jobs/${message.job}", json: $.metadata.sender }
   client label: { process: api, request: "/jobs/${message.job}", json: $.label }
   client error: { process: api, request: "/jobs/${message.job}", json: $.error }
-  given-up receives: { dependency: database, query: "select receives from failures where job_id = $1::uuid" }
-  given-up attempts: { dependency: database, query: "select jsonb_array_length(attempts)::text from failures where job_id = $1::uuid" }
-  unsendable rows: { process: api, request: /outbox, json: $.unsendable }
-  outbox lags: { process: api, request: /outbox, json: $.lagging }
-  unsent rows: { process: api, request: /outbox, json: $.unsent }
-  records: { dependency: database, query: "select count(*) from quarantine where job_id = $1::uuid" }
-  charges: { dependency: database, query: "select count(*) from attempts where job_id = $1::uuid and counted" }
-  outbox rows: { dependency: database, query: "select count(*) from outbox where job_id = $1::uuid" }
-  pause of a second: { dependency: database, query: "select (max(received_at) - min(received_at) >= interval '900 ms')::text from attempts where job_id = $1::uuid" }
-  few failed sends: { dependency: database, query: "select (failures between 1 and 4)::text from outbox where job_id = $1::uuid" }
-  three seconds unsent: { dependency: database, query: "select (min(created_at) <= now() - interval '3s')::text from outbox where job_id = $1::uuid and state = 'unsent'" }
-  latest state: { dependency: database, query: "select state from attempts where job_id = $1::uuid order by received_at desc limit 1" }
-  latest number: { dependency: database, query: "select max(number) from attempts where job_id = $1::uuid" }
-  decisions: { dependency: database, query: "select string_agg(action, ', ' order by id) from operator_actions where job_id = $1::uuid" }
-  publisher sessions: { dependency: database, query: "select count(*) from pg_stat_activity where datname = current_database() and application_name = 'document-service publisher' and state <> 'idle'" }
-  # Of the latest record. What counted is told by the attempts in it, not by its own figure.
-  counted on record:
+  reconciled receive count: { dependency: database, query: "select receives from failures where job_id = $1::uuid" }
+  reconciled attempt count: { dependency: database, query: "select jsonb_array_length(attempts)::text from failures where job_id = $1::uuid" }
+  unsendable row count: { process: api, request: /outbox, json: $.unsendable }
+  outbox lag flag: { process: api, request: /outbox, json: $.lagging }
+  unsent row count: { process: api, request: /outbox, json: $.unsent }
+  quarantine record count: { dependency: database, query: "select count(*) from quarantine where job_id = $1::uuid" }
+  failure count: { dependency: database, query: "select count(*) from attempts where job_id = $1::uuid and counted" }
+  outbox row count: { dependency: database, query: "select count(*) from outbox where job_id = $1::uuid" }
+  # True if the job's first and last receives were at least 900 ms apart.
+  retry delay check: { dependency: database, query: "select (max(received_at) - min(received_at) >= interval '900 ms')::text from attempts where job_id = $1::uuid" }
+  # True if sending the row failed one to four times.
+  send backoff check: { dependency: database, query: "select (failures between 1 and 4)::text from outbox where job_id = $1::uuid" }
+  # True if the row has been unsent for at least three seconds.
+  row age check: { dependency: database, query: "select (min(created_at) <= now() - interval '3s')::text from outbox where job_id = $1::uuid and state = 'unsent'" }
+  latest attempt state: { dependency: database, query: "select state from attempts where job_id = $1::uuid order by received_at desc limit 1" }
+  latest attempt number: { dependency: database, query: "select max(number) from attempts where job_id = $1::uuid" }
+  operator log: { dependency: database, query: "select string_agg(action, ', ' order by id) from operator_actions where job_id = $1::uuid" }
+  publisher session count: { dependency: database, query: "select count(*) from pg_stat_activity where datname = current_database() and application_name = 'document-service publisher' and state <> 'idle'" }
+  # The counted attempts in the latest quarantine record. The query counts them itself instead of
+  # trusting the total that the record stores.
+  recorded failure count:
     dependency: database
     query: >-
       select count(*) from (select * from quarantine where coalesce(job_id::text, message_id) = $1
                             order by id desc limit 1) q,
              jsonb_array_elements(q.attempts) a
       where (a ->> 'counted')::boolean and (a ->> 'series')::integer is not distinct from q.series
-  # Whole ones: with times, incarnation, stage and end.
-  attempts on record:
+  # The attempts in that record that have both timestamps, an incarnation, a stage and a state.
+  recorded attempt count:
     dependency: database
     query: >-
       select count(*) from (select * from quarantine where coalesce(job_id::text, message_id) = $1
                             order by id desc limit 1) q,
              jsonb_array_elements(q.attempts) a
       where num_nulls(a ->> 'received_at', a ->> 'ended_at', a ->> 'incarnation', a ->> 'stage', a ->> 'state') = 0
-  content on record:
+  recorded content:
     dependency: database
     query: "select encode(content, 'base64') from quarantine where coalesce(job_id::text, message_id) = $1 order by id desc limit 1"
     base64: true
-  stage on record:
+  recorded stage:
     dependency: database
     query: "select last_stage from quarantine where coalesce(job_id::text, message_id) = $1 order by id desc limit 1"
   stored content: { operator: show, path: $.content_base64, base64: true }
   stored body: { operator: show, path: $.body_base64, base64: true }
-  attempts in quarantine: { operator: show, path: $.counted }
+  stored failure count: { operator: show, path: $.counted }
   last stage: { operator: show, path: $.last_stage }
   label: { operator: show, path: $.label }
-  first end on record: { operator: show, path: "$.attempts[0].state" }
-  first stage on record: { operator: show, path: "$.attempts[0].stage" }
-  first error on record: { operator: show, path: "$.attempts[0].diagnostics" }
-  cause on record: { operator: show, path: $.cause }
-  checked on record: { operator: show, path: $.checked }
+  first attempt state: { operator: show, path: "$.attempts[0].state" }
+  first attempt stage: { operator: show, path: "$.attempts[0].stage" }
+  first attempt error: { operator: show, path: "$.attempts[0].diagnostics" }
+  cause: { operator: show, path: $.cause }
+  verification note: { operator: show, path: $.checked }
   evidence: { operator: show, path: "$.evidence[0].what" }
 
-# A death leaves its attempt on record, and whoever died between the outside request and its
-# answer leaves a message that only a person can judge.
+# Expected differences from a run without faults. A crash leaves an extra attempt in the database,
+# and a crash during a write to the partner quarantines the job.
 explore:
   allowed: [quarantined]
   ignore: [attempts, outside_writes.number, results.number, outbox.failures, dependencies.last_success_at]
 
-# What is built in on purpose, to see whether the features notice.
+# Deliberate bugs that `rehearse mutate` enables to check that the scenarios catch them.
 mutants:
   build: [cargo build --quiet --bin document-service --features document-service/defects]
   environment: { DEFECT: "${mutant}" }
   file: system/defects.yaml
 
-# Four scenarios of 200 messages side by side take over a minute on two busy cores.
+# Four parallel scenarios with 200 messages each take over a minute on two busy cores.
 limits: { step: 3m, scenario: 5m, idle: 150s, build: 15m }

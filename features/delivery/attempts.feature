@@ -1,9 +1,10 @@
-Feature: A failed attempt is not a failed job
+Feature: Retrying failed attempts
 
-  A worker may crash at any point, a message may be delivered twice, a document may be malformed or
-  just out of reach. The result is committed at most once, and a receipt goes only after that.
+  A worker can crash at any point, a message can arrive twice, and a document can be malformed or
+  temporarily unavailable. A result is committed at most once, and its message is deleted only after
+  the commit.
 
-  Scenario: a row without a result means a second attempt, not a duplicate (K1)
+  Scenario: a crash after recording an attempt leads to a second attempt (K1)
     Given the message M1
     And 2 instances of the worker run
     And the visibility timeout is 2
@@ -15,9 +16,9 @@ Feature: A failed attempt is not a failed job
       | quarantined      | 0 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And M1 was received 2 times
+    And M1 was received twice
 
-  Scenario Outline: a worker that dies at <stage> has not finished the job
+  Scenario Outline: a job completes once after its worker is killed at <stage>
     Given the message M1
     And the worker is killed at <stage> of M1 once
     When M1 is submitted
@@ -28,24 +29,24 @@ Feature: A failed attempt is not a failed job
       | left in queue    | 0         |
       | outside requests | 1         |
     And M1 finished as completed
-    And M1 reached committed 1 time
+    And M1 reached committed once
     And M1 was received <receives> times
-    And the worker was killed 1 time
+    And the worker was killed once
 
     Examples:
-      | stage            | started | receives |
-      | received         | 1       | 2        |
-      | attempt-recorded | 2       | 2        |
-      | started          | 2       | 2        |
-      | read             | 2       | 2        |
-      | processing       | 2       | 2        |
-      | outside-answered | 2       | 2        |
-      | finishing        | 2       | 2        |
-      | committing       | 2       | 2        |
-      | committed        | 1       | 2        |
-      | deleted          | 1       | 1        |
+      | stage             | started | receives |
+      | received          | 1       | 2        |
+      | attempt-recorded  | 2       | 2        |
+      | started           | 2       | 2        |
+      | read              | 2       | 2        |
+      | processing        | 2       | 2        |
+      | response-recorded | 2       | 2        |
+      | finishing         | 2       | 2        |
+      | committing        | 2       | 2        |
+      | committed         | 1       | 2        |
+      | deleted           | 1       | 1        |
 
-  Scenario: the client reads the result before the message is deleted
+  Scenario: the client sees the result before the message is deleted
     Given the message M1
     And the worker is held at committed of M1 once
     When M1 is submitted
@@ -58,10 +59,10 @@ Feature: A failed attempt is not a failed job
       | completed        | 1 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And M1 was received 2 times
-    And M1 reached stepped-back 1 time
+    And M1 was received twice
+    And M1 reached stepped-back once
 
-  Scenario: the client is told of no result before it is durable
+  Scenario: the client does not see a result before it is committed
     Given the message M1
     And the worker is held at committing of M1 once
     When M1 is submitted
@@ -74,7 +75,7 @@ Feature: A failed attempt is not a failed job
       | completed        | 1 |
     And the client state of M1 is "succeeded"
 
-  Scenario: the COMMIT arrived and its answer did not, or it never arrived (K8)
+  Scenario: a lost COMMIT or a lost reply to it still yields one result (K8)
     Given the messages M1 and M2
     And the visibility timeout is 2
     And the worker loses the reply at committed of M1 once
@@ -85,13 +86,13 @@ Feature: A failed attempt is not a failed job
       | completed        | 2 |
       | left in queue    | 0 |
       | outside requests | 2 |
-    And M1 and M2 reached committed 1 time
-    And M1 and M2 were received 1 time
-    And M1 reached committing 1 time
-    And M2 reached committing 2 times
-    And the worker was started 1 time
+    And M1 and M2 reached committed once
+    And M1 and M2 were received once
+    And M1 reached committing once
+    And M2 reached committing twice
+    And the worker was started once
 
-  Scenario: a message that is delivered twice is worked on once
+  Scenario: a message that is delivered twice is processed once
     Given the message M1
     And 2 instances of the worker run
     And the visibility timeout of M1 expires at processing once
@@ -105,10 +106,10 @@ Feature: A failed attempt is not a failed job
       | completed        | 1 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And M1 reached committed 1 time
+    And M1 reached committed once
     And M1 was received 3 times
 
-  Scenario: a duplicate of a finished job is recognised and deleted
+  Scenario: a duplicate of a finished job is deleted without an attempt
     Given the messages M1 to M5
     And the publisher sends a duplicate request at accepted of each message once
     When all messages are submitted
@@ -118,15 +119,15 @@ Feature: A failed attempt is not a failed job
       | left in queue    | 0 |
       | outside requests | 5 |
       | dead letters     | 0 |
-    And M1 to M5 were sent 2 times
-    And M1 to M5 were received 2 times
+    And M1 to M5 were sent twice
+    And M1 to M5 were received twice
 
-  Scenario: of two workers that race, one commits
+  Scenario: only one of two racing workers commits
     Given the message M1
     And 2 instances of the worker run
     And the lease is 1s
     And the visibility timeout is 1
-    And the worker gets SIGSTOP at outside-answered of M1 once
+    And the worker gets SIGSTOP at response-recorded of M1 once
     When M1 is submitted
     And M1 has reached committed
     And the worker resumes
@@ -135,9 +136,9 @@ Feature: A failed attempt is not a failed job
       | completed        | 1 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And M1 reached committed 1 time
+    And M1 reached committed once
 
-  Scenario: a temporary read failure clears, a malformed document fails every time
+  Scenario: a temporary read error is retried, and a malformed document is quarantined
     Given the messages M1 and M2
     And M2 is malformed
     And the worker gets error 503 at read of M1 once
@@ -154,7 +155,7 @@ Feature: A failed attempt is not a failed job
     And M1 finished as completed
     And M2 finished as quarantined
 
-  Scenario: deaths and failures add up
+  Scenario: crashes and errors count toward the same attempt limit
     Given the message M1
     And M1 is malformed
     And the worker is killed at started of M1 once
@@ -165,10 +166,10 @@ Feature: A failed attempt is not a failed job
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
     And M1 was received 4 times
-    And the first end on record of M1 is "died"
+    And the first attempt state of M1 is "died"
     And the client label of M1 is "attempt limit"
 
-  Scenario: a deletion that is refused is tried by the next receive
+  Scenario: a failed delete is retried on the next receive
     Given the message M1
     And the worker gets error InternalError at deleted of M1 the first 3 times
     And the visibility timeout of M1 expires at deleted the first 3 times
@@ -180,7 +181,7 @@ Feature: A failed attempt is not a failed job
       | outside requests | 1 |
     And M1 was received 4 times
 
-  Scenario: a receive whose answer is lost costs no attempt
+  Scenario: a lost reply to a receive does not use up an attempt
     Given the message M1
     And the worker loses the reply at received of M1 the first 2 times
     When M1 is submitted
@@ -191,7 +192,7 @@ Feature: A failed attempt is not a failed job
       | left in queue    | 0 |
     And M1 was received 3 times
 
-  Scenario: visibility is extended while the job works, and not afterwards
+  Scenario: the visibility timeout is extended only while the job runs
     Given the message M1
     And the visibility timeout is 3
     And the worker is held at processing of M1 once
@@ -202,10 +203,10 @@ Feature: A failed attempt is not a failed job
       | attempts started | 1 |
       | completed        | 1 |
       | left in queue    | 0 |
-    And M1 was received 1 time
+    And M1 was received once
     And no receipt handle was used after a delete or release
 
-  Scenario: an attempt that takes too long is timed out, and the next may succeed
+  Scenario: an attempt that exceeds its deadline is retried
     Given the message M1
     And the job deadline is 2s
     And the worker is held at processing of M1 once
@@ -218,7 +219,7 @@ Feature: A failed attempt is not a failed job
       | outside requests | 1 |
     And no receipt handle was used after a delete or release
 
-  Scenario: a job that is timed out each time ends in quarantine as such
+  Scenario: a job that always exceeds its deadline is quarantined as timed out
     Given the message M1
     And the job deadline is 1s
     And the attempt limit is 2
@@ -235,16 +236,16 @@ Feature: A failed attempt is not a failed job
     And the stored content of M1 equals the submitted content
     And the last stage of M1 is "processing"
 
-  # Nothing is to show of it.
+  # The lost replies must have no visible effect.
   @always
-  Scenario: a durable step whose answer is lost is taken once
+  Scenario: a database write is applied once even if its reply is lost
     Given the messages M1 to M5
     And M5 is malformed
     And the attempt limit is 1
     And the worker loses the reply at attempt-recorded of M1 once
     And the worker loses the reply at started of M2 once
-    And the worker loses the reply at outside-intended of M3 once
-    And the worker loses the reply at outside-answered of M4 once
+    And the worker loses the reply at intent-recorded of M3 once
+    And the worker loses the reply at response-recorded of M4 once
     And the worker loses the reply at quarantined of M5 once
     When all messages are submitted
     Then M1 to M5 reach deleted within 12s
@@ -254,6 +255,6 @@ Feature: A failed attempt is not a failed job
       | completed                   | 4 |
       | quarantined (attempt limit) | 1 |
       | outside requests            | 4 |
-    And M1 to M4 were received 1 time
-    And the records of M5 is 1
-    And the worker was started 1 time
+    And M1 to M4 were received once
+    And the quarantine record count of M5 is 1
+    And the worker was started once

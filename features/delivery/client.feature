@@ -1,8 +1,8 @@
-Feature: What a client is told
+Feature: Job status
 
-  Every state of a job is told as it is, with what belongs to it: the text, the label, or the error.
+  The API reports the current state of a job, together with its text, quarantine label or error.
 
-  Scenario: a finished job tells its whole text and what the client sent along
+  Scenario: a completed job reports its full text and the client's metadata
     Given the message M1
     When M1 is submitted
     Then M1 finished as completed
@@ -10,17 +10,17 @@ Feature: What a client is told
     And the client text of M1 equals the submitted content
     And the client sender of M1 is "rehearsal"
 
-  Scenario: pages and papers yield their text, and nothing else
+  Scenario: HTML and PDF documents yield only their text
     Given the messages M1 and M2
-    And M1 is page
-    And M2 is paper
+    And M1 is HTML
+    And M2 is PDF
     When all messages are submitted
     Then the totals are
-      | completed                 | 2 |
-      | results with another text | 0 |
+      | completed                    | 2 |
+      | results with unexpected text | 0 |
 
   @always
-  Scenario: a quarantined job is told as such, with its label
+  Scenario: a quarantined job reports its state and label
     Given the message M1
     And M1 is malformed
     And the attempt limit is 1
@@ -35,10 +35,10 @@ Feature: What a client is told
       | dead letters | 0 |
     And the client state of M1 is "quarantined"
 
-  Scenario: a failed job is told with its last error
+  Scenario: a failed job reports its error
     Given the message M1
-    And M1 is unreadable
-    And the max receives is 2
+    And M1 is unsupported
+    And the max receive count is 2
     When M1 is submitted
     Then the totals are
       | dead letters | 1 |
@@ -46,10 +46,10 @@ Feature: What a client is told
     Then the client state of M1 is "failed"
     And the client error of M1 is "2 attempts, the last: malformed document: there is no parser for `image/x-unknown`"
 
-  Scenario: of several errors the last is told
+  Scenario: a job with several errors reports the last one
     Given the message M1
-    And M1 is unreadable
-    And the max receives is 2
+    And M1 is unsupported
+    And the max receive count is 2
     And the worker is killed at started of M1 the 2nd time
     When M1 is submitted
     Then the totals are

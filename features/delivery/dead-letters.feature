@@ -1,12 +1,12 @@
-Feature: The dead-letter queue proves nothing
+Feature: Reconciling dead letters
 
-  The redrive policy counts receives, not failures. What became of a job stands in the database: the
-  reconciler looks there before it calls anything failed, and only when nobody can commit any more.
+  The redrive policy counts receives, not failures, so a dead letter does not mean that its job
+  failed. The reconciler checks the database, and fails a job only if no worker can still commit it.
 
-  # One more than a receive brings.
-  Scenario: finished work in the dead-letter queue (K16)
+  # The reconciler gets at most 10 messages per receive, so 11 need a second one.
+  Scenario: completed jobs in the dead-letter queue stay completed (K16)
     Given the messages M1 to M11
-    And the max receives is 4
+    And the max receive count is 4
     And the worker gets error InternalError at deleted of any message every time
     And the visibility timeout of each message expires at deleted every time
     When all messages are submitted
@@ -28,10 +28,10 @@ Feature: The dead-letter queue proves nothing
       | outside requests | 11 |
     And the client state of M1 is "succeeded"
 
-  Scenario: a job is pending until it is reconciled, and then the truth is told with its errors
+  Scenario: a dead-lettered job stays pending until the reconciler fails it
     Given the messages M1 and M2
     And M1 is malformed
-    And the max receives is 2
+    And the max receive count is 2
     When all messages are submitted
     Then the totals are
       | attempts started | 3 |
@@ -49,17 +49,17 @@ Feature: The dead-letter queue proves nothing
     And the client state of M1 is "failed"
     And the client state of M2 is "succeeded"
     And M1 finished as failed
-    And the given-up attempts of M1 is 2
-    And the given-up receives of M1 is 2
+    And the reconciled attempt count of M1 is 2
+    And the reconciled receive count of M1 is 2
     And the preflight warned "maxReceiveCount is 2"
     And the worker logged "maxReceiveCount is 2"
     When a duplicate of M1 is put on the queue jobs
     Then M1 has 2 attempts started
-    And M1 reached deleted 1 time
+    And M1 reached deleted once
 
-  Scenario: a message that was never attempted is told apart
+  Scenario: a job that was never attempted says so in its error
     Given the message M1
-    And the max receives is 2
+    And the max receive count is 2
     And the worker loses the reply at received of M1 every time
     When M1 is submitted
     Then the totals are
@@ -72,10 +72,10 @@ Feature: The dead-letter queue proves nothing
       | dead letters     | 0 |
     And the client error of M1 is "never attempted"
 
-  Scenario: the reconciler runs as a process
+  Scenario: the reconciler can run as a long-lived process
     Given the message M1
     And M1 is malformed
-    And the max receives is 2
+    And the max receive count is 2
     When M1 is submitted
     Then the totals are
       | dead letters | 1 |
@@ -87,10 +87,10 @@ Feature: The dead-letter queue proves nothing
     When the reconciler is stopped
     Then the reconciler exited with code 0
 
-  Scenario Outline: the reconciler dies at <stage>
+  Scenario Outline: a job fails once after the reconciler is killed at <stage>
     Given the message M1
     And M1 is malformed
-    And the max receives is 2
+    And the max receive count is 2
     And the reconciler is killed at <stage> of M1 once
     When M1 is submitted
     Then the totals are
@@ -100,28 +100,28 @@ Feature: The dead-letter queue proves nothing
       | failed       | 1 |
       | dead letters | 0 |
       | completed    | 0 |
-    And M1 reached given-up 1 time
-    And M1 reached received-dead <receives> times
-    And the reconciler was killed 1 time
+    And M1 reached failure-recorded once
+    And M1 reached dead-letter-received <receives> times
+    And the reconciler was killed once
 
     Examples:
-      | stage      | receives |
-      | found-dead | 2        |
-      | given-up   | 2        |
-      | reconciled | 1        |
+      | stage             | receives |
+      | recording-failure | 2        |
+      | failure-recorded  | 2        |
+      | reconciled        | 1        |
 
-  Scenario: while an attempt can still commit, the reconciler waits
+  Scenario: the reconciler waits while an attempt can still commit
     Given the message M1
     And 2 instances of the worker run
-    And the max receives is 1
-    And the reconcile again is 2s
+    And the max receive count is 1
+    And the reconcile interval is 2s
     And the worker is held at processing of M1 once
     When M1 is submitted
     And M1 has reached processing
     And the visibility timeout of M1 expires
     And the reconciler is started
-    Then M1 reaches received-dead 2 times within 10s
-    And M1 has not reached given-up yet
+    Then M1 reaches dead-letter-received 2 times within 10s
+    And M1 has not reached failure-recorded yet
     And the client state of M1 is still "pending"
     When the held worker resumes
     Then the totals are
@@ -132,22 +132,22 @@ Feature: The dead-letter queue proves nothing
       | left in queue    | 0 |
       | outside requests | 1 |
     And the client state of M1 is "succeeded"
-    And M1 reached received-dead no sooner than 1900ms after received-dead
+    And M1 reached dead-letter-received no sooner than 1900ms after dead-letter-received
 
-  # Stopping the reconciler only widens the race: its end is the same.
+  # Suspending the reconciler only makes the race more likely. The outcome is the same.
   @always
-  Scenario: the owner wakes while the reconciler calls the job failed (K11)
+  Scenario: a worker that resumes while its job is being failed sends no write (K11)
     Given the message M1
     And 2 instances of the worker run
-    And the max receives is 1
+    And the max receive count is 1
     And the lease is 1s
     And the worker gets SIGSTOP at read of M1 once
-    And the reconciler gets SIGSTOP at found-dead of M1 once
+    And the reconciler gets SIGSTOP at recording-failure of M1 once
     When M1 is submitted
     And M1 has reached read
     And the visibility timeout of M1 expires
     And the reconciler is started
-    And M1 has reached found-dead
+    And M1 has reached recording-failure
     And the worker resumes
     And the reconciler resumes
     Then the totals are
@@ -158,20 +158,20 @@ Feature: The dead-letter queue proves nothing
       | outside requests | 0 |
     And the client state of M1 is "failed"
 
-  # Stopping the reconciler only widens the race: its end is the same.
+  # Suspending the reconciler only makes the race more likely. The outcome is the same.
   @always
-  Scenario: the owner is about to commit while the reconciler calls the job failed (K11)
+  Scenario: a worker cannot commit while its job is being failed (K11)
     Given the message M1
     And 2 instances of the worker run
-    And the max receives is 1
+    And the max receive count is 1
     And the lease is 1s
-    And the worker gets SIGSTOP at outside-answered of M1 once
-    And the reconciler gets SIGSTOP at found-dead of M1 once
+    And the worker gets SIGSTOP at response-recorded of M1 once
+    And the reconciler gets SIGSTOP at recording-failure of M1 once
     When M1 is submitted
-    And M1 has reached outside-answered
+    And M1 has reached response-recorded
     And the visibility timeout of M1 expires
     And the reconciler is started
-    And M1 has reached found-dead
+    And M1 has reached recording-failure
     And the worker resumes
     And M1 has reached finishing
     And the reconciler resumes
@@ -183,16 +183,16 @@ Feature: The dead-letter queue proves nothing
     And M1 never reached committed
     And M1 finished as failed
 
-  # A result stands, whether its message became a dead letter meanwhile or not.
+  # The result is kept whether or not the message reaches the dead-letter queue.
   @always
-  Scenario: the owner commits before the reconciler looks (K11)
+  Scenario: a job stays completed if the worker commits before the reconciler runs (K11)
     Given the message M1
     And 2 instances of the worker run
-    And the max receives is 1
+    And the max receive count is 1
     And the lease is 1s
-    And the worker gets SIGSTOP at outside-answered of M1 once
+    And the worker gets SIGSTOP at response-recorded of M1 once
     When M1 is submitted
-    And M1 has reached outside-answered
+    And M1 has reached response-recorded
     And the visibility timeout of M1 expires
     And the worker resumes
     And M1 has reached committed
@@ -205,14 +205,14 @@ Feature: The dead-letter queue proves nothing
       | outside requests | 1 |
     And M1 finished as completed
 
-  Scenario: the reconciler was first; the owner wakes later (K11)
+  Scenario: a job stays failed if the worker resumes after the reconciler ran (K11)
     Given the message M1
     And 2 instances of the worker run
-    And the max receives is 1
+    And the max receive count is 1
     And the lease is 1s
-    And the worker gets SIGSTOP at outside-answered of M1 once
+    And the worker gets SIGSTOP at response-recorded of M1 once
     When M1 is submitted
-    And M1 has reached outside-answered
+    And M1 has reached response-recorded
     And the visibility timeout of M1 expires
     And the reconciler is started
     And M1 has reached reconciled
@@ -225,11 +225,12 @@ Feature: The dead-letter queue proves nothing
       | outside requests | 1 |
     And M1 never reached committed
 
-  # A worker that stood still for longer than it waits for its database asks again, and sends nothing.
-  Scenario Outline: an intent without an answer is an unknown outcome, never a failure (K11)
+  # A worker that is suspended for longer than its database timeout repeats the query and sends no
+  # write. The long timeout prevents that.
+  Scenario Outline: a write with no recorded response is quarantined, not failed (K11)
     Given the message M1
     And 2 instances of the worker run
-    And the max receives is 1
+    And the max receive count is 1
     And the lease is 1s
     And the database timeout is 30s
     And the worker gets SIGSTOP at <stage> of M1 once
@@ -249,6 +250,6 @@ Feature: The dead-letter queue proves nothing
     And the stored content of M1 equals the submitted content
 
     Examples:
-      | stage            | requests |
-      | outside-intended | 1        |
-      | outside-sent     | 1        |
+      | stage           | requests |
+      | intent-recorded | 1        |
+      | partner-sent    | 1        |

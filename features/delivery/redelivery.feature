@@ -1,6 +1,6 @@
-Feature: A redelivered message finds its job finished
+Feature: Redelivery of a finished job
 
-  Scenario: a worker killed after its commit and before its delete
+  Scenario: a crash between commit and delete does not repeat the job
     Given the messages M1 to M3
     And the worker is killed at committed of M2 the first time
     When all messages are submitted
@@ -11,7 +11,7 @@ Feature: A redelivered message finds its job finished
       | quarantined      | 0 |
       | left in queue    | 0 |
       | outside requests | 3 |
-    And M2 was received 2 times
+    And M2 was received twice
     And M2 has 1 attempts started
     And M2 has 1 outside requests
     And the state of M2 is "succeeded"

@@ -1,9 +1,9 @@
-Feature: Deploys stop workers all the time
+Feature: Graceful shutdown
 
-  At SIGTERM a worker takes nothing more. What it has in hand is finished inside the grace or given
-  back, and no such stop counts against a message.
+  Every deployment stops workers. After SIGTERM, a worker receives no more messages. It finishes the
+  ones in flight within the grace period or releases them. A shutdown never counts as a failure.
 
-  Scenario: deploys use up no attempts (K3)
+  Scenario: deployments do not count toward the attempt limit (K3)
     Given the message M1
     And the worker gets SIGTERM at processing of M1 the first 4 times
     And the worker is held at processing of M1 the first 4 times
@@ -20,9 +20,9 @@ Feature: Deploys stop workers all the time
     And M1 was received 5 times
     And the preflight had no warnings
 
-  Scenario: with too few receives, deploys alone bring a message to the dead-letter queue (K3)
+  Scenario: deployments dead-letter a message if maxReceiveCount is too low (K3)
     Given the message M1
-    And the max receives is 3
+    And the max receive count is 3
     And the worker gets SIGTERM at processing of M1 the first 3 times
     And the worker is held at processing of M1 the first 3 times
     And the worker is killed at stop-requested of any message the first 3 times
@@ -37,31 +37,31 @@ Feature: Deploys stop workers all the time
     And the preflight warned "maxReceiveCount is 3 on jobs"
     And the worker logged "maxReceiveCount is 3"
 
-  Scenario: as many receives as can be needed are enough
+  Scenario: a maxReceiveCount that is just high enough causes no warning
     Given the message M1
-    And the max receives is 5
-    And the expected setbacks is 1
+    And the max receive count is 5
+    And the extra receive allowance is 1
     When M1 is submitted
     Then the totals are
       | completed | 1 |
     And the preflight had no warnings
 
-  Scenario: one receive too few is told
+  Scenario: a maxReceiveCount that is one too low causes a warning
     Given the message M1
-    And the max receives is 4
-    And the expected setbacks is 1
+    And the max receive count is 4
+    And the extra receive allowance is 1
     When M1 is submitted
     Then the totals are
       | completed | 1 |
     And the preflight warned "maxReceiveCount is 4 on jobs"
     And the worker logged "maxReceiveCount is 4"
 
-  Scenario: what is in hand at SIGTERM is finished inside the grace
+  Scenario: a job in flight at SIGTERM finishes within the grace period
     Given the messages M1 and M2
     And the worker gets SIGTERM at started of M1 once
     And M1 waits at started until M1 has reached stop-requested
     And the worker is delayed by 500ms at read of M1 once
-    And the worker is delayed by 500ms at outside-asked of M1 once
+    And the worker is delayed by 500ms at partner-sending of M1 once
     When all messages are submitted
     Then the totals are
       | attempts started | 2 |
@@ -69,14 +69,14 @@ Feature: Deploys stop workers all the time
       | completed        | 2 |
       | left in queue    | 0 |
       | outside requests | 2 |
-    And M1 was received 1 time
+    And M1 was received once
     And the worker stopped polling after SIGTERM
     And the worker exited with code 0
-    And the worker was started 2 times
+    And the worker was started twice
 
-  Scenario: what cannot be finished inside the grace is given back
+  Scenario: a job that outlasts the grace period is released
     Given the message M1
-    And the grace is 1s
+    And the grace period is 1s
     And the job deadline is 5s
     And the worker gets SIGTERM at processing of M1 once
     And the worker is held at processing of M1 once
@@ -87,13 +87,13 @@ Feature: Deploys stop workers all the time
       | completed        | 1 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And M1 was received 2 times
-    And M1 reached released 1 time
+    And M1 was received twice
+    And M1 reached released once
     And the worker stopped polling after SIGTERM
     And the worker exited with code 0
     And no receipt handle was used after a delete or release
 
-  Scenario Outline: a <process> with nothing to do leaves at once
+  Scenario Outline: an idle <process> exits cleanly when stopped
     Given the message M1
     When M1 is submitted
     Then the totals are
@@ -106,7 +106,7 @@ Feature: Deploys stop workers all the time
       | publisher |
       | api       |
 
-  Scenario: a worker with nothing in hand leaves at once
+  Scenario: an idle worker stops polling and exits cleanly when stopped
     Given the message M1
     When M1 is submitted
     Then the totals are

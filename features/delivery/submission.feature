@@ -1,13 +1,13 @@
-Feature: The gap before the queue
+Feature: Submitting jobs
 
-  The API records a pending job and "enqueue this job" in one transaction, and names the job only
-  once it is durable. A client whose answer was lost asks again under the same key.
+  The API writes a job and its outbox row in one transaction, and returns the job ID only after the
+  commit. A client that gets no response retries with the same idempotency key.
 
-  # The delay only widens the race.
+  # The delay only makes the race more likely.
   @always
-  Scenario: twenty posts at once with one key make one job (K10 a)
+  Scenario: twenty concurrent requests with one key create one job (K10 a)
     Given the message M1
-    And the api is delayed by 300 ms at recording of M1 once
+    And the API is delayed by 300 ms at submitting of M1 once
     When the client submits M1 20 times at once
     Then every response has the same job ID
     And no response was a server error
@@ -16,27 +16,27 @@ Feature: The gap before the queue
       | completed        | 1 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And M1 was sent 1 time
-    And M1 reached submitted 1 time
+    And M1 was sent once
+    And M1 reached submitted once
 
-  Scenario: the API dies after its commit and before its reply (K10 b)
+  Scenario: a retry finds the job if the API is killed after its commit (K10 b)
     Given the message M1
-    And the api is killed at submitted of M1 once
+    And the API is killed at submitted of M1 once
     When the client submits M1 and gets no response
     And the client submits M1 again
-    Then the outbox rows of M1 is still "1"
+    Then the outbox row count of M1 is still "1"
     And the totals are
       | attempts started | 1 |
       | completed        | 1 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And M1 reached submitted 1 time
-    And M1 was sent 1 time
+    And M1 reached submitted once
+    And M1 was sent once
     And the response has the job ID of M1
 
-  Scenario: the API dies before its commit (K10 c)
+  Scenario: a retry creates the job if the API is killed before its commit (K10 c)
     Given the message M1
-    And the api is killed at recording of M1 once
+    And the API is killed at submitting of M1 once
     When the client submits M1 and gets no response
     Then M1 never reached submitted
     When the client submits M1 again
@@ -44,9 +44,9 @@ Feature: The gap before the queue
       | attempts started | 1 |
       | completed        | 1 |
       | outside requests | 1 |
-    And M1 reached submitted 1 time
+    And M1 reached submitted once
 
-  Scenario: other content under the same key is refused (K10 d)
+  Scenario: a reused key with different content is rejected (K10 d)
     Given the messages M1 and M2
     When M1 is submitted
     And the client submits M2 with the idempotency key of M1
@@ -58,7 +58,7 @@ Feature: The gap before the queue
     And M2 never reached submitted
     And M1 finished as completed
 
-  Scenario: the same content in another order is the same request (K10 e)
+  Scenario: a request with reordered JSON fields gets the same job (K10 e)
     Given the message M1
     When M1 is submitted
     And the client submits M1 with its JSON fields reordered
@@ -68,7 +68,7 @@ Feature: The gap before the queue
       | attempts started | 1 |
       | completed        | 1 |
 
-  Scenario: a job whose client never learned of it is done all the same
+  Scenario: a job completes even if the client never gets its ID
     Given the message M1
     And the client loses the reply when it submits M1 once
     When the client submits M1 and gets no response
@@ -79,23 +79,23 @@ Feature: The gap before the queue
       | outside requests | 1 |
     When the client submits M1 again
     Then the response has the job ID of M1
-    And M1 reached submitted 1 time
+    And M1 reached submitted once
 
-  Scenario: a client that gave up finds its job by asking again
+  Scenario: a client that timed out finds its job by retrying
     Given the message M1
     And the client gives up after 1s
-    And the api is delayed by 2s at submitted of M1 once
+    And the API is delayed by 2s at submitted of M1 once
     When the client submits M1 and gets no response
     And the client submits M1 until it gets a job ID
     Then the response has the job ID of M1
     And the totals are
       | attempts started | 1 |
       | completed        | 1 |
-    And M1 reached submitted 1 time
+    And M1 reached submitted once
 
-  # Nothing is to show of the repetition.
+  # The duplicate must have no visible effect.
   @always
-  Scenario: a submission that the network repeats makes one job
+  Scenario: a duplicated request creates one job
     Given the message M1
     And the client sends a duplicate request when it submits M1 once
     When M1 is submitted
@@ -103,9 +103,9 @@ Feature: The gap before the queue
       | attempts started | 1 |
       | completed        | 1 |
       | outside requests | 1 |
-    And M1 reached submitted 1 time
+    And M1 reached submitted once
 
-  Scenario: a request that never arrives makes no job
+  Scenario: a lost request creates no job
     Given the message M1
     And the client loses its request when it submits M1 once
     When the client submits M1 and gets no response
@@ -116,9 +116,9 @@ Feature: The gap before the queue
     Then the totals are
       | completed | 1 |
 
-  Scenario: a transaction that the database refuses promises nothing
+  Scenario: a failed transaction returns 503 and creates no job
     Given the message M1
-    And the api gets error 40001 at submitted of M1 once
+    And the API gets error 40001 at submitted of M1 once
     When the client submits M1 with the idempotency key of M1
     Then the response status is 503
     And M1 never reached submitted

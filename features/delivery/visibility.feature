@@ -1,6 +1,9 @@
-Feature: A message stays invisible while its job works
+Feature: Visibility timeouts and retry backoff
 
-  Scenario: a job that takes longer than the visibility timeout is received once
+  A message stays invisible while its job runs. After a failed attempt, it becomes visible again
+  once the retry backoff has passed.
+
+  Scenario: a job that outlasts the visibility timeout is received once
     Given the messages M1 and M2
     And 3 instances of the worker run
     And the visibility timeout is 2
@@ -11,12 +14,12 @@ Feature: A message stays invisible while its job works
       | attempts started | 2 |
       | completed        | 2 |
       | left in queue    | 0 |
-    And M1 and M2 were received 1 time
-    And the visibility timeout of M1 was extended at least 1 time
+    And M1 and M2 were received once
+    And the visibility timeout of M1 was extended at least once
 
-  # Nothing is to show of it.
+  # The lost extension must have no visible effect.
   @always
-  Scenario: an extension that the queue swallows costs nothing
+  Scenario: one lost extension does not cause a redelivery
     Given the messages M1 and M2
     And 3 instances of the worker run
     And the visibility timeout is 3
@@ -32,9 +35,9 @@ Feature: A message stays invisible while its job works
       | completed        | 2 |
       | left in queue    | 0 |
       | outside requests | 2 |
-    And M1 and M2 were received 1 time
+    And M1 and M2 were received once
 
-  Scenario: nobody extends what was deleted
+  Scenario: a deleted message is no longer extended
     Given the messages M1 and M2
     And the visibility timeout is 1
     And 2 instances of the worker run
@@ -50,28 +53,28 @@ Feature: A message stays invisible while its job works
       | left in queue | 0 |
     And no receipt handle was used after a delete or release
 
-  Scenario: a failed attempt is followed by the pause that was configured, and by no extension
+  Scenario: a released message waits for the retry backoff and is no longer extended
     Given the message M1
     And M1 is malformed
     And the attempt limit is 1
     And the retry backoff is 4s
     And the visibility timeout is 6
     And the job deadline is 5s
-    And the outside timeout is 500ms
+    And the partner timeout is 500ms
     When M1 is submitted
     Then the totals are
       | attempts started            | 1 |
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
-    And the pause of a second of M1 is "true"
-    And M1 reached released 1 time
+    And the retry delay check of M1 is "true"
+    And M1 reached released once
 
-  Scenario: nobody keeps a message for longer than its deadline
+  Scenario: extensions stop at the job deadline
     Given the message M1
     And 2 instances of the worker run
     And the visibility timeout is 2
     And the job deadline is 1s
-    And the outside timeout is 500ms
+    And the partner timeout is 500ms
     And the worker is held at committing of M1 once
     When M1 is submitted
     Then M1 reaches stepped-back within 20s
@@ -82,12 +85,12 @@ Feature: A message stays invisible while its job works
       | left in queue    | 0 |
       | outside requests | 1 |
 
-  Scenario: throttling and a dependency's failure are followed by the pause too
+  Scenario: rate limits and dependency errors also trigger the retry backoff
     Given the messages M1 to M3
     And the retry backoff is 1s
     And the worker gets error 429 at read of M1 once
-    And the worker gets error 429 at outside-asked of M2 once
-    And the worker gets error 503 at outside-asked of M3 once
+    And the worker gets error 429 at partner-sending of M2 once
+    And the worker gets error 503 at partner-sending of M3 once
     When all messages are submitted
     Then the totals are
       | attempts started | 6 |

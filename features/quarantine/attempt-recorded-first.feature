@@ -1,6 +1,6 @@
-Feature: An attempt is recorded before anything else happens
+Feature: Recording an attempt before any work
 
-  Scenario: a worker killed just after it recorded the attempt leaves it in the count
+  Scenario: a crash just after recording an attempt counts as a failure
     Given the message M1
     And the worker is killed at attempt-recorded of M1 the first time
     When all messages are submitted
@@ -10,24 +10,24 @@ Feature: An attempt is recorded before anything else happens
       | completed        | 1 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And M1 was received 2 times
-    And the worker was killed 1 time
+    And M1 was received twice
+    And the worker was killed once
     And consumption is "normal"
 
-  # The hold only gives time to look.
+  # The worker is held only so that the scenario has time to read the state.
   @always
-  Scenario: an attempt is on record as started before its document is read
+  Scenario: an attempt is marked as started before its document is read
     Given the message M1
     And the worker is held at read of M1 once
     When M1 is submitted
     And M1 has reached read
-    Then the latest state of M1 is still "started"
+    Then the latest attempt state of M1 is still "started"
     When the held worker resumes
-    Then M1 reached started 1 time
+    Then M1 reached started once
 
-  Scenario: a worker killed each time it has recorded an attempt gives the message up at the limit
+  Scenario: repeated crashes just after recording an attempt lead to quarantine
     Given the messages M1 to M3
-    And the worker is killed at attempt-recorded of M2 the first 3 times
+    And the worker is killed 3 times at attempt-recorded of M2
     When all messages are submitted
     Then the totals are
       | attempts started            | 5 |

@@ -1,21 +1,21 @@
-Feature: The brake on quarantine
+Feature: The quarantine brake
 
-  When a large share of recent messages ends in quarantine, that is no poison. Quarantine stops, and so
-  does consumption: the rest stays where it is, also across restarts.
+  If many recent jobs are quarantined, the cause is unlikely to be poison messages. The fleet then
+  stops quarantining and receiving. The remaining messages stay in the queue, even across restarts.
 
-  # A restart is to change nothing: that is its point.
+  # The restarts must have no visible effect.
   @always
-  Scenario: everything fails
+  Scenario: the fleet stops if every job fails, and stays stopped after restarts
     Given the messages M1 to M100
     And M1 to M100 are malformed
-    And the quarantine share is 20
+    And the quarantine threshold is 20
     And consumption is expected to stop
     When all messages are submitted
     Then the totals are
-      | quarantined (attempt limit)  | at most 11 |
-      | quarantined + left in queue  | 100        |
-      | dead letters                 | 0          |
-      | outside requests             | 0          |
+      | quarantined (attempt limit) | at most 11 |
+      | quarantined + left in queue | 100        |
+      | dead letters                | 0          |
+      | outside requests            | 0          |
     And consumption is "stopped"
     And stopped was reached with "too large a share quarantined"
     When the worker is killed
@@ -23,19 +23,19 @@ Feature: The brake on quarantine
     And the worker is killed
     Then nothing happens during the next 20 calls of the worker
     And the totals are
-      | quarantined (attempt limit)  | at most 11 |
-      | quarantined + left in queue  | 100        |
-      | dead letters                 | 0          |
-      | outside requests             | 0          |
+      | quarantined (attempt limit) | at most 11 |
+      | quarantined + left in queue | 100        |
+      | dead letters                | 0          |
+      | outside requests            | 0          |
     And consumption is "stopped"
 
-  # A restart is to change nothing: that is its point.
+  # The restarts must have no visible effect.
   @always
-  Scenario: what workers gave up before a restart counts
+  Scenario: jobs quarantined before a restart count toward the brake
     Given the messages M1 to M20
     And M1 to M20 are malformed
     And the attempt limit is 1
-    And the quarantine share is 20
+    And the quarantine threshold is 20
     And consumption is expected to stop
     And the worker is killed at deleted of M4 and M8 once
     When all messages are submitted

@@ -1,8 +1,8 @@
-Feature: What a quarantine record holds
+Feature: Contents of a quarantine record
 
-  Scenario: content that is no text is kept byte for byte
+  Scenario: content that is not valid UTF-8 is stored byte for byte
     Given the message M1
-    And M1 is unreadable
+    And M1 is unsupported
     And the attempt limit is 2
     When M1 is submitted
     Then the totals are
@@ -10,10 +10,10 @@ Feature: What a quarantine record holds
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
     And the stored content of M1 equals the submitted content
-    And the first error on record of M1 is "there is no parser for `image/x-unknown`"
-    And M1 reached released 2 times
+    And the first attempt error of M1 is "there is no parser for `image/x-unknown`"
+    And M1 reached released twice
 
-  Scenario: the last stage is that of the last attempt
+  Scenario: the last stage comes from the last attempt
     Given the messages M1 and M2
     And the attempt limit is 2
     And the worker is killed at started of M1 the 1st time
@@ -28,11 +28,11 @@ Feature: What a quarantine record holds
       | left in queue               | 0 |
     And the last stage of M1 is "processing"
     And the last stage of M2 is "started"
-    And the attempts in quarantine of M1 is 2
-    And the first end on record of M1 is "died"
-    And the first stage on record of M1 is "started"
+    And the stored failure count of M1 is 2
+    And the first attempt state of M1 is "died"
+    And the first attempt stage of M1 is "started"
 
-  Scenario: failures count for a job, whichever copy they met
+  Scenario: failures add up across duplicate messages of a job
     Given the message M1
     And M1 is malformed
     And the publisher sends a duplicate request at accepted of M1 once
@@ -42,4 +42,4 @@ Feature: What a quarantine record holds
       | attempts counted            | 3 |
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
-    And M1 was sent 2 times
+    And M1 was sent twice

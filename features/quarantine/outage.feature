@@ -1,9 +1,9 @@
-Feature: A shared outage is nobody's failure
+Feature: Outages of a shared dependency
 
-  A dependency is ill and several messages fail against it. None of them is to blame: the fleet
-  pauses, nothing counts, and consumption goes on by itself.
+  Jobs that fail because a dependency is down are not at fault. The fleet pauses, their attempts do
+  not count, and consumption resumes when the dependency recovers.
 
-  Scenario Outline: at concurrency one, a failed health probe of the <dependency> confirms the first failure
+  Scenario Outline: one failure and a failed probe of the <dependency> pause the fleet
     Given the messages M1 to M5
     And the <dependency> refuses connections
       | from  | committed of M1 |
@@ -22,14 +22,14 @@ Feature: A shared outage is nobody's failure
 
     Examples:
       | dependency     | reason          |
-      | outside        | outside service |
+      | partner        | outside service |
       | document-store | document store  |
 
-  Scenario Outline: an outage in the middle of 200 messages, 20 in hand
+  Scenario Outline: all 200 jobs complete after an outage with 20 in flight
     Given the messages M1 to M200
     And 2 instances of the worker run
     And the concurrency is 10
-    And the outside <outage>
+    And the partner <outage>
       | from  | 20 completed |
       | until | paused       |
       | until | 10s          |
@@ -41,34 +41,34 @@ Feature: A shared outage is nobody's failure
       | left in queue    | 0   |
       | dead letters     | 0   |
       | outside requests | 200 |
-    And paused was reached at least 1 time
+    And paused was reached at least once
 
     Examples:
       | outage              |
       | refuses connections |
       | responds with 503   |
 
-  Scenario: what was sent and never answered is unknown, and is not sent again
+  Scenario: writes that get no response during an outage are quarantined, not retried
     Given the messages M1 to M200
     And 2 instances of the worker run
     And the concurrency is 10
-    And the outside timeout is 2s
-    And the outside drops all traffic
+    And the partner timeout is 2s
+    And the partner drops all traffic
       | from  | 20 completed |
       | until | paused       |
     When all messages are submitted
     Then the totals are
-      | completed + quarantined (outcome unknown) | 200        |
-      | quarantined (outcome unknown)             | 1 to 22    |
-      | quarantined (attempt limit)               | 0          |
-      | left in queue                             | 0          |
-      | dead letters                              | 0          |
+      | completed + quarantined (outcome unknown) | 200     |
+      | quarantined (outcome unknown)             | 1 to 22 |
+      | quarantined (attempt limit)               | 0       |
+      | left in queue                             | 0       |
+      | dead letters                              | 0       |
 
-  Scenario: throttling is nobody's failure and no outage
+  Scenario: rate limiting is neither a failure nor an outage
     Given the messages M1 to M200
     And 2 instances of the worker run
     And the concurrency is 10
-    And the outside responds with 429
+    And the partner responds with 429
       | only           | POST /notifications |
       | one message in | 3                   |
       | from           | 20 completed        |
@@ -81,11 +81,11 @@ Feature: A shared outage is nobody's failure
       | left in queue    | 0   |
       | outside requests | 200 |
     And paused was reached 0 times
-    And released was reached at least 1 time
+    And released was reached at least once
 
-  Scenario: one message that fails against a dependency is no outage
+  Scenario: one job that always gets 503 is quarantined without a pause
     Given the messages M1 to M5
-    And the outside responds with 503
+    And the partner responds with 503
       | only | POST /notifications |
       | for  | M2                  |
     When all messages are submitted
@@ -99,7 +99,7 @@ Feature: A shared outage is nobody's failure
     And M2 finished as quarantined
     And paused was reached 0 times
 
-  Scenario Outline: several different messages failing against the <dependency> close together are one
+  Scenario Outline: several jobs that fail against the <dependency> in a row pause the fleet
     Given the messages M1 to M5
     And the <dependency> responds with <code>
       | only  | <call> |
@@ -116,11 +116,11 @@ Feature: A shared outage is nobody's failure
     Examples:
       | dependency     | code | call                     | reason          |
       | document-store | 500  | GET /documents/{message} | document store  |
-      | outside        | 503  | POST /notifications      | outside service |
+      | partner        | 503  | POST /notifications      | outside service |
 
-  Scenario: an outage that lasts leaves the rest in the queue
+  Scenario: messages stay in the queue until a long outage ends
     Given the messages M1 to M5
-    And the outside refuses connections
+    And the partner refuses connections
       | from | committed of M1 |
     When all messages are submitted
     Then the totals are
@@ -131,7 +131,7 @@ Feature: A shared outage is nobody's failure
       | outside requests | 1 |
     And consumption is "paused"
     And nothing happens during the next 20 calls of the worker
-    When the outside recovers
+    When the partner recovers
     And consumption becomes "normal"
     Then the totals are
       | attempts counted | 0 |
@@ -139,16 +139,16 @@ Feature: A shared outage is nobody's failure
       | left in queue    | 0 |
       | outside requests | 5 |
 
-  Scenario: an outage that comes and goes does not end a person's pause
+  Scenario: the end of an outage does not end an operator's pause
     Given the message M1
     And the worker is held at processing of M1 once
     When M1 is submitted
     And M1 has reached processing
     And the operator runs pause
-    And the outside refuses connections
+    And the partner refuses connections
     And the held worker resumes
     And M1 has reached released
-    And the outside recovers
+    And the partner recovers
     Then the totals are
       | attempts started | 1 |
       | attempts counted | 0 |

@@ -1,14 +1,13 @@
-Feature: An outside write whose outcome is unknown is never repeated
+Feature: Crashes around a write to the partner
 
-  A worker that dies after its request to the outside service left, and before it
-  recorded the answer, cannot know whether the write was done. Nobody may repeat it
-  but a person who looked.
+  If a worker crashes after it records the intent to write but before it records the response, the
+  outcome of the write is unknown. The job is quarantined until an operator has checked the partner.
 
   Background:
     Given the messages M1 to M5
 
-  Scenario: the worker is killed after the outside request of M3 left
-    Given the worker is killed at outside-sent of M3 the first time
+  Scenario: a crash after the request is sent quarantines the job without a second write
+    Given the worker is killed at partner-sent of M3 the first time
     When all messages are submitted
     Then the totals are
       | attempts started              | 5 |
@@ -31,8 +30,8 @@ Feature: An outside write whose outcome is unknown is never repeated
       | outside requests              | 5 |
     And M3 has 1 outside requests
 
-  Scenario: the worker is killed before the outside request of M3 left
-    Given the worker is killed at outside-intended of M3 the first time
+  Scenario: a crash before the request is sent also quarantines the job
+    Given the worker is killed at intent-recorded of M3 the first time
     When all messages are submitted
     Then the totals are
       | attempts started              | 5 |

@@ -1,13 +1,13 @@
-Feature: A fleet on trial
+Feature: Trial mode
 
-  After a crash with several in hand each worker takes one at a time, until as many messages in a row
-  as the trial is long have ended. A pause keeps the trial and does not advance it.
+  After a crash with several messages in flight, each worker takes one message at a time. The trial
+  ends when enough messages in a row finish without a crash. A pause neither ends nor advances it.
 
   Background:
     Given the concurrency is 2
     And the trial length is 4
 
-  Scenario: the trial is as long as it is said to be, across an operator's pause
+  Scenario: a trial keeps its configured length across an operator's pause
     Given the messages M1 to M4
     And the worker is held at processing of M1 and M2 once
     When M1 and M2 are submitted
@@ -35,7 +35,7 @@ Feature: A fleet on trial
       | attempts counted | 0 |
       | completed        | 4 |
 
-  Scenario: what ends during a pause does not advance the trial
+  Scenario: a job that finishes during a pause does not advance the trial
     Given the messages M1 to M5
     And the worker is held at processing of M1 and M2 once
     And the worker is held at processing of M3 once
@@ -59,7 +59,7 @@ Feature: A fleet on trial
     Then M5 finished as completed
     And consumption is "normal"
 
-  Scenario: a crash during the trial begins it anew
+  Scenario: a crash restarts the trial
     Given the messages M1 to M6
     And the worker is held at processing of M1 and M2 once
     And the worker is killed at processing of M3 once
@@ -77,7 +77,7 @@ Feature: A fleet on trial
       | attempts counted | 1 |
 
   @always
-  Scenario: a person's pause lasts until a person ends it
+  Scenario: an operator's pause lasts until an operator resumes
     Given the message M1
     And the system is running
     When the operator runs pause
@@ -94,17 +94,17 @@ Feature: A fleet on trial
       | completed     | 1 |
       | left in queue | 0 |
 
-  Scenario: an outage keeps the trial, and what fails in it does not advance it
+  Scenario: an outage neither ends nor advances the trial
     Given the messages M1 to M3
     And the worker is held at processing of M1 and M2 once
     When M1 and M2 are submitted
     And M1 and M2 have reached processing
     And the worker is killed
     Then M1 and M2 finished as completed
-    When the outside refuses connections
+    When the partner goes down
     And M3 is submitted
     And M3 has reached released
-    And the outside recovers
+    And the partner recovers
     Then M3 finished as completed
     And paused was reached with "outside service"
     When the operator runs status

@@ -294,22 +294,22 @@ pub const STEPS: &[Rename] = &[
         "${1} drops all traffic",
     ),
     rename(
-        "When the outside answers 503",
+        "When the partner answers 503",
         r"^(the \S+) answers ",
         "${1} responds with ",
     ),
     rename(
-        "When the outside performs and closes",
+        "When the partner performs and closes",
         r"^(the \S+) performs and closes$",
         "${1} applies requests but drops the connection",
     ),
     rename(
-        "When the outside performs and hangs",
+        "When the partner performs and hangs",
         r"^(the \S+) performs and hangs$",
         "${1} applies requests but does not respond",
     ),
     rename(
-        "When the outside performs and answers 502",
+        "When the partner performs and answers 502",
         r"^(the \S+) performs and answers ",
         "${1} applies requests but responds with ",
     ),
@@ -379,7 +379,7 @@ pub const STEPS: &[Rename] = &[
         "the visibility timeout of ${1}",
     ),
     rename(
-        "Then outside-sent of M1 carried its job id as key",
+        "Then partner-sent of M1 carried its job id as key",
         r"^(.+) carried its job id as ",
         "${1} captured the job ID as ",
     ),

@@ -43,8 +43,8 @@ fn servers_in_containers_freeze_die_and_come_back_with_all_they_acknowledged() {
     assert!(built.unwrap().success());
     let place = elsewhere(&root);
     let done = Command::new(env!("CARGO_BIN_EXE_rehearse"))
-        .args(["features/quarantine/ill-database.feature"])
-        .args(["features/quarantine/ill-queue.feature"])
+        .args(["features/quarantine/database-outage.feature"])
+        .args(["features/quarantine/queue-outage.feature"])
         .current_dir(place.path())
         .output()
         .unwrap();

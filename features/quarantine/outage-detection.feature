@@ -1,12 +1,13 @@
-Feature: What is an outage and what is none
+Feature: Detecting an outage
 
-  Different messages must fail against the same dependency, with no success there in between.
+  The service declares an outage if three different jobs fail against the same dependency with no
+  success in between. One failure is enough if a health probe also fails.
 
-  Scenario: two messages that fail together are no outage
+  Scenario: two jobs that fail together are not an outage
     Given the messages M1 and M2
     And the concurrency is 2
     And M1 and M2 wait for each other at processing
-    And the worker gets error 503 at outside-asked of M1 and M2 once
+    And the worker gets error 503 at partner-sending of M1 and M2 once
     When all messages are submitted
     Then the totals are
       | attempts started | 4 |
@@ -16,11 +17,11 @@ Feature: What is an outage and what is none
       | outside requests | 2 |
     And paused was reached 0 times
 
-  Scenario: three messages that fail together are one
+  Scenario: three jobs that fail together are an outage
     Given the messages M1 to M3
     And the concurrency is 3
     And M1 to M3 wait for each other at processing
-    And the outside responds with 503
+    And the partner responds with 503
       | only  | POST /notifications |
       | until | paused              |
     When all messages are submitted
@@ -31,7 +32,7 @@ Feature: What is an outage and what is none
       | outside requests | 3 |
     And paused was reached with "outside service"
 
-  Scenario Outline: failures at <stage> with successes in between are none
+  Scenario Outline: failures at <stage> with successes in between are not an outage
     Given the messages M1 to M5
     And the worker gets error 503 at <stage> of M1, M3 and M5 once
     When all messages are submitted
@@ -43,13 +44,13 @@ Feature: What is an outage and what is none
     And paused was reached 0 times
 
     Examples:
-      | stage         |
-      | outside-asked |
-      | read          |
+      | stage           |
+      | partner-sending |
+      | read            |
 
-  Scenario: one message that fails again and again is none
+  Scenario: one job that fails repeatedly is not an outage
     Given the message M1
-    And the outside responds with 503
+    And the partner responds with 503
       | only | POST /notifications |
     When M1 is submitted
     Then the totals are
@@ -57,16 +58,16 @@ Feature: What is an outage and what is none
       | attempts counted            | 3 |
       | quarantined (attempt limit) | 1 |
       | outside requests            | 0 |
-    And outside-asked was reached 3 times
+    And partner-sending was reached 3 times
     And paused was reached 0 times
 
-  Scenario: failures against two dependencies do not add up
+  Scenario: failures against different dependencies do not add up
     Given the messages M1 to M3
     And the concurrency is 3
     And M1 waits at started until M2 has reached released
     And M3 waits at started until M2 has reached released
     And the worker gets error 500 at read of M2 once
-    And the worker gets error 503 at outside-asked of M1 and M3 once
+    And the worker gets error 503 at partner-sending of M1 and M3 once
     When all messages are submitted
     Then the totals are
       | attempts started | 6 |
@@ -76,7 +77,7 @@ Feature: What is an outage and what is none
     And paused was reached 0 times
 
   @always
-  Scenario: documents that no parser reads are no outage
+  Scenario: malformed documents are not an outage
     Given the messages M1 to M4
     And M1 to M4 are malformed
     And the attempt limit is 1
@@ -89,7 +90,7 @@ Feature: What is an outage and what is none
       | left in queue               | 0 |
     And paused was reached 0 times
 
-  Scenario Outline: at the limit an ill <dependency> is found out before anything is given up
+  Scenario Outline: a probe at the attempt limit detects that the <dependency> is down
     Given the message M1
     And the <dependency> responds with 503
       | only  | <call>  |
@@ -109,10 +110,10 @@ Feature: What is an outage and what is none
 
     Examples:
       | dependency     | call                     | reason          |
-      | outside        | POST /notifications      | outside service |
+      | partner        | POST /notifications      | outside service |
       | document-store | GET /documents/{message} | document store  |
 
-  Scenario Outline: what the <dependency> refuses is no outage
+  Scenario Outline: 404 responses from the <dependency> are not an outage
     Given the messages M1 to M3
     And the attempt limit is 1
     And the concurrency is 3
@@ -130,16 +131,16 @@ Feature: What is an outage and what is none
 
     Examples:
       | dependency     | call                     |
-      | outside        | POST /notifications      |
+      | partner        | POST /notifications      |
       | document-store | GET /documents/{message} |
 
-  Scenario: an outage takes back nothing that was there before it, and nothing else
+  Scenario: an outage does not excuse earlier or unrelated failures
     Given the messages M1 to M5
     And M5 is malformed
-    # Or M2 could fail a second time before M4 is in the queue.
+    # Otherwise, M2 could fail a second time before M4 is in the queue.
     And M2 waits at started until M3 and M4 have reached accepted
-    And the worker gets error 503 at outside-asked of M1 once
-    And the outside responds with 503
+    And the worker gets error 503 at partner-sending of M1 once
+    And the partner responds with 503
       | only  | POST /notifications |
       | from  | committed of M1     |
       | until | paused              |
@@ -154,14 +155,14 @@ Feature: What is an outage and what is none
       | completed                   | 4  |
       | quarantined (attempt limit) | 1  |
       | left in queue               | 0  |
-    And the charges of M1 is 1
-    And the charges of M5 is 3
+    And the failure count of M1 is 1
+    And the failure count of M5 is 3
     And paused was reached with "outside service"
 
-  Scenario: what is never answered may be an outage
+  Scenario: a partner that never responds is an outage
     Given the messages M1 to M5
-    And the outside timeout is 1s
-    And the outside drops all traffic
+    And the partner timeout is 1s
+    And the partner drops all traffic
       | until | paused |
     When all messages are submitted
     Then the totals are
@@ -171,7 +172,7 @@ Feature: What is an outage and what is none
       | outside requests              | 4 |
     And paused was reached with "outside service"
 
-  Scenario Outline: a document store that <outage> is ill, and no document is to blame
+  Scenario Outline: a document store that <outage> is an outage, and no attempt counts
     Given the message M1
     And the variable DOCUMENT_TIMEOUT of the worker is "1s"
     And the variable PROBE_TIMEOUT of the worker is "500ms"
@@ -180,7 +181,7 @@ Feature: What is an outage and what is none
       | until | paused |
     When M1 is submitted
     And M1 has reached released
-    Then the charges of M1 is still "0"
+    Then the failure count of M1 is still "0"
     And the totals are
       | attempts counted | 0 |
       | completed        | 1 |

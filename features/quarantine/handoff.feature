@@ -1,13 +1,13 @@
-Feature: The hand-over to quarantine
+Feature: Moving a message to quarantine
 
-  The record is durable before the message is deleted, there is one record whatever happens, and
-  where quarantine cannot take more, consumption stops and nothing is lost.
+  The worker commits exactly one quarantine record before it deletes the message. If it cannot write
+  the record, consumption stops and no message is lost.
 
   Background:
     Given the messages M1 to M5
     And M2 is malformed
 
-  Scenario: quarantine refuses writes while attempts can be recorded
+  Scenario: consumption stops if quarantine rejects writes
     Given consumption is expected to stop
     And the database responds with "53100"
       | only | insert into quarantine |
@@ -26,7 +26,7 @@ Feature: The hand-over to quarantine
       | completed                   | 4 |
       | left in queue               | 0 |
 
-  Scenario: a hand-over whose document cannot be read waits for it
+  Scenario: quarantine is retried if the document cannot be read
     Given the attempt limit is 1
     And the retry backoff is 1s
     And the document-store responds with 503
@@ -41,10 +41,10 @@ Feature: The hand-over to quarantine
       | completed                   | 4 |
       | left in queue               | 0 |
     And M2 reached received no sooner than 900ms after released
-    And M2 reached released 2 times
+    And M2 reached released twice
     And the stored content of M2 equals the submitted content
 
-  Scenario: the worker dies just after the record is durable
+  Scenario: a crash just after the record is committed leaves one record
     Given the worker is killed at quarantined of M2 once
     When all messages are submitted
     Then the totals are
@@ -54,9 +54,9 @@ Feature: The hand-over to quarantine
       | left in queue               | 0 |
     And M2 has 3 attempts started
     And M2 was received 5 times
-    And quarantined was reached 1 time
+    And quarantined was reached once
 
-  Scenario: the deletion fails three times after the record is durable
+  Scenario: three failed deletes after the record is committed leave one record
     Given the visibility timeout is 1
     And the worker gets error InternalError at deleted of M2 the first 3 times
     When all messages are submitted
@@ -67,9 +67,9 @@ Feature: The hand-over to quarantine
       | left in queue               | 0 |
     And M2 has 3 attempts started
     And M2 was received at least 7 times
-    And quarantined was reached 1 time
+    And quarantined was reached once
 
-  Scenario: a full quarantine stops consumption until an operator settled something
+  Scenario: a full quarantine stops consumption until an operator resumes it
     Given M4 is malformed
     And the quarantine capacity is 1
     And consumption is expected to stop
@@ -88,5 +88,5 @@ Feature: The hand-over to quarantine
       | completed                   | 3 |
       | left in queue               | 0 |
     And M2 and M4 finished as quarantined
-    And the worker was started 1 time
+    And the worker was started once
     And consumption is "normal"

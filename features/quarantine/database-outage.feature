@@ -1,15 +1,16 @@
-Feature: The database itself is ill
+Feature: Database outages
 
-  Nothing is processed without an attempt's row. Workers wait, each for itself, and go on by themselves.
+  No message is processed until its attempt is recorded. While the database is unavailable, each
+  worker waits, and it resumes automatically afterward.
 
   Background:
     Given the messages M1 to M50
     And the concurrency is 5
     And the database timeout is 2s
 
-  # Nothing is to show of it.
+  # The outage must have no visible effect.
   @always
-  Scenario: the database is frozen at the first receive
+  Scenario: all jobs complete after the database freezes at the first receive
     Given the database has a dedicated server
     And the system is running
     When the worker is stopped
@@ -27,7 +28,7 @@ Feature: The database itself is ill
       | dead letters     | 0  |
       | outside requests | 50 |
 
-  Scenario: the database only reads
+  Scenario: all jobs complete after the database is temporarily read-only
     Given the system is running
     When the worker is stopped
     And all messages are submitted
@@ -46,15 +47,15 @@ Feature: The database itself is ill
       | outside requests | 50 |
     And the worker logged "trying again"
 
-  # Nothing is to show of it.
+  # The outage must have no visible effect.
   @always
-  Scenario: the database dies and comes back with what it had acknowledged
+  Scenario: all jobs complete after the database crashes and recovers
     Given the database has a dedicated server
     And the system is running
     When the worker is stopped
     And all messages are submitted
     And M1 to M50 have reached marked
-    And the database dies
+    And the database crashes
       | from  | committed, 10 times |
       | until | 1s                  |
     And the worker is started
@@ -63,4 +64,4 @@ Feature: The database itself is ill
       | quarantined      | 0  |
       | left in queue    | 0  |
       | outside requests | 50 |
-    And the worker was started 2 times
+    And the worker was started twice

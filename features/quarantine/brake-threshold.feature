@@ -1,12 +1,14 @@
-Feature: Where the brake begins
+Feature: Thresholds of the quarantine brake
 
-  More than the share of the last 50 jobs, and at least ten of them: exactly there, on both sides.
+  The brake stops the fleet if the percentage of quarantined jobs exceeds the threshold. It
+  considers the last 50 finished jobs, and needs at least 10. These scenarios test both sides of
+  each limit.
 
-  Scenario: the share itself does not stop the fleet, one more does
+  Scenario: the fleet stops above the threshold, but not exactly at it
     Given the messages M1 to M12
     And M9 to M12 are malformed
     And the attempt limit is 1
-    And the quarantine share is 20
+    And the quarantine threshold is 20
     And consumption is expected to stop
     When all messages are submitted
     Then the totals are
@@ -24,14 +26,14 @@ Feature: Where the brake begins
       | quarantined (attempt limit) | 4 |
       | left in queue               | 0 |
     And consumption is "normal"
-    And stopped was reached 1 time
+    And stopped was reached once
 
-  Scenario: what timed out is braked, and brakes
+  Scenario: timed-out jobs trigger the brake and are held back by it
     Given the messages M1 to M12
     And M10 and M11 are malformed
     And the attempt limit is 1
     And the job deadline is 2s
-    And the quarantine share is 20
+    And the quarantine threshold is 20
     And the worker is held at processing of M9 and M12 every time
     And consumption is expected to stop
     When M1 to M11 are submitted
@@ -46,11 +48,11 @@ Feature: Where the brake begins
       | left in queue               | 1 |
     And consumption is "stopped"
 
-  Scenario: other labels are not braked
+  Scenario: the brake does not hold back an undecodable message
     Given the messages M1 to M11
     And M9 to M11 are malformed
     And the attempt limit is 1
-    And the quarantine share is 20
+    And the quarantine threshold is 20
     When all messages are submitted
     Then the totals are
       | completed                   | 8 |
@@ -62,12 +64,12 @@ Feature: Where the brake begins
       | left in queue               | 0 |
     And consumption is "normal"
 
-  Scenario: unknown outcomes do not brake
+  Scenario: unknown outcomes do not trigger the brake
     Given the messages M1 to M12
     And M12 is malformed
     And the attempt limit is 1
-    And the quarantine share is 20
-    And the outside responds with 502
+    And the quarantine threshold is 20
+    And the partner responds with 502
       | only | POST /notifications |
       | for  | M9, M10 and M11     |
     When all messages are submitted
@@ -78,12 +80,12 @@ Feature: Where the brake begins
       | left in queue                 | 0 |
     And consumption is "normal"
 
-  # Fifty that were given up are the whole window: more than 99 %. With the one before them it is less.
-  Scenario: only the last fifty count
+  # Fifty quarantined jobs fill the window and exceed 99%. If M1 still counted, they would not.
+  Scenario: only the last 50 jobs count
     Given the messages M1 to M53
     And M2 to M53 are malformed
     And the attempt limit is 1
-    And the quarantine share is 99
+    And the quarantine threshold is 99
     And consumption is expected to stop
     When M1 is submitted
     Then M1 finished as completed
@@ -94,7 +96,7 @@ Feature: Where the brake begins
       | left in queue               | 2  |
     And consumption is "stopped"
 
-  Scenario: what a person settled leaves room in quarantine
+  Scenario: resolving a record frees capacity in quarantine
     Given the messages M1 to M3
     And M1 to M3 are malformed
     And the attempt limit is 1

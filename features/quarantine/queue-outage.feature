@@ -1,13 +1,13 @@
-Feature: The queue itself is ill
+Feature: Queue outages
 
-  What the queue had acknowledged is still there when it comes back, and nothing is done twice.
+  The queue keeps every message that it has accepted, and no job runs twice after it recovers.
 
   Background:
     Given the messages M1 to M10
 
-  # Nothing is to show of it.
+  # The outage must have no visible effect.
   @always
-  Scenario: the queue server stands still for a while
+  Scenario: all jobs complete after the queue freezes
     Given the queue freezes
       | from  | 3 completed |
       | until | 1s          |
@@ -20,11 +20,11 @@ Feature: The queue itself is ill
       | dead letters     | 0  |
       | outside requests | 10 |
 
-  # Nothing is to show of it.
+  # The outage must have no visible effect.
   @always
-  Scenario: the queue server dies and comes back
+  Scenario: all jobs complete after the queue crashes and recovers
     Given the visibility timeout is 2
-    And the queue dies
+    And the queue crashes
       | from  | 3 completed |
       | until | 1s          |
     When all messages are submitted
@@ -35,7 +35,7 @@ Feature: The queue itself is ill
       | left in queue    | 0  |
       | outside requests | 10 |
 
-  Scenario: nothing can be deleted for a while
+  Scenario: no job is repeated while deletes fail
     Given the visibility timeout is 1
     And the queue responds with "InternalFailure"
       | only  | DeleteMessage |

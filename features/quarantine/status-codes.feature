@@ -1,8 +1,10 @@
-Feature: What an answer of the outside service means
+Feature: HTTP status codes from dependencies
 
-  Scenario Outline: <code> says that nothing was performed, and whose fault it is
+  The status code decides whether a request succeeded, can be retried, or has an unknown outcome.
+
+  Scenario Outline: <code> from the partner counts as a failure and is retried
     Given the message M1
-    And the outside responds with <code>
+    And the partner responds with <code>
       | only | POST /notifications |
     When M1 is submitted
     Then the totals are
@@ -12,7 +14,7 @@ Feature: What an answer of the outside service means
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
       | outside requests            | 0 |
-    And outside-asked was reached 3 times
+    And partner-sending was reached 3 times
     And paused was reached 0 times
 
     Examples:
@@ -27,9 +29,9 @@ Feature: What an answer of the outside service means
       | 430  |
       | 499  |
 
-  Scenario Outline: <code> says nothing about the write, and it is not repeated
+  Scenario Outline: <code> from the partner is an unknown outcome and is not retried
     Given the message M1
-    And the outside responds with <code>
+    And the partner responds with <code>
       | only | POST /notifications |
     When M1 is submitted
     Then the totals are
@@ -38,7 +40,7 @@ Feature: What an answer of the outside service means
       | quarantined (outcome unknown) | 1 |
       | left in queue                 | 0 |
       | outside requests              | 0 |
-    And outside-asked was reached 1 time
+    And partner-sending was reached once
 
     Examples:
       | code |
@@ -54,9 +56,9 @@ Feature: What an answer of the outside service means
       | 599  |
 
   @always
-  Scenario Outline: <code> is a success
+  Scenario Outline: <code> from the partner completes the job
     Given the message M1
-    And the outside applies requests but responds with <code>
+    And the partner applies requests but responds with <code>
       | only | POST /notifications |
     When M1 is submitted
     Then the totals are
@@ -73,9 +75,9 @@ Feature: What an answer of the outside service means
       | 204  |
       | 299  |
 
-  Scenario: a write without an answer is not repeated in the background
+  Scenario: a write with no response is not retried in the background
     Given the message M1
-    And the outside applies requests but drops the connection
+    And the partner applies requests but drops the connection
       | only  | POST /notifications |
       | until | 1 call              |
     When M1 is submitted
@@ -85,7 +87,7 @@ Feature: What an answer of the outside service means
     And nothing happens during the next 7 calls of the worker
     And M1 has 1 outside requests
 
-  Scenario: a store that asks for patience counts against nobody
+  Scenario: 429 from the document store does not count as a failure
     Given the messages M1 and M2
     And the worker gets error 429 at read of M1 the first 4 times
     When all messages are submitted
@@ -97,7 +99,7 @@ Feature: What an answer of the outside service means
       | left in queue    | 0 |
     And paused was reached 0 times
 
-  Scenario Outline: <code> of the document store is the document's own failure
+  Scenario Outline: <code> from the document store counts as a failure, not an outage
     Given the message M1
     And the document-store responds with <code>
       | only  | GET /documents/{message} |

@@ -1,6 +1,6 @@
-Feature: What people do to queues, and processes that fare badly by themselves
+Feature: Manual queue operations and misbehaving processes
 
-  Scenario: a copy of a finished message is no second job
+  Scenario: a duplicate of a finished message does not run the job again
     Given the messages M1 and M2
     When all messages are submitted
     And the system is idle
@@ -10,12 +10,12 @@ Feature: What people do to queues, and processes that fare badly by themselves
       | completed        | 2 |
       | left in queue    | 0 |
       | outside requests | 2 |
-    And M1 was sent 2 times
-    And M1 was received at least 2 times
+    And M1 was sent twice
+    And M1 was received at least twice
 
-  Scenario: a dead letter that is redriven is done like a new message
+  Scenario: a redriven dead letter is processed like a new message
     Given the messages M1 and M2
-    And the max receives is 1
+    And the max receive count is 1
     And the worker loses the reply at received of M1 once
     When all messages are submitted
     Then the totals are
@@ -28,9 +28,9 @@ Feature: What people do to queues, and processes that fare badly by themselves
       | dead letters     | 0 |
       | left in queue    | 0 |
       | outside requests | 2 |
-    And M1 was sent 2 times
+    And M1 was sent twice
 
-  Scenario: one copy of a message whose owner lives is looked at again
+  Scenario: a duplicate of a running job is left in the queue and received again
     Given the message M1
     And 2 instances of the worker run
     And the visibility timeout is 2
@@ -48,7 +48,7 @@ Feature: What people do to queues, and processes that fare badly by themselves
       | left in queue    | 0 |
       | outside requests | 1 |
 
-  Scenario: a worker that stands still for good holds nothing up
+  Scenario: a permanently suspended worker does not block any job
     Given the messages M1 and M2
     And 2 instances of the worker run
     And the lease is 1s
@@ -66,7 +66,7 @@ Feature: What people do to queues, and processes that fare badly by themselves
       | left in queue    | 0 |
       | outside requests | 2 |
 
-  Scenario: a failed attempt of the one worker with a pause waits for it
+  Scenario: a worker with its own retry backoff waits before it retries
     Given the message M1
     And M1 is malformed
     And the attempt limit is 2
@@ -76,7 +76,7 @@ Feature: What people do to queues, and processes that fare badly by themselves
     And M1 reached received within 20s of released
     And M1 reached released 1 to 2 times
 
-  Scenario: each pause between attempts is twice as long as the one before
+  Scenario: the retry backoff doubles after each failed attempt
     Given the message M1
     And M1 is malformed
     And the attempt limit is 3
@@ -84,10 +84,10 @@ Feature: What people do to queues, and processes that fare badly by themselves
     When M1 is submitted
     Then M1 reached quarantined no sooner than 1900ms after released
 
-  Scenario: a reconciler that cannot start harms nobody
+  Scenario: a reconciler that crashes at startup does not affect jobs
     Given the message M1
     And the variable LEASE of the reconciler is "never"
-    And the reconciler is expected to die
+    And the reconciler is expected to crash
     When the reconciler is started
     And M1 is submitted
     Then the totals are

@@ -1,12 +1,12 @@
-Feature: Several messages kill workers close together
+Feature: Several crashes in a short time
 
-  That may be poison several times, or a dependency that takes workers down with it. Consumption pauses
-  until every dependency was probed.
+  If several jobs crash workers in a short time, the cause may be several poison messages or a
+  broken dependency. The fleet pauses until it has probed every dependency.
 
   Background:
     Given the messages M1 to M5
 
-  Scenario: two are no reason to pause
+  Scenario: two crashes do not pause the fleet
     Given the worker is killed at processing of M1 and M2 once
     When all messages are submitted
     Then the totals are
@@ -16,8 +16,8 @@ Feature: Several messages kill workers close together
       | outside requests | 5 |
     And paused was reached 0 times
 
-  # The fourth death is the first after the probes.
-  Scenario: all dependencies are well, and the deaths stay charged
+  # The first three crashes trigger the probes. The fourth must not trigger them again.
+  Scenario: the crashes count if all dependencies are healthy
     Given the worker is killed at processing of M1 to M4 once
     When all messages are submitted
     Then the totals are
@@ -28,14 +28,14 @@ Feature: Several messages kill workers close together
       | left in queue    | 0 |
       | outside requests | 5 |
     And paused was reached with "several deaths"
-    And paused was reached 1 time
+    And paused was reached once
     And consumption is "normal"
 
-  Scenario Outline: the <dependency> is ill, and nobody stays charged
+  Scenario Outline: the crashes do not count if the <dependency> is down
     Given the worker is killed at processing of M1, M2 and M3 once
     And the <dependency> responds with 503
-      | only  | GET /healthz  |
-      | until | deaths-blamed |
+      | only  | GET /healthz    |
+      | until | crashes-excused |
     When all messages are submitted
     Then the totals are
       | attempts started | 8 |
@@ -49,10 +49,10 @@ Feature: Several messages kill workers close together
 
     Examples:
       | dependency     |
-      | outside        |
+      | partner        |
       | document-store |
 
-  Scenario: deaths that are not close together are no reason to pause
+  Scenario: crashes that are far apart do not pause the fleet
     Given the variable DEATH_WINDOW of the worker is "1ms"
     And the worker is killed at processing of M1, M2 and M3 once
     When all messages are submitted

@@ -1,8 +1,8 @@
-Feature: What else may stand in the queue
+Feature: Invalid messages
 
-  Not everything that a worker receives was put there by the publisher.
+  The queue can contain messages that the publisher did not send.
 
-  Scenario: foreign bodies end in quarantine, byte for byte, and disturb nobody (K14)
+  Scenario: undecodable bodies are quarantined byte for byte, and other jobs complete (K14)
     Given the messages M1 to M15
     When M16 is put on the queue jobs with this body
       """
@@ -19,10 +19,10 @@ Feature: What else may stand in the queue
       | left in queue             | 0  |
       | dead letters              | 0  |
       | outside requests          | 15 |
-    And the worker was started 1 time
+    And the worker was started once
     And M1 to M15 finished as completed
     And M16 to M20 finished as quarantined
-    And M16 to M20 were received 1 time
+    And M16 to M20 were received once
     And the stored body of M16 equals the delivered body
     And the stored body of M17 equals the delivered body
     And the stored body of M18 equals the delivered body
@@ -30,7 +30,7 @@ Feature: What else may stand in the queue
     And the stored body of M20 equals the delivered body
     And the label of M19 is "undecodable"
 
-  Scenario: a message whose job does not exist ends as such, and nothing else suffers
+  Scenario: a message for an unknown job is quarantined, and other jobs complete
     Given the messages M1 and M2
     When M3 is put on the queue jobs with this body
       """
@@ -43,10 +43,10 @@ Feature: What else may stand in the queue
       | left in queue             | 0 |
       | outside requests          | 2 |
     And M3 finished as quarantined
-    And M3 was received 1 time
+    And M3 was received once
     And the stored body of M3 equals the delivered body
 
-  Scenario: a worker dies while it puts a foreign body aside
+  Scenario: an invalid message is quarantined once even if the worker is killed
     Given the message M1
     And the worker is killed at quarantined of any message once
     When M2 is put on the queue jobs with the body "not JSON"
@@ -55,9 +55,9 @@ Feature: What else may stand in the queue
       | completed                 | 1 |
       | quarantined (undecodable) | 1 |
       | left in queue             | 0 |
-    And M2 was received 2 times
+    And M2 was received twice
 
-  Scenario: foreign bodies in the dead-letter queue are put aside by the reconciler
+  Scenario: the reconciler quarantines invalid dead letters
     Given the message M1
     When M1 is submitted
     And M2 is put on the queue jobs-dead with the body "not JSON"
@@ -71,7 +71,7 @@ Feature: What else may stand in the queue
       | dead letters              | 0 |
     And the stored body of M2 equals the delivered body
 
-  Scenario: a full quarantine takes no foreign body either
+  Scenario: an invalid message stays in the queue if quarantine is full
     Given the quarantine capacity is 1
     And consumption is expected to stop
     When M1 is put on the queue jobs with the body "not JSON"

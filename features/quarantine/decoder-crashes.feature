@@ -1,9 +1,9 @@
-Feature: A body that nobody lives to read
+Feature: Message bodies that crash the decoder
 
-  The attempt stands before anything of the body is read: whatever a body does to its reader, it is
-  counted, and put aside at the limit without being read once more.
+  The worker records an attempt before it decodes the body, so a crash in the decoder counts. At the
+  attempt limit, the message is quarantined without being decoded again.
 
-  Scenario: a foreign body kills whoever reads it
+  Scenario: an invalid body that crashes the decoder is quarantined
     Given the message M1
     And the system is running
     When the worker is stopped
@@ -23,7 +23,7 @@ Feature: A body that nobody lives to read
     And the stored body of M2 equals the delivered body
     And the last stage of M2 is "attempt-recorded"
 
-  Scenario: the body of a job kills whoever reads it
+  Scenario: a job whose body crashes the decoder is quarantined
     Given the messages M1 and M2
     And the worker is killed at decoding of M2 every time
     When all messages are submitted
@@ -38,9 +38,9 @@ Feature: A body that nobody lives to read
     And M2 reached decoding 3 times
     And the client label of M2 is "attempt limit"
 
-  Scenario: what killed a worker that was to read it is not read by the reconciler
+  Scenario: the reconciler does not decode a body that crashed a worker
     Given the message M1
-    And the max receives is 1
+    And the max receive count is 1
     And the system is running
     When the worker is stopped
     And M2 is put on the queue jobs with the body '{"job_id": "0192f0c1-2345-7abc-8def-0123456789ab"}'

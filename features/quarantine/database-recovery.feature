@@ -1,9 +1,9 @@
-Feature: A process waits for its database
+Feature: Recovering from database errors
 
-  Whether the database was ill before it started, or ended its session while it stood still: it goes
-  on by itself.
+  A process recovers without a restart if the database is unavailable at startup, ends its session,
+  or returns a transient error.
 
-  Scenario Outline: the <process> starts while the database hangs
+  Scenario Outline: the <process> waits if the database hangs at startup
     Given the message M1
     And the database timeout is 500ms
     And the system is running
@@ -18,30 +18,30 @@ Feature: A process waits for its database
       | completed        | 1 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And the <process> was started 2 times
+    And the <process> was started twice
 
     Examples:
       | process   |
       | worker    |
       | publisher |
 
-  Scenario: the database ends the transaction of a publisher that stands still
+  Scenario: a suspended publisher recovers after the database ends its transaction
     Given the message M1
     And the database timeout is 500ms
     And the publisher gets SIGSTOP at accepted of M1 once
     When M1 is submitted
     And M1 has reached accepted
-    And the publisher sessions of M1 becomes "0"
+    And the publisher session count of M1 becomes "0"
     And the publisher resumes
     Then the totals are
       | attempts started | 1 |
       | completed        | 1 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And M1 was sent 2 times
-    And the publisher was started 1 time
+    And M1 was sent twice
+    And the publisher was started once
 
-  Scenario Outline: a commit that the database refuses for now with <code> is repeated
+  Scenario Outline: a commit that fails with the transient error <code> is retried
     Given the message M1
     And the worker gets error <code> at committed of M1 once
     When M1 is submitted
@@ -50,8 +50,8 @@ Feature: A process waits for its database
       | attempts counted | 0 |
       | completed        | 1 |
       | outside requests | 1 |
-    And M1 reached committing 2 times
-    And the worker was started 1 time
+    And M1 reached committing twice
+    And the worker was started once
     And paused was reached 0 times
 
     Examples:
@@ -60,8 +60,9 @@ Feature: A process waits for its database
       | 53300 |
       | 57014 |
 
-  # The restart takes every lock. One worker cannot report back before the other has looked at it.
-  Scenario: a database that was restarted has killed nobody
+  # The restart releases every lock. The suspended worker cannot reconnect before the other one
+  # checks whether it is alive.
+  Scenario: a database restart does not count as a worker crash
     Given the messages M1 and M2
     And 2 instances of the worker run
     And the lease is 30s
@@ -69,21 +70,21 @@ Feature: A process waits for its database
     And the worker gets SIGSTOP at processing of M1 once
     When M1 is submitted
     And M1 has reached processing
-    And the database dies
+    And the database crashes
       | until | 500ms |
     And the client submits M2 until it gets a job ID
     And M2 has reached committed
-    Then the charges of M1 is still "0"
+    Then the failure count of M1 is still "0"
     When the worker resumes
     Then the totals are
       | attempts started | 2 |
       | attempts counted | 0 |
       | completed        | 2 |
       | outside requests | 2 |
-    And charging was reached 0 times
+    And attributing-crash was reached 0 times
     And the worker logged "reporting back"
 
-  Scenario Outline: the <process> gives up connections that have gone silent
+  Scenario Outline: the <process> replaces database connections that stop responding
     Given the message M1
     And the database timeout is 500ms
     And the database drops all traffic
@@ -97,10 +98,10 @@ Feature: A process waits for its database
       | completed        | 1 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And the <process> was started 1 time
-    And the <process> logged "<complaint>"
+    And the <process> was started once
+    And the <process> logged "<error>"
 
     Examples:
-      | process   | statement           | complaint              |
+      | process   | statement           | error                  |
       | publisher | skip locked         | cannot read the outbox |
       | worker    | insert into results | cannot commit a result |

@@ -1,11 +1,12 @@
-Feature: The write happened and the reply did not
+Feature: Writes with no usable response
 
-  What the outside service did is not known. It is never asked again by itself: a person looks first.
+  Without a clear response, the worker cannot know whether the partner applied the write. It
+  quarantines the job and never repeats the write automatically.
 
-  Scenario Outline: the outside service <does what>
+  Scenario Outline: a write is not repeated if the partner <behavior>
     Given the message M1
-    And the outside timeout is 1s
-    And the outside <does what>
+    And the partner timeout is 1s
+    And the partner <behavior>
       | only  | POST /notifications |
       | until | quarantined of M1   |
     When M1 is submitted
@@ -16,7 +17,7 @@ Feature: The write happened and the reply did not
       | quarantined                   | 1           |
       | left in queue                 | 0           |
       | outside requests              | <performed> |
-    And outside-asked was reached 1 time
+    And partner-sending was reached once
     When the worker is restarted
     And the worker is killed
     Then the totals are
@@ -25,10 +26,10 @@ Feature: The write happened and the reply did not
       | quarantined                   | 1           |
       | left in queue                 | 0           |
       | outside requests              | <performed> |
-    And outside-asked was reached 1 time
+    And partner-sending was reached once
 
     Examples:
-      | does what                                 | performed |
+      | behavior                                  | performed |
       | applies requests but drops the connection | 1         |
       | applies requests but responds with 502    | 1         |
       | applies requests but does not respond     | 1         |

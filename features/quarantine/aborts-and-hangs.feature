@@ -1,9 +1,9 @@
-Feature: Deaths that nobody ordered with a signal to kill
+Feature: Aborts, memory exhaustion and hangs
 
-  A worker aborts in a side task or for want of memory, a job never returns, or a heartbeat starves.
-  Each is counted as what it is.
+  Not every failure is a SIGKILL. A worker can abort or run out of memory, a job can hang, and a
+  heartbeat can stall. The service must classify each case correctly.
 
-  Scenario: a worker aborts while one message is in hand
+  Scenario: a message whose worker aborts on every attempt is quarantined
     Given the messages M1 to M5
     And the worker gets SIGABRT at processing of M3 every time
     When all messages are submitted
@@ -15,9 +15,9 @@ Feature: Deaths that nobody ordered with a signal to kill
       | left in queue               | 0 |
       | outside requests            | 4 |
 
-  Scenario: a document needs more memory than a worker may use
+  Scenario: a document that exceeds the memory limit is quarantined
     Given the messages M1 to M5
-    And M3 is explosive
+    And M3 is memory-hungry
     When all messages are submitted
     Then the totals are
       | attempts started            | 7 |
@@ -28,7 +28,7 @@ Feature: Deaths that nobody ordered with a signal to kill
       | outside requests            | 4 |
     And M3 was received 4 times
 
-  Scenario: a job never returns
+  Scenario: a job that hangs is quarantined as timed out
     Given the messages M1 to M5
     And the job deadline is 2s
     And the worker is held at processing of M3 every time
@@ -41,9 +41,9 @@ Feature: Deaths that nobody ordered with a signal to kill
       | left in queue           | 0 |
       | outside requests        | 4 |
 
-  # Nobody is to be charged for it: all is as it would have been.
+  # The stalled heartbeat must have no visible effect.
   @always
-  Scenario: a heartbeat starves while its worker works
+  Scenario: a stalled heartbeat does not count as a crash
     Given the messages M1 to M4
     And 2 instances of the worker run
     And the lease is 1s

@@ -1,10 +1,10 @@
 @containers
-Feature: A process that is cut off for a while loses and repeats nothing
+Feature: Network partitions
 
-  Nothing it sends arrives and nothing reaches it, without any answer. Its address and its
-  connections outlive the cut.
+  A partition silently drops all traffic to and from a process. The process keeps its address and
+  its connections. After the partition heals, no job is lost or repeated.
 
-  Scenario Outline: the <process> is cut off with work to do
+  Scenario Outline: all jobs complete once after a busy <process> is partitioned
     Given the messages M1 to M5
     And the <process> is held at <stage> of M1 once
     When M1 is submitted

@@ -1,21 +1,22 @@
-Feature: What a database transaction cannot take back
+Feature: Writes to the partner service
 
-  The outside service performs one write for each document. Whether it honours an idempotency key or
-  not: a write whose answer is missing is never repeated by itself.
+  The worker notifies the partner, an external service, once per document. A database rollback
+  cannot undo that write. If the response is lost, the worker never repeats the write automatically,
+  even if the partner supports idempotency keys.
 
-  Scenario: the job id is the key, where the service honours one
+  Scenario: the worker sends the job ID as the idempotency key
     Given the message M1
-    And the outside key header is Idempotency-Key
+    And the idempotency header is Idempotency-Key
     When M1 is submitted
     Then the totals are
       | completed        | 1 |
       | outside requests | 1 |
-    And outside-sent of M1 captured the job ID as key
+    And partner-sent of M1 captured the job ID as key
 
-  Scenario Outline: the key alone permits no repetition
+  Scenario Outline: sending an idempotency key does not permit a retry
     Given the message M1
-    And the outside key header is <header>
-    And the worker loses the reply at outside-sent of M1 once
+    And the idempotency header is <header>
+    And the worker loses the reply at partner-sent of M1 once
     When M1 is submitted
     Then the totals are
       | attempts started              | 1 |
@@ -30,11 +31,11 @@ Feature: What a database transaction cannot take back
       | Idempotency-Key |
       | X-Job           |
 
-  Scenario: a doubled request is performed once, where the service honours its key
+  Scenario: a partner that supports idempotency keys applies a duplicate request once
     Given the message M1
-    And the outside key header is Idempotency-Key
-    And the honoured key header is Idempotency-Key
-    And the worker sends a duplicate request at outside-asked of M1 once
+    And the idempotency header is Idempotency-Key
+    And the partner idempotency header is Idempotency-Key
+    And the worker sends a duplicate request at partner-sending of M1 once
     When M1 is submitted
     Then the totals are
       | attempts started    | 1 |
@@ -42,13 +43,13 @@ Feature: What a database transaction cannot take back
       | left in queue       | 0 |
       | outside requests    | 1 |
       | outside repetitions | 1 |
-    And outside-sent of M1 captured the job ID as key
+    And partner-sent of M1 captured the job ID as key
 
-  Scenario: a service that honours keys is not asked again after a lost answer
+  Scenario: a lost response is not retried even if the partner supports idempotency keys
     Given the message M1
-    And the outside key header is Idempotency-Key
-    And the honoured key header is Idempotency-Key
-    And the worker loses the reply at outside-sent of M1 once
+    And the idempotency header is Idempotency-Key
+    And the partner idempotency header is Idempotency-Key
+    And the worker loses the reply at partner-sent of M1 once
     When M1 is submitted
     Then the totals are
       | attempts started              | 1 |
@@ -57,13 +58,13 @@ Feature: What a database transaction cannot take back
       | left in queue                 | 0 |
       | outside requests              | 1 |
       | outside repetitions           | 0 |
-    And M1 reached outside-asked 1 time
+    And M1 reached partner-sending once
     And the client label of M1 is "outcome unknown"
 
-  Scenario: an answer that comes after the deadline is an answer
+  Scenario: a response that arrives after the job deadline still completes the job
     Given the message M1
     And the job deadline is 2s
-    And the worker is delayed by 2500ms at outside-sent of M1 once
+    And the worker is delayed by 2500ms at partner-sent of M1 once
     When M1 is submitted
     Then the totals are
       | attempts started | 1 |
@@ -71,14 +72,14 @@ Feature: What a database transaction cannot take back
       | completed        | 1 |
       | quarantined      | 0 |
       | outside requests | 1 |
-    And M1 reached committed no sooner than 2400ms after outside-intended
+    And M1 reached committed no sooner than 2400ms after intent-recorded
 
-  Scenario: a write that was answered is not repeated by the next attempt
+  Scenario: a confirmed write is not repeated by the next attempt
     Given the message M1
-    And the worker is killed at finishing of M1 the first 2 times
+    And the worker is killed twice at finishing of M1
     When M1 is submitted
     Then the totals are
       | attempts started | 3 |
       | completed        | 1 |
       | outside requests | 1 |
-    And M1 reached outside-sent 1 time
+    And M1 reached partner-sent once

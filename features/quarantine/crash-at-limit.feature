@@ -1,18 +1,19 @@
-Feature: Deaths on the last attempt
+Feature: Crashes at the attempt limit
 
-  Three attempts, four receives, and never a fourth attempt, whatever dies during the hand-over.
+  A limit of three means three attempts and a fourth receive that quarantines the job. A crash
+  during that receive never leads to a fourth attempt.
 
-  # The restarts are to change nothing.
+  # The restarts must have no visible effect.
   @always
-  Scenario: everything goes down after the last attempt and comes up again
+  Scenario: restarting every process after the last attempt does not add an attempt
     Given the message M1
     And the worker is killed at processing of M1 every time
     When M1 is submitted
     And M1 has reached processing 3 times
     And the worker is stopped
     And the publisher is stopped
-    And the api is stopped
-    And the api is started
+    And the API is stopped
+    And the API is started
     And the publisher is started
     And the worker is started
     Then the totals are
@@ -24,7 +25,7 @@ Feature: Deaths on the last attempt
       | left in queue               | 0 |
       | outside requests            | 0 |
 
-  Scenario Outline: the worker dies once more when quarantine is <dies when>
+  Scenario Outline: a crash just after quarantine is <progress> does not add an attempt
     Given the message M1
     And the worker is killed at processing of M1 every time
     And the worker is killed at <stage> of M1 once
@@ -40,6 +41,6 @@ Feature: Deaths on the last attempt
     And the worker was killed 4 times
 
     Examples:
-      | dies when | stage        |
-      | decided   | stepped-back |
-      | written   | quarantined  |
+      | progress | stage        |
+      | decided  | stepped-back |
+      | written  | quarantined  |

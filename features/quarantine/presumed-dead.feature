@@ -1,9 +1,9 @@
-Feature: A living worker is taken for dead
+Feature: Workers that are wrongly presumed dead
 
-  A process that stands still, or that lost its connections, is not dead. It may find its steps refused; it
-  never does something twice, and nobody stays charged for it.
+  A worker that is suspended or loses its connections can be presumed dead, and another worker takes
+  over its job. When it returns, it repeats no work, and its presumed crash no longer counts.
 
-  Scenario: all database connections of a worker are reset while it processes
+  Scenario: resetting a worker's database connections does not count as a crash
     Given the messages M1 to M4
     And 2 instances of the worker run
     And the visibility timeout is 2
@@ -20,17 +20,17 @@ Feature: A living worker is taken for dead
       | outside requests | 4 |
     And the worker logged "reporting back"
 
-  # The delay only widens the race.
+  # The delay only makes the race more likely.
   @always
-  Scenario: a worker reports back while another is charging its death
+  Scenario: a presumed crash does not count if the worker returns while it is being recorded
     Given the message M1
     And 2 instances of the worker run
     And the lease is 1s
     And the visibility timeout is 2
     And the worker gets SIGSTOP at processing of M1 once
-    And the worker is delayed by 1s at charging of M1 once
+    And the worker is delayed by 1s at attributing-crash of M1 once
     When M1 is submitted
-    And M1 has reached charging
+    And M1 has reached attributing-crash
     And the worker resumes
     Then the totals are
       | attempts started | 2 |
@@ -40,12 +40,12 @@ Feature: A living worker is taken for dead
       | left in queue    | 0 |
       | outside requests | 1 |
 
-  Scenario: a worker stops after its outside write, is superseded, and wakes
+  Scenario: a late response from the partner is stored as evidence
     Given the message M1
     And 2 instances of the worker run
     And the lease is 1s
     And the visibility timeout is 2
-    And the worker gets SIGSTOP at outside-sent of M1 once
+    And the worker gets SIGSTOP at partner-sent of M1 once
     When M1 is submitted
     And M1 has reached quarantined
     And the worker resumes
@@ -58,7 +58,7 @@ Feature: A living worker is taken for dead
       | outside requests              | 1 |
     And the evidence of M1 is "late answer, Performed: it answered 202"
 
-  Scenario: a worker stops while it processes, is superseded, and wakes
+  Scenario: a worker that is superseded during processing sends no write
     Given the message M1
     And 2 instances of the worker run
     And the lease is 1s
@@ -73,15 +73,15 @@ Feature: A living worker is taken for dead
       | quarantined      | 0 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And outside-asked was reached 1 time
-    And outside-intended was reached 1 time
+    And partner-sending was reached once
+    And intent-recorded was reached once
 
-  Scenario: a worker stops once its outside write was answered, is superseded, and wakes
+  Scenario: a worker that is superseded after its write does not commit
     Given the message M1
     And 2 instances of the worker run
     And the lease is 1s
     And the visibility timeout is 2
-    And the worker gets SIGSTOP at outside-answered of M1 once
+    And the worker gets SIGSTOP at response-recorded of M1 once
     When M1 is submitted
     And M1 has reached committed
     And the worker resumes
@@ -93,11 +93,11 @@ Feature: A living worker is taken for dead
       | failed           | 0 |
       | left in queue    | 0 |
       | outside requests | 1 |
-    And M1 reached outside-asked 1 time
-    And M1 reached outside-intended 1 time
-    And M1 reached committed 1 time
+    And M1 reached partner-sending once
+    And M1 reached intent-recorded once
+    And M1 reached committed once
 
-  Scenario: a charge is final once a quarantine record rests on it
+  Scenario: a presumed crash still counts once it has led to quarantine
     Given the message M1
     And 2 instances of the worker run
     And the attempt limit is 1
@@ -115,9 +115,9 @@ Feature: A living worker is taken for dead
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
       | outside requests            | 0 |
-    And the counted on record of M1 is 1
+    And the recorded failure count of M1 is 1
 
-  Scenario: nothing is given up for a charge that was taken back in between
+  Scenario: a job is not quarantined if its worker returns just in time
     Given the message M1
     And 2 instances of the worker run
     And the attempt limit is 1
@@ -128,7 +128,7 @@ Feature: A living worker is taken for dead
     When M1 is submitted
     And M1 has reached stepped-back
     And the worker resumes
-    And the charges of M1 becomes "0"
+    And the failure count of M1 becomes "0"
     And the held worker resumes
     Then the totals are
       | attempts started | 2 |
@@ -138,9 +138,9 @@ Feature: A living worker is taken for dead
       | left in queue    | 0 |
       | outside requests | 1 |
 
-  # Nobody is to be judged dead for it: all is as it would have been.
+  # Neither worker may be presumed dead, so the outage must have no visible effect.
   @always
-  Scenario: two workers are cut off from the database for longer than their leases
+  Scenario: no worker is presumed dead if both lose the database for longer than the lease
     Given the messages M1 and M2
     And 2 instances of the worker run
     And the lease is 2s
@@ -160,9 +160,9 @@ Feature: A living worker is taken for dead
       | attempts counted | 0 |
       | completed        | 2 |
       | outside requests | 2 |
-    And charging was reached 0 times
+    And attributing-crash was reached 0 times
 
-  Scenario: a worker that was superseded does not announce a write any more
+  Scenario: a superseded worker cannot record the intent to write
     Given the messages M1 and M2
     And 2 instances of the worker run
     And the lease is 600ms
@@ -172,11 +172,11 @@ Feature: A living worker is taken for dead
     When M1 is submitted
     And M1 has reached processing 2 times
     And the worker resumes
-    And the charges of M1 becomes "0"
-    # The other worker is held, so M2 shows that the superseded worker is finished with M1.
+    And the failure count of M1 becomes "0"
+    # The other worker is held, so M2 completes only after the superseded worker has left M1.
     And M2 is submitted
     And M2 has reached deleted
-    And M1 has not reached outside-intended yet
+    And M1 has not reached intent-recorded yet
     And the held worker resumes
     Then the totals are
       | attempts started | 3 |
@@ -184,5 +184,5 @@ Feature: A living worker is taken for dead
       | completed        | 2 |
       | quarantined      | 0 |
       | outside requests | 2 |
-    And M1 reached outside-intended 1 time
-    And M1 reached deleted 1 time
+    And M1 reached intent-recorded once
+    And M1 reached deleted once

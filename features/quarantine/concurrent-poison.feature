@@ -1,7 +1,8 @@
-Feature: Poison among neighbours
+Feature: A poison message among concurrent jobs
 
-  Several messages are in hand when the worker dies. Nobody can tell whose fault it was, so nobody
-  is charged: the fleet takes one at a time until the next crash points at a single message.
+  If a worker crashes with several messages in flight, the crash counts against none of them. The
+  fleet starts a trial and takes one message at a time, so the next crash identifies the poison
+  message.
 
   Background:
     Given the messages M1 to M20
@@ -9,7 +10,7 @@ Feature: Poison among neighbours
     And the concurrency is 5
     And M16 to M20 wait for each other at processing
 
-  Scenario: the first crash charges nobody, and only the poison is put aside
+  Scenario: the first crash does not count, and only the poison message is quarantined
     Given the worker is held at processing of M1, M2, M4 and M5 once
     And M3 waits at processing until M1, M2, M4 and M5 have reached processing
     When M1 to M5 are submitted
@@ -24,18 +25,18 @@ Feature: Poison among neighbours
       | left in queue               | 0  |
       | outside requests            | 19 |
     And M3 has 4 attempts started
-    And the attempts in quarantine of M3 is 3
+    And the stored failure count of M3 is 3
     And M1, M2, M4 and M5 have 2 attempts started
     And M6 to M20 have 1 attempts started
-    And the worker had a peak of 5 messages in flight before on-trial
-    And the worker had a peak of 1 message in flight between on-trial and trial-over
-    And the worker had a peak of 5 messages in flight after trial-over
+    And the worker had a peak of 5 messages in flight before trial-started
+    And the worker had a peak of 1 message in flight between trial-started and trial-ended
+    And the worker had a peak of 5 messages in flight after trial-ended
     And consumption is "normal"
 
-  Scenario: what was performed when the worker died is unknown, and is not repeated
-    Given the worker is held at outside-sent of M5 once
+  Scenario: another job's write that is in flight during the crash is not repeated
+    Given the worker is held at partner-sent of M5 once
     And the worker is held at processing of M1, M2 and M4 once
-    And M3 waits at processing until M5 has reached outside-sent
+    And M3 waits at processing until M5 has reached partner-sent
     And M3 waits at processing until M1, M2 and M4 have reached processing
     When M1 to M5 are submitted
     And M3 has reached quarantined
