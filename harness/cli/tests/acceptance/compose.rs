@@ -16,7 +16,7 @@ const FIVE: &str = "Feature: five messages
   Scenario: each message is processed and reported once
     Given the messages M1 to M5
     When all messages are submitted
-    Then everything is quiet
+    Then the system is idle
     And the totals are
       | left in queue    | 0 |
       | outside requests | 5 |

@@ -117,7 +117,7 @@ fn run(forms: &[&str], backing: Backing) -> Option<(Value, String)> {
             feature,
             "  Scenario: {form}\n    Given the form is {form}\n    And the messages M1 to M2\n    \
              When all messages are submitted\n    Then the totals are\n      | invoices | 2 |\n    \
-             And M1 to M2 ended as invoiced\n"
+             And M1 to M2 finished as invoiced\n"
         );
     }
     fs::write(root.path().join("features/forms.feature"), feature).unwrap();

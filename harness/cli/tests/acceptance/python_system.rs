@@ -100,7 +100,7 @@ fn a_list_that_rests_on_a_changed_scenario_is_not_current() {
     assert_eq!(desk.rehearse(&current).status.code(), Some(0));
     desk.break_rule(
         "features/once.feature",
-        &[("    Then M1 is that job\n    And", "    Then")],
+        &[("    Then the response has the job ID of M1\n    And", "    Then")],
     );
     let done = desk.rehearse(&current);
     let seen = said(&done);
@@ -224,7 +224,7 @@ fn a_stage_that_nothing_passed_is_told_with_the_calls_that_were_seen_instead() {
     Given the messages M1 to M2
     And the packer is killed at recorded of M2 once
     When all messages are submitted
-    Then everything is quiet
+    Then the system is idle
 ";
     let features = desk.root.path().join("features");
     for entry in fs::read_dir(&features).unwrap() {

@@ -75,7 +75,7 @@ fn a_message_that_was_never_declared() {
         "undeclared_message",
         "Given the messages M1 to M3
          When all messages are submitted
-         Then M7 never passed shipped",
+         Then M7 never reached shipped",
         &["a.feature:5", "`M3`"],
     );
 }
@@ -108,7 +108,7 @@ fn a_message_that_is_put_on_a_queue_is_declared_by_that() {
     let steps = "Given the message M1
          When all messages are submitted
          And M2 is put on the queue orders with the body \"x\"
-         Then M2 never passed shipped";
+         Then M2 never reached shipped";
     let (output, _) = rehearse(&["check"], &scenario(steps));
     assert_eq!(output.status.code(), Some(0), "{output:?}");
 }
@@ -155,7 +155,7 @@ fn what_would_be_ignored_or_could_never_hold() {
         "impossible_expectations",
         "Given the messages M1 to M2
          When all messages are submitted
-         Then everything is quiet
+         Then the system is idle
          | shipments | 77 |
          And M1 was received -1 times
          And the totals are
@@ -195,8 +195,8 @@ fn a_fault_that_its_stage_cannot_have() {
         "unsupported_faults",
         "Given the message M1
          And the packer loses its request at weighing of M1 once
-         And the packer is refused with 4o4 at handing-over of M1 once
-         And the packer is heard twice at shipped of M1 once
+         And the packer gets error 4o4 at handing-over of M1 once
+         And the packer sends a duplicate request at shipped of M1 once
          When all messages are submitted",
         &["a.feature:4", "a.feature:5", "a.feature:6"],
     );
@@ -220,7 +220,7 @@ fn a_figure_of_one_message_that_nobody_witnesses_and_a_value_that_is_not_capture
         "Given the message M1
          When all messages are submitted
          Then M1 has 1 left in queue
-         And put-aside of M1 carried its job id as labl",
+         And put-aside of M1 captured the job ID as labl",
         &["a.feature:5", "`label`"],
     );
 }
@@ -231,7 +231,7 @@ fn a_scenario_that_submits_nothing() {
         "no_submission",
         "Given the messages M1 to M3
          When the system is running
-         Then everything is quiet",
+         Then the system is idle",
         &["a.feature:2"],
     );
 }
@@ -241,7 +241,7 @@ fn a_scenario_that_declares_nothing_to_submit() {
     refused(
         "no_messages",
         "When all messages are submitted
-         Then everything is quiet",
+         Then the system is idle",
         &["a.feature:3", "Given the messages M1 to M5"],
     );
 }
@@ -251,8 +251,8 @@ fn what_a_dependency_cannot_answer_and_what_is_no_moment() {
     refused(
         "invalid_status_and_moment",
         "Given the message M1
-         And the carrier answers 99
-         And the carrier answers 2000
+         And the carrier responds with 99
+         And the carrier responds with 2000
          And the carrier hangs
          | until | 5 |
          When all messages are submitted",

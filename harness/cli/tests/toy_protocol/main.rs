@@ -84,7 +84,7 @@ fn rehearse(fault: &str) -> (Exit, String, Vec<String>) {
     let manifest = write("rehearsal.yaml", &MANIFEST.replace("ADDRESS", &address));
     let feature = format!(
         "Feature: toy\n  Scenario: one fault\n    Given the messages M1 to M2\n    And {fault}\n    \
-         When all messages are submitted\n    Then everything is quiet\n"
+         When all messages are submitted\n    Then the system is idle\n"
     );
     let feature = write("toy.feature", &feature);
     let printed = write("printed", "");
@@ -128,7 +128,7 @@ fn a_kill_at_a_call_that_is_never_made_proves_nothing() {
 
 #[test]
 fn a_worker_that_overlooks_an_error_loses_its_job() {
-    let (exit, printed, got) = rehearse("the worker is refused with BUSY at \"STORE\" of M2 once");
+    let (exit, printed, got) = rehearse("the worker gets error BUSY at \"STORE\" of M2 once");
     assert_eq!(exit, Exit::Failed, "{printed}");
     assert!(printed.contains("M2"), "{printed}");
     assert_eq!(got.len(), 1, "{got:?}");

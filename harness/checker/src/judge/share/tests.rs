@@ -13,10 +13,10 @@ use crate::judge::{Evidence, Finding, FindingKind, Judgement, Ledger, Rule, Verd
 
 type Altered<'a> = &'a [(&'a str, &'a str)];
 
-const NO_SUBSCRIBERS: Altered<'_> = &[(", of: queue/orders", ""), (", of: queue/audit", "")];
+const NO_SUBSCRIBERS: Altered<'_> = &[(", subscriber: queue/orders", ""), (", subscriber: queue/audit", "")];
 const ONE_END: Altered<'_> = &[
-    (", of: queue/orders", ""),
-    ("  audited: { stage: audited, of: queue/audit }\n", ""),
+    (", subscriber: queue/orders", ""),
+    ("  audited: { stage: audited, subscriber: queue/audit }\n", ""),
 ];
 const FOR_ALL: (&str, &str) = ("replay:", "findings: { early_delete: off }\nreplay:");
 
@@ -257,7 +257,7 @@ fn a_job_that_one_subscriber_never_got_is_lost_unless_it_gets_only_some() {
     let story = accepted().sends("shop", &["orders"]).packs();
     insta::assert_snapshot!(report(&[], story.clone()), @"message-lost: M1 was sent to another subscriber but never to `queue/audit`; if this \
      subscriber gets only some jobs, set `every_job: false`");
-    let some = [("of: queue/audit", "of: queue/audit, every_job: false")];
+    let some = [("subscriber: queue/audit", "subscriber: queue/audit, every_job: false")];
     right(&some, story);
     insta::assert_snapshot!(report(&some, accepted().called(&one("shop"), "Ask")), @"message-lost: M1 was accepted but never sent to a queue");
 }
@@ -310,7 +310,7 @@ fn what_may_be_for_either_subscriber_is_a_doubt() {
     let later = both.sends("clerk", &["later"]).deletes("clerk", "audit");
     insta::assert_snapshot!(ambiguous(later.clone()), @"cannot determine the subscriber for which M1 was sent to `queue/later`, because the sender \
      held messages of several; add this queue to the right `subscriber` under `terminal`");
-    let said = [("of: queue/audit", "of: [queue/audit, queue/later]")];
+    let said = [("subscriber: queue/audit", "subscriber: [queue/audit, queue/later]")];
     right(&said, later);
 }
 
@@ -364,7 +364,7 @@ fn a_subscriber_without_an_end_is_neither_innocent_nor_guilty() {
         undeclared(ONE_END, given().audits().packs());
         let third = (
             "stage: put-aside",
-            "stage: put-aside, of: queue/dead, every_job: false",
+            "stage: put-aside, subscriber: queue/dead, every_job: false",
         );
         assert_eq!(
             undeclared(&[ONE_END[1], third], given().packs().audits()),
@@ -417,9 +417,9 @@ fn without_subscribers_a_job_in_two_queues_is_one_line_of_work() {
 #[test]
 fn no_queue_and_no_stage_is_of_two_subscribers() {
     let errors = [
-        ("of: queue/audit", "of: [queue/audit, queue/orders]"),
+        ("subscriber: queue/audit", "subscriber: [queue/audit, queue/orders]"),
         ("stage: audited", "stage: shipped"),
-        ("of: queue/audit", "every_job: false"),
+        ("subscriber: queue/audit", "every_job: false"),
         ONE_END[0],
     ]
     .map(|altered| manifest(&[altered]).unwrap_err().plain());
@@ -441,8 +441,8 @@ fn an_end_of_a_queue_that_its_process_does_not_consume_is_remarked() {
     let remarks = |altered| without_directory(&manifest(altered).unwrap().remarks.join("\n"));
     insta::assert_snapshot!(remarks(&[]), @"subscribers.yaml:7:3: no process is given the address of `queue`, so nothing of it is seen: put `${queue.url}` into an environment, or remove it");
     let swapped = [
-        ("shipped, of: queue/orders", "shipped, of: queue/audit"),
-        ("audited, of: queue/audit", "audited, of: queue/orders"),
+        ("shipped, subscriber: queue/orders", "shipped, subscriber: queue/audit"),
+        ("audited, subscriber: queue/audit", "audited, subscriber: queue/orders"),
     ];
     insta::assert_snapshot!(remarks(&swapped), @r"
     subscribers.yaml:7:3: no process is given the address of `queue`, so nothing of it is seen: put `${queue.url}` into an environment, or remove it

@@ -72,7 +72,7 @@ fn an_end_that_nobody_known_passed_is_no_loss() {
         .deleted("M1", "copy")
         .quiet();
     insta::assert_snapshot!(doubted(&story, FindingKind::TerminalStageWithoutMessage), @"terminal stage `shipped` was reached 1 time for an unknown message (history: 10), and M1 \
-     never finished; what `messages.recognise.database` names held no known id there: name the \
+     never finished; what `messages.correlate.database` names held no known id there: name the \
      place in that call that does, or have the call carry the id");
     // If every message has finished, an extra unattributed hit is harmless.
     let all = Story::new()
