@@ -16,7 +16,7 @@ fn harness() -> Harness {
 }
 
 #[tokio::test]
-async fn a_test_can_run_inside_a_runtime() {
+async fn runs_inside_tokio_runtime() {
     harness().test(async |rehearsal| {
         rehearsal.declare("M1").await;
         rehearsal.wait_until_idle().await;
@@ -32,12 +32,12 @@ async fn a_test_can_run_inside_a_runtime() {
 
 #[test]
 #[should_panic(expected = "expected the verdict Passed, got Inconclusive")]
-fn a_test_that_submits_nothing_does_not_pass() {
+fn no_submission_is_inconclusive() {
     harness().test(async |rehearsal| rehearsal.wait_until_idle().await);
 }
 
 #[test]
-fn a_fault_that_never_hits_is_inconclusive() {
+fn untriggered_fault_is_inconclusive() {
     harness().test_expecting(Verdict::Inconclusive, async |rehearsal| {
         rehearsal.declare("M1 and M2").await;
         rehearsal
@@ -48,7 +48,7 @@ fn a_fault_that_never_hits_is_inconclusive() {
 }
 
 #[test]
-fn an_unknown_name_is_invalid() {
+fn unknown_name_is_invalid() {
     let outcome = harness().test_expecting(Verdict::Invalid, async |rehearsal| {
         rehearsal.inject(Fault::kill("worker", "shipped")).await;
     });
@@ -96,7 +96,7 @@ fn ambiguous(_: &mut Probe) {}
 /// `run_features_with` takes over the arguments and the output of its process, so the current test runs
 /// again in a child. The test's name selects both the test and the scenario there.
 #[track_caller]
-fn assert_scenario(steps: &str, code: i32, says: &str) {
+fn assert_scenario(steps: &str, code: i32, expected: &str) {
     const FEATURES: &str = "VERDICTS_FEATURES";
     if let Some(features) = env::var_os(FEATURES) {
         let exit = harness().run_features_with::<Probe>(features);
@@ -115,17 +115,17 @@ fn assert_scenario(steps: &str, code: i32, says: &str) {
         .unwrap();
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert_eq!(output.status.code(), Some(code), "{text}");
-    assert!(text.contains(says), "{text}");
+    assert!(text.contains(expected), "{text}");
 }
 
 #[test]
-fn a_failed_assertion_fails_the_scenario() {
+fn failed_assertion_fails_scenario() {
     let steps = "Given an order\nThen an assertion checks the table\n| wrong |";
     assert_scenario(steps, 1, "Some(\"wrong\")");
 }
 
 #[test]
-fn a_returned_error_fails_the_scenario() {
+fn returned_error_fails_scenario() {
     assert_scenario(
         "Given an order\nThen an error is returned",
         1,
@@ -134,12 +134,12 @@ fn a_returned_error_fails_the_scenario() {
 }
 
 #[test]
-fn a_harness_error_stays_an_error() {
+fn harness_error_is_not_a_failure() {
     assert_scenario("Given an order\nThen a query is rejected", 3, "nowhere");
 }
 
 #[test]
-fn an_ambiguous_step_is_invalid() {
+fn ambiguous_step_is_invalid() {
     assert_scenario(
         "Given an order\nWhen the worker is killed",
         2,
@@ -157,18 +157,18 @@ fn hints_include_custom_steps() {
 }
 
 #[test]
-fn an_undeclared_message_after_a_custom_step_is_invalid() {
+fn undeclared_message_after_custom_step_is_invalid() {
     assert_scenario("Given an order\nThen M2 never reached packed", 2, "M2");
 }
 
 #[test]
-fn a_missing_instance_after_a_custom_step_is_invalid() {
+fn missing_instance_after_custom_step_is_invalid() {
     let steps = "Given an order\nThen the worker-2 was killed 0 times";
     assert_scenario(steps, 2, "worker-2");
 }
 
 #[test]
-fn the_guide_shows_the_code_of_this_crate() {
+fn guide_matches_this_crate() {
     let guide = include_str!("../../../docs/guides/rust.md");
     let sources = [
         include_str!("../Cargo.toml"),

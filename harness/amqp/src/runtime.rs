@@ -6,9 +6,9 @@ use futures::future::BoxFuture;
 use rehearsal_manifest::protocol::amqp::{AMQP, AmqpConfig, TLS_MANAGEMENT_PORT};
 use rehearsal_manifest::protocol::{Config, Protocol};
 use rehearsal_proxy::dependency::{ProtocolRuntime, Provider};
-use rehearsal_proxy::tap::{Tap, TapContext};
+use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
-use crate::provider::Brokers;
+use crate::provider::AmqpProvider;
 
 /// The runtime for `protocol: amqp`.
 pub struct Runtime;
@@ -22,19 +22,19 @@ impl ProtocolRuntime for Runtime {
         let AmqpConfig {
             queues,
             management_port,
-        } = config.own::<AmqpConfig>().clone();
-        Box::new(Brokers {
+        } = config.downcast::<AmqpConfig>().clone();
+        Box::new(AmqpProvider {
             queues,
             management_port,
         })
     }
 
-    fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {
+    fn open(&self, context: ProxyContext) -> BoxFuture<'static, io::Result<Proxy>> {
         Box::pin(crate::proxy::open(context))
     }
 
     fn tls_management_port(&self, config: &dyn Config) -> Option<u16> {
-        let port = config.own::<AmqpConfig>().management_port;
+        let port = config.downcast::<AmqpConfig>().management_port;
         Some(port.unwrap_or(TLS_MANAGEMENT_PORT))
     }
 }

@@ -18,18 +18,18 @@ fn main() {
     let Some(server) = database::server() else {
         return;
     };
-    let routes = Routes::to(server.address, rehearsal_postgres::proxy::open).in_turns_of(10);
+    let routes = Routes::to(server.address, rehearsal_postgres::proxy::open).with_round_trips(10);
     let lines: Vec<String> = (0..ROWS).map(|row| format!("line {row}")).collect();
     routes.compare("PostgreSQL INSERT of 1,000 rows", |address| {
         let (runtime, mut connection) = database::connect(&database::url(address));
         let table = "CREATE TEMPORARY TABLE loaded (line text) ON COMMIT DELETE ROWS";
-        let made = sqlx::raw_sql(table).execute(&mut connection);
-        runtime.block_on(made).unwrap();
+        let created = sqlx::raw_sql(table).execute(&mut connection);
+        runtime.block_on(created).unwrap();
         let lines = &lines;
         move || {
             let insert = sqlx::query("INSERT INTO loaded SELECT * FROM unnest($1::text[])");
-            let done = runtime.block_on(insert.bind(lines).execute(&mut connection));
-            assert_eq!(done.unwrap().rows_affected(), ROWS as u64);
+            let result = runtime.block_on(insert.bind(lines).execute(&mut connection));
+            assert_eq!(result.unwrap().rows_affected(), ROWS as u64);
         }
     });
     routes.compare("PostgreSQL SELECT of 1,000 rows", |address| {

@@ -32,8 +32,8 @@ use std::time::{Duration, Instant};
 
 use aws_sdk_sqs::config::{BehaviorVersion, Credentials, Region};
 
-const MARKS: [usize; 3] = [1_000, 10_000, 100_000];
-const CALLS_A_MESSAGE: usize = 40;
+const MILESTONES: [usize; 3] = [1_000, 10_000, 100_000];
+const CALLS_PER_MESSAGE: usize = 40;
 
 const MANIFEST: &str = r#"
 version: 1
@@ -58,8 +58,8 @@ limits: { step: 20m, scenario: 30m, idle: 10m }
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.as_slice() {
-        [role, root, database, endpoint, queue, outside] if role == "work" => {
-            work(Path::new(root), database, (endpoint, queue), outside);
+        [role, root, database, endpoint, queue, external] if role == "work" => {
+            run_worker(Path::new(root), database, (endpoint, queue), external);
         }
         _ => rehearse(),
     }
@@ -84,7 +84,7 @@ fn rehearse() {
         .replace("DATABASE", &database::url(server.address))
         .replace("PROGRAM", program.to_str().unwrap());
     write("rehearsal.yaml", &manifest);
-    let count = MARKS[MARKS.len() - 1] / CALLS_A_MESSAGE;
+    let count = MILESTONES[MILESTONES.len() - 1] / CALLS_PER_MESSAGE;
     let feature = format!(
         "Feature: Growth\n\n  Scenario: calls\n    Given the messages M1 to M{count}\n    When all messages are submitted\n    Then the totals are\n      | completed | {count} |\n"
     );
@@ -94,38 +94,38 @@ fn rehearse() {
         .current_dir(&directory)
         .output()
         .unwrap();
-    let said = [run.stdout, run.stderr].concat();
-    assert!(run.status.success(), "{}", String::from_utf8_lossy(&said));
+    let output = [run.stdout, run.stderr].concat();
+    assert!(run.status.success(), "{}", String::from_utf8_lossy(&output));
     println!("after calls  route        p50 µs    p99 µs     vs direct");
-    let figures = fs::read_to_string(directory.path().join("results"));
-    print!("{}", figures.unwrap());
+    let results = fs::read_to_string(directory.path().join("results"));
+    print!("{}", results.unwrap());
 }
 
-fn work(root: &Path, tapped: &str, (endpoint, queue): (&str, &str), outside: &str) {
-    let others = fs::read_to_string(root.join("routes")).unwrap();
-    let others = others.lines().map(|line| line.split_once(' ').unwrap());
-    let mut routes: Vec<_> = others
+fn run_worker(root: &Path, proxied_url: &str, (endpoint, queue): (&str, &str), external: &str) {
+    let baselines = fs::read_to_string(root.join("routes")).unwrap();
+    let baselines = baselines.lines().map(|line| line.split_once(' ').unwrap());
+    let mut routes: Vec<_> = baselines
         .map(|(name, address)| (name, database::url(address.parse().unwrap())))
-        .chain([("rehearsal", tapped.to_owned())])
-        .map(|(name, url)| (name, database::selecting(&url)))
+        .chain([("rehearsal", proxied_url.to_owned())])
+        .map(|(name, url)| (name, database::select_client(&url)))
         .collect();
-    let outside: SocketAddr = outside.trim_start_matches("http://").parse().unwrap();
+    let external: SocketAddr = external.trim_start_matches("http://").parse().unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .unwrap();
     let client = client(endpoint);
-    let mut figures = fs::File::create(root.join("results")).unwrap();
+    let mut results = fs::File::create(root.join("results")).unwrap();
     let mut calls = 0;
     loop {
         let receive = client.receive_message().queue_url(queue);
         let received = runtime.block_on(receive.wait_time_seconds(1).send());
         for message in received.unwrap().messages() {
-            for _ in 0..CALLS_A_MESSAGE {
+            for _ in 0..CALLS_PER_MESSAGE {
                 routes.last_mut().unwrap().1();
                 calls += 1;
-                if MARKS.contains(&calls) {
-                    measure(calls, &mut routes, &mut figures);
+                if MILESTONES.contains(&calls) {
+                    measure(calls, &mut routes, &mut results);
                 }
             }
             let body = message.body().unwrap();
@@ -133,7 +133,7 @@ fn work(root: &Path, tapped: &str, (endpoint, queue): (&str, &str), outside: &st
                 "POST /done HTTP/1.1\r\nhost: external\r\ncontent-length: {}\r\n\r\n{body}",
                 body.len()
             );
-            http::connect(outside, request.as_bytes())();
+            http::connect(external, request.as_bytes())();
             let delete = client.delete_message().queue_url(queue);
             let delete = delete.receipt_handle(message.receipt_handle().unwrap());
             runtime.block_on(delete.send()).unwrap();
@@ -152,14 +152,14 @@ fn client(endpoint: &str) -> aws_sdk_sqs::Client {
 }
 
 /// Times each route and writes one line per route. The first route must be the direct one.
-fn measure(calls: usize, routes: &mut [(&str, impl FnMut())], figures: &mut fs::File) {
+fn measure(calls: usize, routes: &mut [(&str, impl FnMut())], results: &mut fs::File) {
     let mut times = vec![Vec::<Duration>::new(); routes.len()];
     for _ in 0..20 {
         for ((_, call), times) in routes.iter_mut().zip(&mut times) {
             times.extend((0..50).map(|_| {
-                let begun = Instant::now();
+                let start = Instant::now();
                 call();
-                begun.elapsed()
+                start.elapsed()
             }));
         }
     }
@@ -169,6 +169,6 @@ fn measure(calls: usize, routes: &mut [(&str, impl FnMut())], figures: &mut fs::
         let [p50, p99] = [50, 99].map(|p| times[times.len() * p / 100].as_secs_f64() * 1e6);
         let ratio = p50 / *direct.get_or_insert(p50);
         let line = format!("{calls:>11}  {name:<9}{p50:>10.1}{p99:>10.1}{ratio:>14.2}");
-        writeln!(figures, "{line}").unwrap();
+        writeln!(results, "{line}").unwrap();
     }
 }

@@ -13,9 +13,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Instant;
 
+use rehearsal_checker::check::{Evidence, check_history};
 use rehearsal_checker::history::{Attribution, Blob, Entry, Event, SCHEMA, Text};
-use rehearsal_checker::judge::{Evidence, judge};
-use rehearsal_core::ids::{Author, CallId, ConnectionId, Incarnation, MessageName, StageName};
+use rehearsal_core::ids::{CallId, Caller, ConnectionId, Incarnation, MessageName, StageName};
 use rehearsal_manifest::Manifest;
 
 /// The same allocator as `rehearse`.
@@ -27,21 +27,21 @@ fn main() {
     let manifest = Manifest::load(&manifest.join("../fixtures/judge/rehearsal.yaml")).unwrap();
     println!("entries checked per second");
     let kinds = [
-        ("typical", Kind::Ordinary),
+        ("typical", Kind::Typical),
         ("many calls", Kind::ManyCalls),
-        ("exhausted", Kind::AtTheLimit),
-        ("all in flight", Kind::InOneHand),
+        ("exhausted", Kind::Exhausted),
+        ("all in flight", Kind::AllInFlight),
     ];
     for (label, kind) in kinds {
-        for wanted in [100_000, 1_000_000] {
-            let entries = history(wanted, kind);
-            let begun = Instant::now();
-            let judgement = judge(Evidence {
+        for min_entries in [100_000, 1_000_000] {
+            let entries = history(min_entries, kind);
+            let start = Instant::now();
+            let result = check_history(Evidence {
                 manifest: &manifest,
                 entries: &entries,
             });
-            let seconds = begun.elapsed().as_secs_f64();
-            assert!(judgement.violations.is_empty());
+            let seconds = start.elapsed().as_secs_f64();
+            assert!(result.violations.is_empty());
             #[expect(clippy::cast_precision_loss, reason = "the rate is only displayed")]
             let rate = entries.len() as f64 / seconds;
             println!("{label:>15}  {:>9} entries  {rate:>10.0}", entries.len());
@@ -51,58 +51,58 @@ fn main() {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
-    Ordinary,
+    Typical,
     /// About 50 calls per message, like the reference system. The other kinds have four to seven.
     ManyCalls,
-    AtTheLimit,
+    Exhausted,
     /// No message is deleted, as with a consumer that prefetches without a limit.
-    InOneHand,
+    AllInFlight,
 }
 
 /// Builds a history in which messages are processed one at a time.
-struct Told {
+struct HistoryBuilder {
     entries: Vec<Entry>,
     calls: u64,
     /// The receipt handle of the latest delivery.
     receipt: Text,
 }
 
-fn history(wanted: usize, kind: Kind) -> Vec<Entry> {
-    let at_the_limit = kind == Kind::AtTheLimit;
-    let mut told = Told {
-        entries: Vec::with_capacity(wanted + 64),
+fn history(min_entries: usize, kind: Kind) -> Vec<Entry> {
+    let is_exhausted = kind == Kind::Exhausted;
+    let mut builder = HistoryBuilder {
+        entries: Vec::with_capacity(min_entries + 64),
         calls: 0,
         receipt: Text::default(),
     };
-    told.append(Event::Began {
+    builder.append(Event::Began {
         schema: SCHEMA,
         system: String::new(),
         run: "run".into(),
         scenario: "a bench".into(),
-        place: "bench.feature:1".into(),
+        location: "bench.feature:1".into(),
         seed: 1,
         versions: BTreeMap::new(),
     });
     let mut messages = Vec::new();
-    while told.entries.len() < wanted {
+    while builder.entries.len() < min_entries {
         let message = MessageName::new(format!("M{}", messages.len()));
-        told.one(&message, kind);
+        builder.add_message(&message, kind);
         messages.push(message);
     }
-    told.append(Event::Quiet);
-    for message in messages.into_iter().filter(|_| at_the_limit) {
-        told.append(Event::Exhausted {
+    builder.append(Event::Idle);
+    for message in messages.into_iter().filter(|_| is_exhausted) {
+        builder.append(Event::Exhausted {
             message,
             limit: 2,
             counted: Some(2),
-            content: Some(Blob::of(b"content").into()),
+            content: Some(Blob::new(b"content").into()),
             last_stage: Some("weighing".to_owned()),
         });
     }
-    told.entries
+    builder.entries
 }
 
-impl Told {
+impl HistoryBuilder {
     fn append(&mut self, event: Event) {
         let seq = self.entries.len() as u64 + 1;
         self.entries.push(Entry {
@@ -112,51 +112,51 @@ impl Told {
         });
     }
 
-    fn one(&mut self, message: &MessageName, kind: Kind) {
-        let at_the_limit = kind == Kind::AtTheLimit;
-        let (job, copy) = (format!("job-of-{message}"), format!("message-of-{message}"));
+    fn add_message(&mut self, message: &MessageName, kind: Kind) {
+        let is_exhausted = kind == Kind::Exhausted;
+        let (job, queue_id) = (format!("job-of-{message}"), format!("message-of-{message}"));
         self.append(Event::Declared {
             message: message.clone(),
             kind: "plain".to_owned(),
             kills: None,
-            content: Blob::of(b"content").into(),
+            content: Blob::new(b"content").into(),
         });
-        let of = || message.clone();
+        let name = || message.clone();
         self.append(Event::Submitting {
-            message: of(),
+            message: name(),
             probe: false,
         });
         self.append(Event::Accepted {
-            message: of(),
+            message: name(),
             job: job.as_str().into(),
         });
         let call = self.call("queue");
         self.append(Event::Sent {
             call,
             queue: "orders".into(),
-            message_id: copy.as_str().into(),
-            message: Some(of()),
+            message_id: queue_id.as_str().into(),
+            message: Some(name()),
             ids: Vec::new(),
         });
-        for _ in 0..if at_the_limit { 2 } else { 1 } {
-            self.delivered(message, &copy);
+        for _ in 0..if is_exhausted { 2 } else { 1 } {
+            self.deliver(message, &queue_id);
             self.call("database");
-            self.passed("tried", message, BTreeMap::new());
+            self.reach_stage("tried", message, BTreeMap::new());
         }
         for _ in 0..if kind == Kind::ManyCalls { 45 } else { 0 } {
             self.call("database");
         }
-        if at_the_limit {
-            self.delivered(message, &copy);
+        if is_exhausted {
+            self.deliver(message, &queue_id);
             let label = BTreeMap::from([("label".to_owned(), "worn out".to_owned())]);
-            self.passed("put-aside", message, label);
+            self.reach_stage("put-aside", message, label);
         } else {
             self.append(Event::Performed {
                 dependency: "carrier".into(),
                 request: "POST /parcels".into(),
                 write: true,
                 repeated: false,
-                message: Some(of()),
+                message: Some(name()),
                 job: Some(job.into()),
                 others: Vec::new().into(),
                 group: None,
@@ -164,32 +164,32 @@ impl Told {
                 status: 202,
                 route: None,
             });
-            self.passed("shipped", message, BTreeMap::new());
+            self.reach_stage("shipped", message, BTreeMap::new());
         }
-        if kind == Kind::InOneHand {
+        if kind == Kind::AllInFlight {
             return;
         }
         let call = self.call("queue");
         let receipt = std::mem::take(&mut self.receipt);
         self.append(Event::Deleted {
             call,
-            author: packer(),
+            caller: packer(),
             receipt,
-            message_id: Some(copy.into()),
-            message: Some(of()),
+            message_id: Some(queue_id.into()),
+            message: Some(name()),
             kept: None,
         });
     }
 
-    fn delivered(&mut self, message: &MessageName, copy: &str) {
+    fn deliver(&mut self, message: &MessageName, queue_id: &str) {
         let call = self.call("queue");
-        self.receipt = format!("{copy}-{}", self.calls).into();
+        self.receipt = format!("{queue_id}-{}", self.calls).into();
         self.append(Event::Delivered {
             via: (ConnectionId(1), "queue".into()),
             call,
-            author: packer(),
+            caller: packer(),
             queue: "orders".into(),
-            message_id: copy.into(),
+            message_id: queue_id.into(),
             receipt: self.receipt.as_str().into(),
             message: Some(message.clone()),
             deliverable: true,
@@ -197,8 +197,13 @@ impl Told {
         });
     }
 
-    fn passed(&mut self, stage: &str, message: &MessageName, captured: BTreeMap<String, String>) {
-        let Author::Process(incarnation) = packer() else {
+    fn reach_stage(
+        &mut self,
+        stage: &str,
+        message: &MessageName,
+        captured: BTreeMap<String, String>,
+    ) {
+        let Caller::Process(incarnation) = packer() else {
             return;
         };
         self.append(Event::Stage {
@@ -220,13 +225,13 @@ impl Told {
             receipts: Vec::new().into(),
             call,
             connection: ConnectionId(1),
-            author: packer(),
+            caller: packer(),
             dependency: dependency.into(),
             summary: "a call".into(),
             messages: Vec::new().into(),
             attribution: Attribution::None,
             content: None,
-            shape: None,
+            normalized: None,
         });
         self.append(Event::Replied {
             transaction: None,
@@ -242,8 +247,8 @@ impl Told {
     }
 }
 
-fn packer() -> Author {
-    Author::Process(Incarnation {
+fn packer() -> Caller {
+    Caller::Process(Incarnation {
         role: "packer".into(),
         instance: 1,
         start: 1,

@@ -28,50 +28,51 @@ fn main() {
     let Some(server) = database::server() else {
         return;
     };
-    let wanted = std::env::var("COPY_MIB");
-    let mib: u32 = wanted.map_or(256, |mib| mib.parse().expect("COPY_MIB must be a number"));
+    let configured = std::env::var("COPY_MIB");
+    let mib: u32 = configured.map_or(256, |mib| mib.parse().expect("COPY_MIB must be a number"));
     let routes = Routes::to(server.address, rehearsal_postgres::proxy::open);
     println!("COPY of {mib} MiB");
     println!("route      in MiB/s  out MiB/s        memory growth");
     let all = routes.all();
-    let mut figures = vec![Figures::default(); all.len()];
+    let mut measurements = vec![Measurements::default(); all.len()];
     // Rotate the order of the routes, because the server is slowest when it creates new files.
     for first in 0..all.len() {
-        for at in (first..all.len()).chain(0..first) {
-            figures[at].add_turn(all[at].1, mib);
+        for index in (first..all.len()).chain(0..first) {
+            measurements[index].measure_round(all[index].1, mib);
         }
     }
-    for ((route, _), mut figures) in all.into_iter().zip(figures) {
-        let [into, out] = [&mut figures.into, &mut figures.out].map(|times| {
-            times.sort_unstable();
-            f64::from(mib) / times[times.len() / 2].as_secs_f64()
-        });
-        let grew = figures.grew / 1024;
-        println!("{route:<9}{into:>10.0}{out:>11.0}{grew:>17} MiB");
+    for ((route, _), mut measurements) in all.into_iter().zip(measurements) {
+        let [in_rate, out_rate] =
+            [&mut measurements.copy_in, &mut measurements.copy_out].map(|times| {
+                times.sort_unstable();
+                f64::from(mib) / times[times.len() / 2].as_secs_f64()
+            });
+        let memory_growth = measurements.memory_growth / 1024;
+        println!("{route:<9}{in_rate:>10.0}{out_rate:>11.0}{memory_growth:>17} MiB");
     }
 }
 
 #[derive(Clone, Default)]
-struct Figures {
-    into: Vec<Duration>,
-    out: Vec<Duration>,
+struct Measurements {
+    copy_in: Vec<Duration>,
+    copy_out: Vec<Duration>,
     /// Growth of peak resident memory, in KiB.
-    grew: usize,
+    memory_growth: usize,
 }
 
-impl Figures {
-    fn add_turn(&mut self, address: SocketAddr, mib: u32) {
+impl Measurements {
+    fn measure_round(&mut self, address: SocketAddr, mib: u32) {
         let (runtime, mut connection) = database::connect(&database::url(address));
         runtime.block_on(async {
             run(&mut connection, "CREATE UNLOGGED TABLE loaded (line text)").await;
-            let before = resident();
-            let begun = Instant::now();
+            let before = peak_rss_kib();
+            let start = Instant::now();
             copy_in(&mut connection, mib).await;
-            let half = Instant::now();
+            let midpoint = Instant::now();
             copy_out(&mut connection, mib).await;
-            self.into.push(half - begun);
-            self.out.push(half.elapsed());
-            self.grew += resident().saturating_sub(before);
+            self.copy_in.push(midpoint - start);
+            self.copy_out.push(midpoint.elapsed());
+            self.memory_growth += peak_rss_kib().saturating_sub(before);
             run(&mut connection, "DROP TABLE loaded").await;
         });
     }
@@ -83,28 +84,28 @@ async fn run(connection: &mut PgConnection, statement: &'static str) {
 
 async fn copy_in(connection: &mut PgConnection, mib: u32) {
     let line = std::iter::repeat_n(b'x', 1023).chain([b'\n']);
-    let piece: Vec<u8> = (0..64).flat_map(|_| line.clone()).collect();
-    let copying = connection.copy_in_raw("COPY loaded FROM STDIN");
-    let mut copying = copying.await.unwrap();
+    let chunk: Vec<u8> = (0..64).flat_map(|_| line.clone()).collect();
+    let stream = connection.copy_in_raw("COPY loaded FROM STDIN");
+    let mut stream = stream.await.unwrap();
     for _ in 0..mib * 16 {
-        copying.send(piece.as_slice()).await.unwrap();
+        stream.send(chunk.as_slice()).await.unwrap();
     }
-    assert_eq!(copying.finish().await.unwrap(), u64::from(mib) * 1024);
+    assert_eq!(stream.finish().await.unwrap(), u64::from(mib) * 1024);
 }
 
 async fn copy_out(connection: &mut PgConnection, mib: u32) {
-    let copying = connection.copy_out_raw("COPY loaded TO STDOUT");
-    let (mut rows, mut bytes) = (copying.await.unwrap(), 0);
-    while let Some(piece) = rows.try_next().await.unwrap() {
-        bytes += piece.len() as u64;
+    let stream = connection.copy_out_raw("COPY loaded TO STDOUT");
+    let (mut rows, mut bytes) = (stream.await.unwrap(), 0);
+    while let Some(chunk) = rows.try_next().await.unwrap() {
+        bytes += chunk.len() as u64;
     }
     assert_eq!(bytes, u64::from(mib) * 1024 * 1024);
 }
 
 /// Returns the peak resident memory of this process, in KiB.
-fn resident() -> usize {
+fn peak_rss_kib() -> usize {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let words = line.and_then(|line| line.split_whitespace().next());
-    words.and_then(|count| count.parse().ok()).unwrap_or(0)
+    let value = line.and_then(|line| line.split_whitespace().next());
+    value.and_then(|count| count.parse().ok()).unwrap_or(0)
 }

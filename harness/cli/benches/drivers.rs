@@ -11,19 +11,24 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rehearsal_core::ids::{MessageName, RoleName};
-use rehearsal_engine::rehearsal::{Environment, EnvironmentOptions, Plan, Rehearsal, Title};
+use rehearsal_engine::rehearsal::{
+    Environment, EnvironmentOptions, Plan, Rehearsal, RehearsalInfo,
+};
 use rehearsal_gherkin::new_run_id;
 use rehearsal_manifest::Manifest;
-use rehearsal_process::{DriverKind, Reexecute, Variables};
+use rehearsal_process::{DriverKind, Variables, WatchdogCommand};
 
 const ROUNDS: usize = 10;
-const FIGURES: [(&str, Duration); 3] = [
+const BUDGETS: [(&str, Duration); 3] = [
     (
         "create database, start three processes",
         Duration::from_millis(300),
     ),
     ("rehearse five messages", Duration::from_secs(4)),
-    ("kill, restart, wait until ready", Duration::from_millis(200)),
+    (
+        "kill, restart, wait until ready",
+        Duration::from_millis(200),
+    ),
 ];
 
 fn main() {
@@ -40,7 +45,7 @@ fn main() {
     let containers = match containers {
         Ok(containers) => containers,
         Err(reason) => {
-            for ((name, _), host) in FIGURES.into_iter().zip(&hosts) {
+            for ((name, _), host) in BUDGETS.into_iter().zip(&hosts) {
                 println!(
                     "{name:<40} processes {:>8.1?} ({:>8.1?})",
                     median(host),
@@ -51,16 +56,16 @@ fn main() {
             return;
         }
     };
-    for (number, (name, limit)) in FIGURES.into_iter().enumerate() {
-        let (host, container) = (&hosts[number], &containers[number]);
+    for (index, (name, limit)) in BUDGETS.into_iter().enumerate() {
+        let (host, container) = (&hosts[index], &containers[index]);
         let ratio = median(container).as_secs_f64() / median(host).as_secs_f64();
-        let within = if median(container) < limit {
+        let status = if median(container) < limit {
             "within"
         } else {
             "OVER"
         };
         println!(
-            "{name:<40} processes {:>8.1?} ({:>8.1?})  containers {:>8.1?} ({:>8.1?})  {ratio:.1}x, {within} {limit:?}",
+            "{name:<40} processes {:>8.1?} ({:>8.1?})  containers {:>8.1?} ({:>8.1?})  {ratio:.1}x, {status} {limit:?}",
             median(host),
             host[host.len() - 1],
             median(container),
@@ -76,7 +81,7 @@ fn median(sorted: &[Duration]) -> Duration {
 async fn measure(root: &Path, driver: DriverKind) -> Result<[Vec<Duration>; 3], String> {
     let manifest = Arc::new(Manifest::load(&root.join("rehearsal.yaml")).unwrap());
     let directory = tempfile::tempdir().unwrap();
-    let ambient: Variables = std::env::vars_os().collect();
+    let variables: Variables = std::env::vars_os().collect();
     let program = PathBuf::from(env!("CARGO_BIN_EXE_rehearse"));
     let options = EnvironmentOptions {
         built: false,
@@ -84,8 +89,8 @@ async fn measure(root: &Path, driver: DriverKind) -> Result<[Vec<Duration>; 3], 
         run: new_run_id(),
         directory: directory.path().to_owned(),
         state_root: directory.path().join("state"),
-        ambient,
-        watchdog: Reexecute {
+        env: variables,
+        watchdog: WatchdogCommand {
             program: program.clone(),
             arguments: vec!["__watchdog".into()],
         },
@@ -93,22 +98,22 @@ async fn measure(root: &Path, driver: DriverKind) -> Result<[Vec<Duration>; 3], 
     };
     let opened = Environment::open(manifest, options, Arc::new(|_: &str| {})).await;
     let environment = Arc::new(opened.map_err(|error| error.to_string())?);
-    let mut figures: [Vec<Duration>; 3] = Default::default();
+    let mut samples: [Vec<Duration>; 3] = Default::default();
     // Round 0 warms the caches and is not measured.
     for round in 0..=ROUNDS {
         let times = rehearse(&environment, &directory.path().join(round.to_string())).await;
         if round > 0 {
-            for (figure, time) in figures.iter_mut().zip(times) {
-                figure.push(time);
+            for (series, time) in samples.iter_mut().zip(times) {
+                series.push(time);
             }
         }
     }
-    let left = environment.close().await;
-    assert!(left.is_empty(), "leaked resources: {left:?}");
-    for figure in &mut figures {
-        figure.sort();
+    let leaked = environment.close().await;
+    assert!(leaked.is_empty(), "leaked resources: {leaked:?}");
+    for series in &mut samples {
+        series.sort();
     }
-    Ok(figures)
+    Ok(samples)
 }
 
 async fn rehearse(environment: &Arc<Environment>, directory: &Path) -> [Duration; 3] {
@@ -117,29 +122,33 @@ async fn rehearse(environment: &Arc<Environment>, directory: &Path) -> [Duration
     for message in &messages {
         plan.declare(message, "harmless");
     }
-    let title = Title {
+    let title = RehearsalInfo {
         run: "bench".to_owned(),
         scenario: "five messages".to_owned(),
-        place: "benches/drivers.rs".to_owned(),
+        location: "benches/drivers.rs".to_owned(),
         seed: 1,
         real_time: false,
     };
-    let begun = Instant::now();
+    let start = Instant::now();
     let started = Rehearsal::start(environment, &plan, &title, directory.to_owned()).await;
     let mut rehearsal = started.unwrap();
-    let ready = begun.elapsed();
+    let ready = start.elapsed();
     for message in &messages {
         rehearsal.submit(message).await.unwrap();
     }
     let snapshot = rehearsal.snapshot().await.unwrap().unwrap();
-    let judged = begun.elapsed();
+    let until_snapshot = start.elapsed();
     assert_eq!(snapshot.total("completed", None), 5);
     let api = RoleName::new("api");
-    let killing = Instant::now();
+    let kill_start = Instant::now();
     rehearsal.kill(&api).await.unwrap();
     rehearsal.start_role(&api).await.unwrap();
-    let answering = killing.elapsed();
-    let ending = Instant::now();
+    let restart_time = kill_start.elapsed();
+    let teardown_start = Instant::now();
     rehearsal.end().await;
-    [ready, judged + ending.elapsed(), answering]
+    [
+        ready,
+        until_snapshot + teardown_start.elapsed(),
+        restart_time,
+    ]
 }

@@ -21,12 +21,12 @@ fn method(class: u8, method: u8, fields: &[u8]) -> Vec<u8> {
 
 fn main() {
     // `channel.open` and `confirm.select`.
-    let opening = [
+    let handshake = [
         b"AMQP\0\0\x09\x01".to_vec(),
         method(20, 10, &[0]),
         method(85, 10, &[0]),
     ];
-    let opened = [method(20, 11, &[0; 4]), method(85, 11, &[])];
+    let handshake_reply = [method(20, 11, &[0; 4]), method(85, 11, &[])];
     let publish = [
         method(60, 40, b"\0\0\0\x04jobs\0"),
         frame(
@@ -39,14 +39,14 @@ fn main() {
         ),
         frame(3, &[BODY]),
     ];
-    let exchanges = scripted::Exchanges {
-        opening: opening.concat().leak(),
-        opened: opened.concat().leak(),
+    let script = scripted::Script {
+        handshake: handshake.concat().leak(),
+        handshake_reply: handshake_reply.concat().leak(),
         command: publish.concat().leak(),
-        answer: |number| frame(1, &[&[0, 60, 0, 80], &number.to_be_bytes(), &[0]]),
+        reply: |number| frame(1, &[&[0, 60, 0, 80], &number.to_be_bytes(), &[0]]),
     };
-    let routes = Routes::to(scripted::serve(exchanges), rehearsal_amqp::proxy::open);
+    let routes = Routes::to(scripted::serve(script), rehearsal_amqp::proxy::open);
     routes.compare("basic.publish", |address| {
-        scripted::connect(address, exchanges)
+        scripted::connect(address, script)
     });
 }

@@ -17,6 +17,6 @@ fn main() {
     };
     let routes = Routes::to(server.address, rehearsal_postgres::proxy::open);
     routes.compare("PostgreSQL SELECT", |address| {
-        database::selecting(&database::url(address))
+        database::select_client(&database::url(address))
     });
 }

@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const FOR: Duration = Duration::from_secs(4);
+const RUN_TIME: Duration = Duration::from_secs(4);
 
 fn main() {
     let server_runtime = tokio::runtime::Builder::new_multi_thread()
@@ -44,11 +44,12 @@ fn main() {
             .unwrap();
         let address = server.address();
         let loads = [(1, 0), (8, 0), (8, 5_000)];
-        for (number, (clients, backlog)) in loads.into_iter().enumerate() {
-            let queue = format!("q{number}");
-            let rate = std::thread::spawn(move || load(address, &queue, clients, backlog))
-                .join()
-                .unwrap();
+        for (index, (clients, backlog)) in loads.into_iter().enumerate() {
+            let queue = format!("q{index}");
+            let rate =
+                std::thread::spawn(move || measure_throughput(address, &queue, clients, backlog))
+                    .join()
+                    .unwrap();
             println!("{label:>15}  {clients} clients  backlog {backlog:>5}  {rate:>8.0}");
         }
         server_runtime.block_on(server.stop());
@@ -57,28 +58,30 @@ fn main() {
     let server = server.unwrap();
     let address = server.address();
     println!("with long polls");
-    let before = resident();
-    let crowded = std::thread::spawn(move || crowd(address)).join().unwrap();
-    for (label, micros) in crowded {
+    let before = rss_kb();
+    let send_times = std::thread::spawn(move || measure_with_long_polls(address))
+        .join()
+        .unwrap();
+    for (label, micros) in send_times {
         println!("{label:>40}  {micros:>8.1} us per send");
     }
     println!(
         "{:>40}  {:>8} kB",
         "memory retained after deleting queues",
-        resident().saturating_sub(before)
+        rss_kb().saturating_sub(before)
     );
     server_runtime.block_on(server.stop());
 }
 
 /// The total number of queues that get a long poll.
-const POLLED: usize = 10_000;
+const POLLED_QUEUES: usize = 10_000;
 /// The number of long polls that are open at once.
-const OPEN: usize = 500;
+const OPEN_POLLS: usize = 500;
 const SENDS: u32 = 2_000;
 
 /// Measures the cost of a send on an idle server, during and after long polls on other queues, and
 /// after those queues are deleted.
-fn crowd(address: SocketAddr) -> Vec<(String, f64)> {
+fn measure_with_long_polls(address: SocketAddr) -> Vec<(String, f64)> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -88,38 +91,44 @@ fn crowd(address: SocketAddr) -> Vec<(String, f64)> {
         client.call("CreateQueue", r#"{"QueueName":"own"}"#).await;
         let url = |name: &str| format!("http://{address}/000000000000/{name}");
         let send = format!(r#"{{"QueueUrl":"{}","MessageBody":"x"}}"#, url("own"));
-        let mut figures = vec![("no long polls".to_owned(), client.sends(&send).await)];
-        for round in 0..POLLED / OPEN {
+        let mut results = vec![("no long polls".to_owned(), client.time_sends(&send).await)];
+        for round in 0..POLLED_QUEUES / OPEN_POLLS {
             let mut polls = Vec::new();
-            for number in 0..OPEN {
-                let name = format!("p{}", round * OPEN + number);
+            for index in 0..OPEN_POLLS {
+                let name = format!("p{}", round * OPEN_POLLS + index);
                 let create = format!(r#"{{"QueueName":"{name}"}}"#);
                 client.call("CreateQueue", &create).await;
                 let body = format!(r#"{{"QueueUrl":"{}","WaitTimeSeconds":20}}"#, url(&name));
                 let mut poll = Client::connect(address).await;
-                poll.ask("ReceiveMessage", &body).await;
+                poll.send_request("ReceiveMessage", &body).await;
                 polls.push(poll);
             }
             if round == 0 {
-                let label = format!("{OPEN} long polls open");
-                figures.push((label, client.sends(&send).await));
+                let label = format!("{OPEN_POLLS} long polls open");
+                results.push((label, client.time_sends(&send).await));
             }
         }
-        figures.push((format!("after {POLLED} long polls"), client.sends(&send).await));
-        for number in 0..POLLED {
-            let delete = format!(r#"{{"QueueUrl":"{}"}}"#, url(&format!("p{number}")));
+        results.push((
+            format!("after {POLLED_QUEUES} long polls"),
+            client.time_sends(&send).await,
+        ));
+        for index in 0..POLLED_QUEUES {
+            let delete = format!(r#"{{"QueueUrl":"{}"}}"#, url(&format!("p{index}")));
             client.call("DeleteQueue", &delete).await;
         }
-        figures.push(("after deleting the polled queues".to_owned(), client.sends(&send).await));
+        results.push((
+            "after deleting the polled queues".to_owned(),
+            client.time_sends(&send).await,
+        ));
         client
             .call("PurgeQueue", &format!(r#"{{"QueueUrl":"{}"}}"#, url("own")))
             .await;
-        figures
+        results
     })
 }
 
 /// Returns the resident memory of this process, in kB.
-fn resident() -> u64 {
+fn rss_kb() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     line.unwrap()
@@ -129,7 +138,7 @@ fn resident() -> u64 {
         .unwrap()
 }
 
-fn load(address: SocketAddr, queue: &str, clients: usize, backlog: usize) -> f64 {
+fn measure_throughput(address: SocketAddr, queue: &str, clients: usize, backlog: usize) -> f64 {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -147,19 +156,19 @@ fn load(address: SocketAddr, queue: &str, clients: usize, backlog: usize) -> f64
                 first.call("SendMessage", &send).await;
             }
             let start = Instant::now();
-            let mut running = JoinSet::new();
+            let mut tasks = JoinSet::new();
             for _ in 0..clients {
                 let mut client = Client::connect(address).await;
                 let (url, send) = (url.clone(), send.clone());
-                running.spawn(async move {
+                tasks.spawn(async move {
                     let mut cycles = 0_u32;
-                    while start.elapsed() < FOR {
+                    while start.elapsed() < RUN_TIME {
                         cycles += u32::from(client.cycle(&url, &send).await);
                     }
                     cycles
                 });
             }
-            let cycles: u32 = running.join_all().await.into_iter().sum();
+            let cycles: u32 = tasks.join_all().await.into_iter().sum();
             f64::from(cycles) / start.elapsed().as_secs_f64()
         })
 }
@@ -195,7 +204,7 @@ impl Client {
     }
 
     /// Returns the mean duration of a send, in microseconds.
-    async fn sends(&mut self, send: &str) -> f64 {
+    async fn time_sends(&mut self, send: &str) -> f64 {
         let start = Instant::now();
         for _ in 0..SENDS {
             self.call("SendMessage", send).await;
@@ -204,11 +213,11 @@ impl Client {
     }
 
     async fn call(&mut self, action: &str, body: &str) -> String {
-        self.ask(action, body).await;
-        self.answer().await
+        self.send_request(action, body).await;
+        self.read_response().await
     }
 
-    async fn ask(&mut self, action: &str, body: &str) {
+    async fn send_request(&mut self, action: &str, body: &str) {
         let request = format!(
             "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/x-amz-json-1.0\r\nX-Amz-Target: AmazonSQS.{action}\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
@@ -216,7 +225,7 @@ impl Client {
         self.stream.write_all(request.as_bytes()).await.unwrap();
     }
 
-    async fn answer(&mut self) -> String {
+    async fn read_response(&mut self) -> String {
         self.buffer.clear();
         loop {
             let read = self.stream.read_buf(&mut self.buffer).await.unwrap();

@@ -14,13 +14,13 @@
     reason = "a benchmark prints its results and may panic"
 )]
 
+mod baseline;
 #[path = "round_trip/http.rs"]
 #[expect(dead_code, reason = "shared with other benchmarks")]
 mod http;
 #[path = "round_trip/proxies.rs"]
 #[expect(dead_code, reason = "shared with other benchmarks")]
 mod proxies;
-mod unrehearsed;
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -36,18 +36,18 @@ fn main() {
     println!("messages parallel  route          time  harness cpu   peak rss   history  entries");
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let program = root.join("target/release/document-service");
-    let loads = numbers("MESSAGES", "100,1000,10000")
+    let loads = env_numbers("MESSAGES", "100,1000,10000")
         .into_iter()
         .flat_map(|count| {
-            let in_hand = numbers("CONCURRENCY", "1,10").into_iter();
-            in_hand.map(move |in_hand| Load { count, in_hand })
+            let concurrency = env_numbers("CONCURRENCY", "1,10").into_iter();
+            concurrency.map(move |concurrency| Load { count, concurrency })
         });
     for load in loads {
         // This runs first because it builds `program`.
         run(&root, load);
         for (route, proxied) in [("direct", false), ("toxiproxy", true)] {
-            match runtime.block_on(unrehearsed::took(&program, load, proxied)) {
-                Some(took) => println!("{load}  {route:<9} {:>7.1} s", took.as_secs_f64()),
+            match runtime.block_on(baseline::measure(&program, load, proxied)) {
+                Some(elapsed) => println!("{load}  {route:<9} {:>7.1} s", elapsed.as_secs_f64()),
                 None => println!("SKIPPED Toxiproxy: `toxiproxy-server` is not in PATH"),
             }
         }
@@ -58,30 +58,30 @@ fn main() {
 #[derive(Clone, Copy)]
 struct Load {
     count: usize,
-    in_hand: usize,
+    concurrency: usize,
 }
 
 impl fmt::Display for Load {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:>8} {:>8}", self.count, self.in_hand)
+        write!(f, "{:>8} {:>8}", self.count, self.concurrency)
     }
 }
 
-fn numbers(variable: &str, otherwise: &str) -> Vec<usize> {
-    let wanted = std::env::var(variable).unwrap_or_else(|_| otherwise.to_owned());
-    wanted.split(',').map(|it| it.parse().unwrap()).collect()
+fn env_numbers(variable: &str, default: &str) -> Vec<usize> {
+    let value = std::env::var(variable).unwrap_or_else(|_| default.to_owned());
+    value.split(',').map(|it| it.parse().unwrap()).collect()
 }
 
 fn run(root: &Path, load: Load) {
-    let Load { count, in_hand } = load;
+    let Load { count, concurrency } = load;
     let directory = tempfile::tempdir().unwrap();
     let (manifest, feature) = (
         directory.path().join("rehearsal.yaml"),
         directory.path().join("scale.feature"),
     );
-    fs::write(&manifest, released(root)).unwrap();
+    fs::write(&manifest, release_manifest(root)).unwrap();
     let scenario = format!(
-        "Feature: Scale\n\n  Scenario: messages\n    Given the messages M1 to M{count}\n    And the concurrency is {in_hand}\n    When all messages are submitted\n    Then the totals are\n      | completed | {count} |\n"
+        "Feature: Scale\n\n  Scenario: messages\n    Given the messages M1 to M{count}\n    And the concurrency is {concurrency}\n    When all messages are submitted\n    Then the totals are\n      | completed | {count} |\n"
     );
     fs::write(&feature, scenario).unwrap();
     let reports = directory.path().join("reports");
@@ -94,39 +94,39 @@ fn run(root: &Path, load: Load) {
         .stdout(Stdio::null())
         .spawn()
         .unwrap();
-    let (resident, cpu) = watch(&mut child);
+    let (peak_rss, cpu) = monitor(&mut child);
     assert!(
         child.wait().unwrap().success(),
         "the rehearsal of {count} messages did not pass"
     );
-    let history = history_in(&reports);
+    let history = find_history(&reports);
     let size = fs::metadata(&history).unwrap().len() / 1024;
     let entries = history::read(&history).unwrap();
     let counted = entries
         .iter()
         .rfind(|it| matches!(it.event, Event::Counted { .. }));
-    let took = Duration::from_micros(counted.unwrap().at_us);
+    let elapsed = Duration::from_micros(counted.unwrap().at_us);
     println!(
         "{load}  rehearsal {:>7.1} s {:>10.1} s {:>5} MiB {:>5} KiB {:>8}",
-        took.as_secs_f64(),
+        elapsed.as_secs_f64(),
         cpu.as_secs_f64(),
-        resident / 1024,
+        peak_rss / 1024,
         size,
         entries.len(),
     );
 }
 
 /// Returns the reference system's manifest, changed to use a release build and longer limits.
-fn released(root: &Path) -> String {
+fn release_manifest(root: &Path) -> String {
     let manifest = fs::read_to_string(root.join("rehearsal.yaml")).unwrap();
-    let shown = root.display();
+    let root_path = root.display();
     let build = format!(
-        "cargo build --release --quiet --manifest-path {shown}/Cargo.toml --bin document-service"
+        "cargo build --release --quiet --manifest-path {root_path}/Cargo.toml --bin document-service"
     );
     let manifest = manifest
         .replace("cargo build --quiet --bin document-service", &build)
-        .replace("target/debug", &format!("{shown}/target/release"))
-        .replace("features/content", &format!("{shown}/features/content"));
+        .replace("target/debug", &format!("{root_path}/target/release"))
+        .replace("features/content", &format!("{root_path}/features/content"));
     let lines = manifest.lines().map(|line| {
         if line.starts_with("limits:") {
             "limits: { step: 30m, scenario: 45m, idle: 10m, build: 30m }"
@@ -138,26 +138,26 @@ fn released(root: &Path) -> String {
 }
 
 /// Polls a process until it exits. Returns its peak resident memory in KiB and its CPU time.
-fn watch(child: &mut Child) -> (u64, Duration) {
-    let (mut resident, mut cpu) = (0, Duration::ZERO);
-    let begun = Instant::now();
+fn monitor(child: &mut Child) -> (u64, Duration) {
+    let (mut peak_rss, mut cpu) = (0, Duration::ZERO);
+    let start = Instant::now();
     while child.try_wait().unwrap().is_none() {
-        let of = |file: &str| fs::read_to_string(format!("/proc/{}/{file}", child.id()));
-        if let Ok(status) = of("status") {
+        let read_proc = |file: &str| fs::read_to_string(format!("/proc/{}/{file}", child.id()));
+        if let Ok(status) = read_proc("status") {
             let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
             let count = line.and_then(|line| line.split_whitespace().next()?.parse().ok());
-            resident = count.unwrap_or(resident);
+            peak_rss = count.unwrap_or(peak_rss);
         }
-        if let Ok(stat) = of("stat") {
+        if let Ok(stat) = read_proc("stat") {
             let fields: Vec<&str> = stat
                 .rsplit(')')
                 .next()
                 .unwrap_or("")
                 .split_whitespace()
                 .collect();
-            let ticks = |place: usize| {
+            let ticks = |index: usize| {
                 fields
-                    .get(place)
+                    .get(index)
                     .and_then(|ticks| ticks.parse::<u64>().ok())
             };
             if let (Some(user), Some(system)) = (ticks(11), ticks(12)) {
@@ -166,15 +166,15 @@ fn watch(child: &mut Child) -> (u64, Duration) {
             }
         }
         assert!(
-            begun.elapsed() < Duration::from_hours(1),
+            start.elapsed() < Duration::from_hours(1),
             "timed out after one hour"
         );
         std::thread::sleep(Duration::from_millis(100));
     }
-    (resident, cpu)
+    (peak_rss, cpu)
 }
 
-fn history_in(reports: &Path) -> PathBuf {
+fn find_history(reports: &Path) -> PathBuf {
     let mut runs = fs::read_dir(reports)
         .unwrap()
         .map(|entry| entry.unwrap().path());

@@ -17,33 +17,35 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use futures::future::BoxFuture;
-use rehearsal_core::boundary::{Extent, Side};
-use rehearsal_core::ids::{Author, CallId, ConnectionId, DependencyName};
+use rehearsal_core::call::{Extent, Side};
+use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName};
 use rehearsal_proxy::http;
-use rehearsal_proxy::tap::{After, Before, Call, Director, Gate, Reply, TapContext};
+use rehearsal_proxy::intercept::{
+    Call, Gate, Interceptor, ProxyContext, Reply, ReplyAction, RequestAction,
+};
 use rehearsal_proxy::tls::Tls;
 
-const PIECE: usize = 256 * 1024;
+const CHUNK_SIZE: usize = 256 * 1024;
 
-struct Nobody(AtomicU64);
+struct PassThrough(AtomicU64);
 
-impl Director for Nobody {
-    fn next_call(&self) -> CallId {
+impl Interceptor for PassThrough {
+    fn next_call_id(&self) -> CallId {
         CallId(self.0.fetch_add(1, Ordering::Relaxed))
     }
-    fn connected(&self, _: &Author, _: &DependencyName) -> ConnectionId {
+    fn on_connect(&self, _: &Caller, _: &DependencyName) -> ConnectionId {
         ConnectionId(1)
     }
-    fn disconnected(&self, _: ConnectionId, _: &str) {}
-    fn before(&self, _: Arc<Call>) -> BoxFuture<'static, Before> {
-        Box::pin(async { Before::Forward })
+    fn on_disconnect(&self, _: ConnectionId, _: &str) {}
+    fn before(&self, _: Arc<Call>) -> BoxFuture<'static, RequestAction> {
+        Box::pin(async { RequestAction::Forward })
     }
-    fn forwarded(&self, _: &Call, _: Extent) {}
-    fn after(&self, _: Arc<Call>, _: Arc<Reply>, _: bool) -> BoxFuture<'static, After> {
-        Box::pin(async { After::Deliver })
+    fn on_forwarded(&self, _: &Call, _: Extent) {}
+    fn after(&self, _: Arc<Call>, _: Arc<Reply>, _: bool) -> BoxFuture<'static, ReplyAction> {
+        Box::pin(async { ReplyAction::Deliver })
     }
-    fn abandoned(&self, _: &Call, _: Side) {}
-    fn reads_bodies(&self, _: &DependencyName) -> bool {
+    fn on_abandoned(&self, _: &Call, _: Side) {}
+    fn needs_request_bodies(&self, _: &DependencyName) -> bool {
         false
     }
 }
@@ -57,33 +59,33 @@ fn main() {
         .enable_all()
         .build()
         .unwrap();
-    let tap = runtime
-        .block_on(http::open(TapContext {
-            author: Author::Client,
+    let proxy = runtime
+        .block_on(http::open(ProxyContext {
+            caller: Caller::Client,
             dependency: "service".into(),
             upstream: server,
-            near_side: std::net::Ipv4Addr::LOCALHOST.into(),
-            director: Arc::new(Nobody(AtomicU64::new(0))),
+            listen_ip: std::net::Ipv4Addr::LOCALHOST.into(),
+            interceptor: Arc::new(PassThrough(AtomicU64::new(0))),
             gate: Arc::new(Gate::new()),
             tls: Tls::default(),
         }))
         .unwrap();
-    for (way, run) in [("up", up as fn(SocketAddr, u64)), ("down", down)] {
+    for (direction, run) in [("up", upload as fn(SocketAddr, u64)), ("down", download)] {
         let rate = |address: SocketAddr| {
-            let begun = Instant::now();
+            let start = Instant::now();
             run(address, bytes);
             #[expect(clippy::cast_precision_loss, reason = "the rate is only displayed")]
             let mib = (bytes / 1024 / 1024) as f64;
-            mib / begun.elapsed().as_secs_f64()
+            mib / start.elapsed().as_secs_f64()
         };
-        let (direct, tapped) = (rate(server), rate(tap.address()));
+        let (direct, proxied) = (rate(server), rate(proxy.address()));
         println!(
-            "{gib} GiB {way:<5} {direct:>7.0} MiB/s direct {tapped:>7.0} MiB/s proxied; peak \
+            "{gib} GiB {direction:<5} {direct:>7.0} MiB/s direct {proxied:>7.0} MiB/s proxied; peak \
              RSS {} MiB",
-            resident() / 1024
+            peak_rss_kib() / 1024
         );
     }
-    runtime.block_on(tap.close());
+    runtime.block_on(proxy.close());
 }
 
 /// Starts a server that discards the body of a `POST` and responds to `GET /N` with N bytes.
@@ -93,41 +95,41 @@ fn serve() -> SocketAddr {
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let stream = stream.unwrap();
-            std::thread::spawn(move || answer(stream));
+            std::thread::spawn(move || handle_connection(stream));
         }
     });
     address
 }
 
-fn answer(mut stream: TcpStream) {
+fn handle_connection(mut stream: TcpStream) {
     let head = head(&mut stream);
-    let length = number(&head, "content-length: ");
+    let length = parse_number(&head, "content-length: ");
     if head.starts_with("POST") {
-        take(&mut stream, length);
+        discard_bytes(&mut stream, length);
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n");
         return;
     }
-    let bytes = number(&head, "get /");
+    let bytes = parse_number(&head, "get /");
     let _ = write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {bytes}\r\n\r\n");
-    give(&mut stream, bytes);
+    write_bytes(&mut stream, bytes);
 }
 
-fn up(address: SocketAddr, bytes: u64) {
+fn upload(address: SocketAddr, bytes: u64) {
     let mut stream = TcpStream::connect(address).unwrap();
     write!(
         stream,
         "POST / HTTP/1.1\r\nhost: h\r\ncontent-length: {bytes}\r\n\r\n"
     )
     .unwrap();
-    give(&mut stream, bytes);
+    write_bytes(&mut stream, bytes);
     assert!(head(&mut stream).starts_with("HTTP/1.1 200"));
 }
 
-fn down(address: SocketAddr, bytes: u64) {
+fn download(address: SocketAddr, bytes: u64) {
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "GET /{bytes} HTTP/1.1\r\nhost: h\r\n\r\n").unwrap();
     assert!(head(&mut stream).starts_with("HTTP/1.1 200"));
-    take(&mut stream, bytes);
+    discard_bytes(&mut stream, bytes);
 }
 
 fn head(stream: &mut TcpStream) -> String {
@@ -141,7 +143,7 @@ fn head(stream: &mut TcpStream) -> String {
 }
 
 /// Parses the number that follows `after` in an HTTP head. Returns 0 if there is none.
-fn number(head: &str, after: &str) -> u64 {
+fn parse_number(head: &str, after: &str) -> u64 {
     let head = head.to_ascii_lowercase();
     let from = head.find(after).map_or(head.len(), |at| at + after.len());
     let digits: String = head[from..]
@@ -151,28 +153,28 @@ fn number(head: &str, after: &str) -> u64 {
     digits.parse().unwrap_or(0)
 }
 
-fn give(stream: &mut TcpStream, bytes: u64) {
-    let piece = vec![7; PIECE];
-    for _ in 0..bytes / PIECE as u64 {
-        stream.write_all(&piece).unwrap();
+fn write_bytes(stream: &mut TcpStream, bytes: u64) {
+    let chunk = vec![7; CHUNK_SIZE];
+    for _ in 0..bytes / CHUNK_SIZE as u64 {
+        stream.write_all(&chunk).unwrap();
     }
 }
 
-fn take(stream: &mut TcpStream, bytes: u64) {
-    let mut piece = vec![0; PIECE];
-    let mut taken = 0;
-    while taken < bytes {
-        taken += match stream.read(&mut piece).unwrap() {
-            0 => panic!("the stream ended after {taken} of {bytes} bytes"),
+fn discard_bytes(stream: &mut TcpStream, bytes: u64) {
+    let mut chunk = vec![0; CHUNK_SIZE];
+    let mut received = 0;
+    while received < bytes {
+        received += match stream.read(&mut chunk).unwrap() {
+            0 => panic!("the stream ended after {received} of {bytes} bytes"),
             count => count as u64,
         };
     }
 }
 
 /// Returns the peak resident memory of this process, in KiB.
-fn resident() -> u64 {
+fn peak_rss_kib() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let words = line.and_then(|line| line.split_whitespace().next());
-    words.and_then(|count| count.parse().ok()).unwrap_or(0)
+    let value = line.and_then(|line| line.split_whitespace().next());
+    value.and_then(|count| count.parse().ok()).unwrap_or(0)
 }

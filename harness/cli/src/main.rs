@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::process::ExitCode;
 
-use rehearsal_cli::cli::{Rehearsals, Surroundings};
+use rehearsal_cli::cli::{Console, DefaultApplication};
 use rehearsal_gherkin::Exit;
 
 /// Proxying and checking allocate heavily, and mimalloc returns a deleted queue's memory to the OS.
@@ -15,23 +15,23 @@ fn main() -> ExitCode {
         let _ = writeln!(std::io::stderr(), "error: {error}");
         return Exit::Invalid.into();
     }
-    let rehearsals = match Rehearsals::of_process() {
-        Ok(rehearsals) => rehearsals,
+    let application = match DefaultApplication::from_current_exe() {
+        Ok(application) => application,
         Err(error) => {
             let _ = writeln!(
                 std::io::stderr(),
                 "cannot find the path of the `rehearse` executable: {error}"
             );
-            return Exit::Broken.into();
+            return Exit::HarnessError.into();
         }
     };
-    match Surroundings::of_process() {
-        Ok(mut surroundings) => rehearsals
-            .main(std::env::args_os().collect(), &mut surroundings)
+    match Console::from_process() {
+        Ok(mut console) => application
+            .main(std::env::args_os().collect(), &mut console)
             .into(),
         Err(error) => {
             let _ = writeln!(std::io::stderr(), "cannot install signal handlers: {error}");
-            Exit::Broken.into()
+            Exit::HarnessError.into()
         }
     }
 }

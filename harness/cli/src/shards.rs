@@ -18,7 +18,7 @@ const FILE: &str = "shard.json";
 pub enum Command {
     Run,
     Explore,
-    Prove,
+    Mutate,
 }
 
 /// The contents of `shard.json`.
@@ -39,7 +39,7 @@ pub enum MergeError {
     Unreadable(#[from] FileError),
     #[error("{} and {} are not shards of the same run: they differ in {difference}", .first.display(), .second.display())]
     #[diagnostic(help("run all shards on the same commit with the same options"))]
-    Foreign {
+    Mismatch {
         first: PathBuf,
         second: PathBuf,
         difference: &'static str,
@@ -114,7 +114,7 @@ impl Shards {
         for run in runs {
             let file: ShardFile = read_json(&run.join(FILE))?;
             if let Some(difference) = first.difference(&file) {
-                return Err(MergeError::Foreign {
+                return Err(MergeError::Mismatch {
                     first: runs[0].clone(),
                     second: run.clone(),
                     difference,
@@ -171,18 +171,18 @@ mod tests {
     }
 
     #[test]
-    fn missing_duplicate_and_foreign_shards_are_rejected() {
+    fn rejects_missing_duplicate_and_mismatched_shards() {
         with_first_of_two(&shard(Command::Run, "shop", "2/2", "w")).unwrap();
-        let twice = with_first_of_two(&shard(Command::Run, "shop", "1/2", "w"));
-        assert!(matches!(twice, Err(MergeError::Duplicate { .. })));
-        for foreign in [
-            shard(Command::Prove, "shop", "2/2", "w"),
+        let duplicate = with_first_of_two(&shard(Command::Run, "shop", "1/2", "w"));
+        assert!(matches!(duplicate, Err(MergeError::Duplicate { .. })));
+        for mismatched in [
+            shard(Command::Mutate, "shop", "2/2", "w"),
             shard(Command::Run, "desk", "2/2", "w"),
             shard(Command::Run, "shop", "2/3", "w"),
             shard(Command::Run, "shop", "2/2", "other"),
         ] {
-            let result = with_first_of_two(&foreign);
-            assert!(matches!(result, Err(MergeError::Foreign { .. })));
+            let result = with_first_of_two(&mismatched);
+            assert!(matches!(result, Err(MergeError::Mismatch { .. })));
         }
     }
 }

@@ -8,7 +8,7 @@ pub const DRIVERS: &[&str] = &[PROCESSES, CONTAINERS];
 
 /// The container settings of a process. The `processes` driver ignores them.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Room {
+pub struct ContainerSettings {
     /// The image to run. If it is `None`, the program is placed in a minimal image that has only
     /// the host's libraries.
     pub image: Option<String>,

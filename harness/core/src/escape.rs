@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn terminal_controls_and_workflow_commands_are_inert() {
+    fn escapes_controls_and_workflow_commands() {
         for (text, expected) in [
             ("\x1b[2J\u{9b}\u{202e}", r"\u{1b}[2J\u{9b}\u{202e}"),
             ("a\r\n\tb\rc", "a\n\tb\\u{d}c"),
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn text_cannot_leave_its_markdown_element() {
+    fn text_cannot_break_out_of_markdown() {
         assert_eq!(markdown_block("a ```` b"), "`````text\na ```` b\n`````");
         assert_eq!(
             markdown_line("a|b <i> *c*\nsecond"),

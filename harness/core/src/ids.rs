@@ -140,10 +140,10 @@ impl Serialize for Incarnation {
 /// A string is not a valid incarnation.
 #[derive(Debug, thiserror::Error)]
 #[error("invalid incarnation `{0}`: expected a name such as `worker-1#2`")]
-pub struct NotAnIncarnation(String);
+pub struct ParseIncarnationError(String);
 
 impl TryFrom<String> for Incarnation {
-    type Error = NotAnIncarnation;
+    type Error = ParseIncarnationError;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
         let parsed = text.rsplit_once('#').and_then(|(process, start)| {
@@ -154,21 +154,21 @@ impl TryFrom<String> for Incarnation {
                 start: start.parse().ok()?,
             })
         });
-        parsed.ok_or(NotAnIncarnation(text))
+        parsed.ok_or(ParseIncarnationError(text))
     }
 }
 
 /// The origin of a call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Author {
+pub enum Caller {
     /// A process of the system under test.
     Process(Incarnation),
     /// The harness, acting as the system's client.
     Client,
 }
 
-impl Author {
+impl Caller {
     /// Returns the incarnation, or `None` for the client.
     pub fn incarnation(&self) -> Option<&Incarnation> {
         match self {
@@ -178,7 +178,7 @@ impl Author {
     }
 }
 
-impl fmt::Display for Author {
+impl fmt::Display for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Process(incarnation) => incarnation.fmt(f),
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_incarnation_reads_back_what_it_prints() {
+    fn incarnation_round_trips() {
         let incarnation = Incarnation {
             role: "dead-letter-reader".into(),
             instance: 2,

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_writable_ancestor_must_be_sticky_even_behind_a_link() {
+    fn writable_ancestor_must_be_sticky() {
         let root = tempfile::tempdir().unwrap();
         let sticky = with_mode(root.path().join("sticky"), 0o1777);
         PrivateDir::create(&sticky.join("state")).unwrap();

@@ -219,7 +219,8 @@ impl Redactor {
     pub fn keyed_hash(&self, content: &[u8]) -> String {
         let key = self.key.get_or_init(|| {
             let random = ring::rand::SystemRandom::new();
-            hmac::Key::generate(hmac::HMAC_SHA256, &random).expect("the system's random number generator is available")
+            hmac::Key::generate(hmac::HMAC_SHA256, &random)
+                .expect("the system's random number generator is available")
         });
         hex(hmac::sign(key, content).as_ref())
     }
@@ -435,12 +436,12 @@ impl State {
         // The patterns that share the longest prefix with `rest` are its neighbors in the map.
         for (pattern, rule) in after.into_iter().chain(self.at_or_before(rest)) {
             let shared = common_prefix(pattern, rest);
-            let is_cut = rest[shared..].starts_with(ELLIPSIS)
+            let is_truncated = rest[shared..].starts_with(ELLIPSIS)
                 || rest[shared..].starts_with(DOTS)
                 || (end == End::Truncated && shared == rest.len());
             let is_value = matches!(rule, Rule::Secret(_) | Rule::Digest(_)) && applies(rule);
             if is_value && (MIN_BARE_LEN..pattern.len()).contains(&shared) {
-                if is_cut {
+                if is_truncated {
                     return Match::Replace(0, shared, MASK);
                 }
                 if end == End::Open && DOTS.starts_with(&rest[shared..]) {
@@ -659,7 +660,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_password_is_masked_in_every_encoding() {
+    fn masks_url_password_in_every_encoding() {
         let redactor = Redactor::default();
         redactor.add_url_passwords("redis://:p%40ss%22w0rd@host/0");
         for form in ["p%40ss%22w0rd", "p@ss\"w0rd", r#"p@ss\"w0rd"#, "p@ss\"w"] {
@@ -671,7 +672,7 @@ mod tests {
     }
 
     #[test]
-    fn a_common_password_is_masked_only_as_a_password() {
+    fn masks_common_password_only_in_context() {
         assert_eq!(
             with_password("postgres").text("postgres://postgres:postgres@h PGPASSWORD=postgres"),
             "postgres://postgres:***@h PGPASSWORD=***"
@@ -689,7 +690,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_is_masked_wherever_it_is_split() {
+    fn masks_stream_at_any_chunk_size() {
         let redactor = with_password("s3cret\nvalue");
         redactor.add_name(Source::Member, "pin");
         let text = "a s3cret\nvalue b://u:pw@h {\"pin\": 12} (s3cret\nv...) s3c.";

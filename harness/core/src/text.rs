@@ -11,15 +11,18 @@ use std::path::Path;
 pub fn read(path: &Path) -> io::Result<String> {
     let bytes = std::fs::read(path)?;
     String::from_utf8(bytes).map_err(|error| {
-        let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let wide = [&[0xff, 0xfe][..], &[0xfe, 0xff]];
-        let what = if wide.iter().any(|mark| error.as_bytes().starts_with(mark)) {
+        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        let utf16_boms = [&[0xff, 0xfe][..], &[0xfe, 0xff]];
+        let reason = if utf16_boms
+            .iter()
+            .any(|mark| error.as_bytes().starts_with(mark))
+        {
             "the file is UTF-16; convert it to UTF-8".to_owned()
         } else {
-            let line = good.split(|byte| *byte == b'\n').count();
+            let line = valid.split(|byte| *byte == b'\n').count();
             format!("line {line} is not valid UTF-8")
         };
-        io::Error::new(io::ErrorKind::InvalidData, what)
+        io::Error::new(io::ErrorKind::InvalidData, reason)
     })
 }
 
@@ -30,7 +33,7 @@ pub fn plural<N: Copy + Display + PartialEq + From<u8>>(count: N, noun: &str) ->
 }
 
 pub fn hex(bytes: &[u8]) -> String {
-    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
+    let digit = |nibble: u8| char::from(b"0123456789abcdef"[usize::from(nibble)]);
     let mut hex = String::with_capacity(bytes.len() * 2);
     for byte in bytes {
         hex.extend([digit(byte >> 4), digit(byte & 0xf)]);
@@ -43,18 +46,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_utf8_is_told_with_its_line() {
+    fn reports_line_of_invalid_utf8() {
         let directory = tempfile::tempdir().unwrap();
-        let told = |bytes: &[u8]| {
+        let read_bytes = |bytes: &[u8]| {
             let path = directory.path().join("it");
             std::fs::write(&path, bytes).unwrap();
             read(&path).map_err(|error| error.to_string())
         };
-        assert_eq!(told("a\nü\n".as_bytes()), Ok("a\nü\n".to_owned()));
-        let second = told(b"a\n\xfcber\n").unwrap_err();
+        assert_eq!(read_bytes("a\nü\n".as_bytes()), Ok("a\nü\n".to_owned()));
+        let second = read_bytes(b"a\n\xfcber\n").unwrap_err();
         assert_eq!(second, "line 2 is not valid UTF-8");
         assert_eq!(
-            told(b"\xff\xfea\0").unwrap_err(),
+            read_bytes(b"\xff\xfea\0").unwrap_err(),
             "the file is UTF-16; convert it to UTF-8"
         );
     }

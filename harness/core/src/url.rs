@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_takes_whole_segments_only() {
+    fn matches_whole_segments_only() {
         let captures = match_path("/files/{message}/*", "/files/M3/raw").unwrap();
         assert_eq!(captures.get("message"), Some("M3"));
         assert_eq!(captures.get("job"), None);
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_captured_segment_is_decoded() {
+    fn decodes_captured_segments() {
         let captures = match_path("/files/{message}", "/files/M%203%2f%zz%C3%A4%").unwrap();
         assert_eq!(captures.get("message"), Some("M 3/%zzä%"));
         assert!(match_path("/a b", "/a%20b").is_some());

@@ -9,15 +9,15 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 
-use rehearsal_core::ids::{Author, DependencyName};
+use rehearsal_core::ids::{Caller, DependencyName};
 use rehearsal_manifest::Verification;
 use rehearsal_manifest::protocol::Protocol;
 use rehearsal_manifest::{Dependency, Manifest, Provide};
 use rehearsal_process::{Registry, Variables};
 use rehearsal_proxy::dependency::ProvideError;
 use rehearsal_proxy::dependency::Relays;
-use rehearsal_proxy::dependency::external::address_of;
-use rehearsal_proxy::tap::{Tap, TapContext, Unwatched};
+use rehearsal_proxy::dependency::external::resolve_address;
+use rehearsal_proxy::intercept::{Passthrough, Proxy, ProxyContext};
 use rehearsal_proxy::tls::{Authority, Remote, Tls};
 
 use crate::protocols::runtime;
@@ -27,15 +27,15 @@ pub(crate) struct Encryption {
     authority: OnceLock<Arc<Authority>>,
     /// The dependencies whose proxies offer TLS to the system under test.
     offered: BTreeSet<DependencyName>,
-    secured: BTreeMap<DependencyName, Secured>,
+    tls_dependencies: BTreeMap<DependencyName, TlsDependency>,
 }
 
 /// A dependency that requires TLS.
-struct Secured {
+struct TlsDependency {
     remote: Arc<Remote>,
-    relay: Tap,
+    relay: Proxy,
     /// The relay to the management API of the dependency.
-    management: Option<Tap>,
+    management: Option<Proxy>,
 }
 
 impl Encryption {
@@ -49,31 +49,38 @@ impl Encryption {
             if dependency.tls.offered {
                 encryption.offered.insert(name.clone());
             }
-            if let Some(secured) = Secured::open(name, dependency, registry).await? {
-                encryption.secured.insert(name.clone(), secured);
+            if let Some(tls) = TlsDependency::open(name, dependency, registry).await? {
+                encryption.tls_dependencies.insert(name.clone(), tls);
             }
         }
         Ok(encryption)
     }
 
     /// Creates the run's certificate authority if any proxy offers TLS.
-    pub(crate) fn certify(&self, near_side: IpAddr, registry: &Registry) -> io::Result<()> {
+    pub(crate) fn create_authority(
+        &self,
+        listen_ip: IpAddr,
+        registry: &Registry,
+    ) -> io::Result<()> {
         if !self.offered.is_empty() {
-            let authority = Authority::new(near_side, &registry.create_certificates()?)?;
+            let authority = Authority::new(listen_ip, &registry.create_certificates()?)?;
             self.authority.get_or_init(|| Arc::new(authority));
         }
         Ok(())
     }
 
     /// Returns the TLS configuration for the proxies of a dependency.
-    pub(crate) fn of(&self, name: &DependencyName) -> Tls {
+    pub(crate) fn config_for(&self, name: &DependencyName) -> Tls {
         Tls {
             authority: self
                 .authority
                 .get()
                 .cloned()
                 .filter(|_| self.offered.contains(name)),
-            remote: self.secured.get(name).map(|it| Arc::clone(&it.remote)),
+            remote: self
+                .tls_dependencies
+                .get(name)
+                .map(|it| Arc::clone(&it.remote)),
         }
     }
 
@@ -83,20 +90,20 @@ impl Encryption {
         name: &DependencyName,
         url: &str,
     ) -> Result<SocketAddr, ProvideError> {
-        match self.secured.get(name) {
-            Some(secured) => Ok(secured.relay.address()),
-            None => address_of(name, url),
+        match self.tls_dependencies.get(name) {
+            Some(tls) => Ok(tls.relay.address()),
+            None => resolve_address(name, url),
         }
     }
 
     /// Returns the addresses of all relays.
     pub(crate) fn relays(&self) -> Relays {
         let mut relays = Relays::default();
-        for (name, secured) in &self.secured {
+        for (name, tls) in &self.tls_dependencies {
             relays
                 .servers
-                .insert(secured.relay.address(), secured.remote.address);
-            if let Some(management) = &secured.management {
+                .insert(tls.relay.address(), tls.remote.address);
+            if let Some(management) = &tls.management {
                 relays.management.insert(name.clone(), management.address());
             }
         }
@@ -104,16 +111,20 @@ impl Encryption {
     }
 
     /// Opens a TLS relay for the `prepare` commands if the database's proxies offer TLS.
-    pub(crate) async fn for_prepare(
+    pub(crate) async fn open_prepare_relay(
         &self,
         name: &DependencyName,
         protocol: &'static dyn Protocol,
         database: SocketAddr,
-    ) -> io::Result<Option<Tap>> {
+    ) -> io::Result<Option<Proxy>> {
         if !self.offered.contains(name) {
             return Ok(None);
         }
-        let context = unwatched(name, self.relays().behind(database), self.of(name));
+        let context = relay_context(
+            name,
+            self.relays().server_address(database),
+            self.config_for(name),
+        );
         runtime(protocol).open(context).await.map(Some)
     }
 
@@ -123,7 +134,7 @@ impl Encryption {
         name: &DependencyName,
         mut values: Vec<(String, String)>,
     ) -> Vec<(String, String)> {
-        let Some(authority) = self.of(name).authority else {
+        let Some(authority) = self.config_for(name).authority else {
             return values;
         };
         for (placeholder, value) in &mut values {
@@ -150,7 +161,7 @@ impl Encryption {
     }
 }
 
-impl Secured {
+impl TlsDependency {
     async fn open(
         name: &DependencyName,
         dependency: &Dependency,
@@ -168,10 +179,10 @@ impl Secured {
                 dependency: name.clone(),
                 variable,
             })?;
-        let address = address_of(name, url)?;
-        let (remote, context) = probed(name, url, address, verification).await?;
+        let address = resolve_address(name, url)?;
+        let (remote, context) = verify_remote(name, url, address, verification).await?;
         let relay = runtime.open_relay(context, dependency, registry).await;
-        let relay = relay.map_err(ProvideError::Encryption)?;
+        let relay = relay.map_err(ProvideError::TlsSetup)?;
         let mut management = None;
         if let Some(port) = runtime.tls_management_port(&*dependency.config) {
             let address = SocketAddr::new(address.ip(), port);
@@ -191,19 +202,19 @@ async fn https_relay(
     url: &str,
     address: SocketAddr,
     verification: &Verification,
-) -> Result<Tap, ProvideError> {
-    let (_, context) = probed(name, url, address, verification).await?;
+) -> Result<Proxy, ProvideError> {
+    let (_, context) = verify_remote(name, url, address, verification).await?;
     let relay = rehearsal_proxy::http::open(context).await;
-    relay.map_err(ProvideError::Encryption)
+    relay.map_err(ProvideError::TlsSetup)
 }
 
 /// Verifies a remote server with one handshake, and returns it with the context for a relay.
-async fn probed(
+async fn verify_remote(
     name: &DependencyName,
     url: &str,
     address: SocketAddr,
     verification: &Verification,
-) -> Result<(Arc<Remote>, TapContext), ProvideError> {
+) -> Result<(Arc<Remote>, ProxyContext), ProvideError> {
     let failed = |cause| ProvideError::Tls {
         dependency: name.clone(),
         address,
@@ -215,16 +226,16 @@ async fn probed(
         authority: None,
         remote: Some(Arc::clone(&remote)),
     };
-    Ok((remote, unwatched(name, address, tls)))
+    Ok((remote, relay_context(name, address, tls)))
 }
 
-fn unwatched(name: &DependencyName, upstream: SocketAddr, tls: Tls) -> TapContext {
-    TapContext {
-        author: Author::Client,
+fn relay_context(name: &DependencyName, upstream: SocketAddr, tls: Tls) -> ProxyContext {
+    ProxyContext {
+        caller: Caller::Client,
         dependency: name.clone(),
         upstream,
-        near_side: Ipv4Addr::LOCALHOST.into(),
-        director: Arc::new(Unwatched::default()),
+        listen_ip: Ipv4Addr::LOCALHOST.into(),
+        interceptor: Arc::new(Passthrough::default()),
         gate: Arc::default(),
         tls,
     }
@@ -257,14 +268,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_signing_proxy_serves_only_the_current_user() {
+    async fn signing_proxy_serves_only_current_user() {
         let credentials = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]
             .map(|name| (name.into(), "signing-proxy-test".into()));
         let signer = Signer::new("eu-north-1", &credentials.into_iter().collect()).unwrap();
         let upstream = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let name = DependencyName::new("queue");
-        let context = unwatched(&name, upstream.local_addr().unwrap(), Tls::default());
-        let names = Arc::new(QueueNames::beginning_with("run"));
+        let context = relay_context(&name, upstream.local_addr().unwrap(), Tls::default());
+        let names = Arc::new(QueueNames::with_prefix("run"));
         let proxy = rehearsal_sqs::proxy::open_signing(context, names, Some(Arc::new(signer)));
         let proxy = proxy.await.unwrap();
         let user = nix::unistd::Uid::effective();

@@ -5,5 +5,5 @@ pub mod encryption;
 pub mod fault;
 pub mod protocols;
 pub mod rehearsal;
+pub mod servers;
 pub mod stage;
-pub mod supply;

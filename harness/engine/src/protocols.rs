@@ -3,7 +3,7 @@
 use std::sync::{PoisonError, RwLock};
 
 use rehearsal_manifest::protocol;
-use rehearsal_manifest::protocol::{KeyTaken, Protocol};
+use rehearsal_manifest::protocol::{DuplicateProtocol, Protocol};
 use rehearsal_proxy::dependency::ProtocolRuntime;
 
 const BUILT_IN: &[&dyn ProtocolRuntime] = &[
@@ -20,7 +20,7 @@ static REGISTERED: RwLock<Vec<&dyn ProtocolRuntime>> = RwLock::new(Vec::new());
 ///
 /// # Errors
 /// Fails if another protocol has the same key.
-pub fn register(runtime: &'static dyn ProtocolRuntime) -> Result<(), KeyTaken> {
+pub fn register(runtime: &'static dyn ProtocolRuntime) -> Result<(), DuplicateProtocol> {
     let mut registered = REGISTERED.write().unwrap_or_else(PoisonError::into_inner);
     protocol::register(runtime.protocol())?;
     registered.push(runtime);

@@ -3,14 +3,14 @@
 //! A stage is bound to one side of the calls that match a pattern. This module finds the stages
 //! that a call or its reply reaches, along with the IDs and captured values in it.
 
-pub use rehearsal_core::boundary::JOB;
-use rehearsal_core::boundary::Side;
+pub use rehearsal_core::call::JOB;
+use rehearsal_core::call::Side;
 use rehearsal_core::ids::{DependencyName, Incarnation, RoleName, StageName};
 use rehearsal_manifest::{
-    Binding, CapturePlace, Manifest, Pattern, Place, Recognise, Stage, nearest,
+    Binding, CaptureSource, CorrelationRule, Manifest, Pattern, Selector, Stage, nearest,
 };
 use rehearsal_proxy::call::{QueueNames, Subject};
-use rehearsal_proxy::tap::{Call, Reply};
+use rehearsal_proxy::intercept::{Call, Reply};
 
 /// A call that reached a stage, before it is correlated with messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,20 +27,20 @@ pub fn hits(
     call: &Call,
     reply: Option<&Reply>,
     queues: QueueNames<'_>,
-    wanted: impl Fn(&StageName, &Stage) -> bool,
+    is_selected: impl Fn(&StageName, &Stage) -> bool,
 ) -> Vec<StageHit> {
-    if reply.is_some_and(|reply| !reply.took_place()) {
+    if reply.is_some_and(|reply| !reply.took_effect()) {
         return Vec::new();
     }
-    let (wire, request) = (call.wire(manifest, queues), call.request.asks());
-    bound(manifest, call, None)
-        .filter(|(name, stage, _)| wanted(name, stage))
+    let (context, request) = (call.context(manifest, queues), call.request.inner());
+    bound_stages(manifest, call, None)
+        .filter(|(name, stage, _)| is_selected(name, stage))
         .filter_map(|(name, stage, pattern)| {
             let subjects = match reply {
-                None => request.passes_before(wire, stage, pattern),
-                Some(reply) => request.passes_after(wire, stage, pattern, reply),
+                None => request.stage_hit_before(context, stage, pattern),
+                Some(reply) => request.stage_hit_after(context, stage, pattern, reply),
             };
-            let subjects = chosen(stage, subjects?)?;
+            let subjects = filter_by_when(stage, subjects?)?;
             let nothing_received = reply.is_some() && pattern.is_receive() && subjects.is_empty();
             (!nothing_received).then(|| StageHit {
                 stage: name.clone(),
@@ -51,17 +51,17 @@ pub fn hits(
 }
 
 /// Keeps the subjects whose captured values satisfy `when`. Returns `None` if `when` rejects all.
-fn chosen(stage: &Stage, mut subjects: Vec<Subject>) -> Option<Vec<Subject>> {
-    for (name, wanted) in &stage.when {
+fn filter_by_when(stage: &Stage, mut subjects: Vec<Subject>) -> Option<Vec<Subject>> {
+    for (name, expected) in &stage.when {
         // PostgreSQL formats booleans as `t` and `f`.
-        let fits = |seen: &String| {
-            seen == wanted
+        let is_match = |actual: &String| {
+            actual == expected
                 || matches!(
-                    (seen.as_str(), wanted.as_str()),
+                    (actual.as_str(), expected.as_str()),
                     ("t", "true") | ("f", "false")
                 )
         };
-        subjects.retain(|subject| subject.captured.get(name).is_some_and(fits));
+        subjects.retain(|subject| subject.captured.get(name).is_some_and(is_match));
     }
     (stage.when.is_empty() || !subjects.is_empty()).then_some(subjects)
 }
@@ -70,12 +70,12 @@ fn chosen(stage: &Stage, mut subjects: Vec<Subject>) -> Option<Vec<Subject>> {
 pub(crate) fn reads_columns(manifest: &Manifest, database: &DependencyName) -> bool {
     manifest.stages.values().any(|stage| {
         stage.columns().next().is_some()
-            && matches!(&stage.binding, Binding::Boundary { dependency, .. } if dependency == database)
+            && matches!(&stage.binding, Binding::Call { dependency, .. } if dependency == database)
     })
 }
 
 /// Returns the stage of this role that is bound to a checkpoint name.
-pub fn announced<'m>(
+pub fn checkpoint_stage<'m>(
     manifest: &'m Manifest,
     incarnation: &Incarnation,
     announcement: &str,
@@ -95,50 +95,60 @@ pub fn announced<'m>(
 
 /// Returns the stages whose statement appears inside a committed `DO` block. The protocol does not
 /// show whether the block ran that statement.
-pub fn hidden(manifest: &Manifest, call: &Call, reply: &Reply) -> Vec<StageName> {
+pub fn stages_in_do_blocks(manifest: &Manifest, call: &Call, reply: &Reply) -> Vec<StageName> {
     if !reply.durable_statements().any(|it| it.sql().is_block()) {
         return Vec::new();
     }
-    let hides = |text| reply.durable_statements().any(|it| it.sql().hides(text));
-    bound(manifest, call, Some(Side::After))
-        .filter(|(_, _, pattern)| matches!(pattern, Pattern::Transaction(text) if hides(text)))
+    let is_in_block = |text| {
+        reply
+            .durable_statements()
+            .any(|it| it.sql().block_contains(text))
+    };
+    bound_stages(manifest, call, Some(Side::After))
+        .filter(
+            |(_, _, pattern)| matches!(pattern, Pattern::Transaction(text) if is_in_block(text)),
+        )
         .map(|(name, _, _)| name.clone())
         .collect()
 }
 
 /// Explains why [`announced`] found no stage for a checkpoint.
-pub fn unannounced(manifest: &Manifest, role: &RoleName, announcement: &str) -> String {
+pub fn explain_unknown_checkpoint(
+    manifest: &Manifest,
+    role: &RoleName,
+    announcement: &str,
+) -> String {
     let checkpoints = || {
         manifest
             .stages
             .iter()
             .filter_map(|(name, stage)| match &stage.binding {
                 Binding::Checkpoint(checkpoint) => Some((name, stage, checkpoint.as_str())),
-                Binding::Boundary { .. } => None,
+                Binding::Call { .. } => None,
             })
     };
-    let told = format!("the {role} sent the checkpoint `{announcement}`");
+    let prefix = format!("the {role} sent the checkpoint `{announcement}`");
     let others = checkpoints().find(|(_, _, checkpoint)| *checkpoint == announcement);
     if let Some((name, stage, _)) = others {
         let roles: Vec<&str> = stage.roles.iter().map(RoleName::as_str).collect();
         return format!(
-            "{told}, which only the {} may send; add `{role}` to the `process` key of stage `{name}`",
+            "{prefix}, which only the {} may send; add `{role}` to the `process` key of stage `{name}`",
             roles.join(" and the ")
         );
     }
-    let bound = manifest
+    let binding = manifest
         .stages
         .get(&StageName::new(announcement))
         .map(|stage| &stage.binding);
-    match bound {
-        Some(Binding::Boundary { .. }) => {
+    match binding {
+        Some(Binding::Call { .. }) => {
             return format!(
-                "{told}, but that stage is bound to a call; use another name, or bind the stage \
+                "{prefix}, but that stage is bound to a call; use another name, or bind the stage \
                  to a `checkpoint`"
             );
         }
         Some(Binding::Checkpoint(checkpoint)) => {
-            return format!("{told}, but the checkpoint of that stage is named `{checkpoint}`");
+            return format!("{prefix}, but the checkpoint of that stage is named `{checkpoint}`");
         }
         None => {}
     }
@@ -148,41 +158,41 @@ pub fn unannounced(manifest: &Manifest, role: &RoleName, announcement: &str) -> 
         .collect();
     match nearest(announcement, own.iter().copied()) {
         Some(nearest) => {
-            format!("{told}, which is not in the manifest; did you mean `{nearest}`?")
+            format!("{prefix}, which is not in the manifest; did you mean `{nearest}`?")
         }
         None if own.is_empty() => {
-            format!("{told}, but the manifest has no checkpoints for that process")
+            format!("{prefix}, but the manifest has no checkpoints for that process")
         }
         None => format!(
-            "{told}, which is not in the manifest; expected one of: {}",
+            "{prefix}, which is not in the manifest; expected one of: {}",
             own.join(", ")
         ),
     }
 }
 
-type Bound<'m> = (&'m StageName, &'m Stage, &'m Pattern);
+type BoundStage<'m> = (&'m StageName, &'m Stage, &'m Pattern);
 
 /// Returns the stages of the caller's role on the call's dependency, optionally for one side.
-fn bound<'m>(
+fn bound_stages<'m>(
     manifest: &'m Manifest,
     call: &'m Call,
-    wanted: Option<Side>,
-) -> impl Iterator<Item = Bound<'m>> {
+    only_side: Option<Side>,
+) -> impl Iterator<Item = BoundStage<'m>> {
     let role = call
-        .author
+        .caller
         .incarnation()
         .map(|incarnation| &incarnation.role);
-    let declared = call.request.asks().is_declared();
+    let declared = call.request.inner().is_declared();
     manifest
         .stages
         .iter()
         .filter(move |_| declared)
         .filter_map(move |(name, stage)| match &stage.binding {
-            Binding::Boundary {
+            Binding::Call {
                 side,
                 dependency,
                 pattern,
-            } if wanted.is_none_or(|wanted| *side == wanted)
+            } if only_side.is_none_or(|only_side| *side == only_side)
                 && *dependency == call.dependency
                 && role.is_some_and(|role| stage.roles.contains(role)) =>
             {
@@ -194,19 +204,19 @@ fn bound<'m>(
 
 /// Returns whether any selector or capture reads the request bodies sent to this dependency.
 pub fn reads_bodies(manifest: &Manifest, dependency: &DependencyName) -> bool {
-    let is_body = |place: &Place| matches!(place, Place::Body(_));
-    let recognised = match manifest.messages.recognise.get(dependency) {
-        Some(Recognise::Places(places)) => places.iter().any(is_body),
+    let is_body = |selector: &Selector| matches!(selector, Selector::Body(_));
+    let correlates = match manifest.messages.correlate.get(dependency) {
+        Some(CorrelationRule::Selectors(selectors)) => selectors.iter().any(is_body),
         _ => false,
     };
     let captured = || {
         manifest.stages.values().any(|stage| {
             let is_bound = matches!(&stage.binding,
-                Binding::Boundary { dependency: of, .. } if of == dependency);
-            let mut places = stage.capture.values();
+                Binding::Call { dependency: of, .. } if of == dependency);
+            let mut selectors = stage.capture.values();
             is_bound
-                && places.any(|place| matches!(place, CapturePlace::Place(place) if is_body(place)))
+                && selectors.any(|selector| matches!(selector, CaptureSource::Selector(selector) if is_body(selector)))
         })
     };
-    recognised || captured()
+    correlates || captured()
 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 pub struct Row {
     pub name: String,
     pub expected: String,
-    pub seen: String,
+    pub actual: String,
 }
 
 impl Row {
@@ -21,17 +21,17 @@ impl Row {
     pub fn new(
         name: impl Into<String>,
         expected: impl fmt::Display,
-        seen: impl fmt::Display,
+        actual: impl fmt::Display,
     ) -> Self {
         Self {
             name: name.into(),
             expected: expected.to_string(),
-            seen: seen.to_string(),
+            actual: actual.to_string(),
         }
     }
 
-    pub fn agrees(&self) -> bool {
-        self.expected == self.seen
+    pub fn is_match(&self) -> bool {
+        self.expected == self.actual
     }
 }
 
@@ -47,11 +47,11 @@ pub enum StepError {
         /// Sequence numbers of the history entries that show the failure.
         entries: Vec<u64>,
         /// Whether a timeout is the only evidence of the failure.
-        late: bool,
+        timed_out: bool,
     },
     /// A fault was not confirmed, or no calls from the system were observed.
     #[error("{0}")]
-    Unproven(String),
+    Inconclusive(String),
     /// The feature file or the manifest is invalid.
     #[error("{message}")]
     Invalid {
@@ -61,38 +61,38 @@ pub enum StepError {
     },
     /// The harness or its environment failed.
     #[error(transparent)]
-    Broken(Box<dyn Error + Send + Sync>),
+    HarnessError(Box<dyn Error + Send + Sync>),
 }
 
 impl StepError {
     /// Creates an error for a failed assertion.
     pub fn failed(message: impl Into<String>) -> Self {
-        Self::differs(message, Vec::new())
+        Self::mismatch(message, Vec::new())
     }
 
     /// Creates an error for a system that did not respond in time.
-    pub fn late(message: impl Into<String>) -> Self {
+    pub fn timed_out(message: impl Into<String>) -> Self {
         Self::Failed {
             message: message.into(),
             rows: Vec::new(),
             entries: Vec::new(),
-            late: true,
+            timed_out: true,
         }
     }
 
     /// Creates an error with a table of expected and actual values.
-    pub fn differs(message: impl Into<String>, rows: Vec<Row>) -> Self {
+    pub fn mismatch(message: impl Into<String>, rows: Vec<Row>) -> Self {
         Self::Failed {
             message: message.into(),
             rows,
             entries: Vec::new(),
-            late: false,
+            timed_out: false,
         }
     }
 
     /// Creates an error that makes the scenario inconclusive.
-    pub fn unproven(message: impl Into<String>) -> Self {
-        Self::Unproven(message.into())
+    pub fn inconclusive(message: impl Into<String>) -> Self {
+        Self::Inconclusive(message.into())
     }
 
     /// Creates an error for invalid user input.
@@ -104,24 +104,24 @@ impl StepError {
     }
 
     /// Wraps a failure of the harness or its environment.
-    pub fn broken(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
-        Self::Broken(error.into())
+    pub fn harness_error(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        Self::HarnessError(error.into())
     }
 
     /// Attaches the history entries that show a failure. Other variants are unchanged.
     #[must_use]
-    pub fn shown_by(self, shown: Vec<u64>) -> Self {
+    pub fn with_entries(self, history_entries: Vec<u64>) -> Self {
         match self {
             Self::Failed {
                 message,
                 rows,
-                late,
+                timed_out,
                 ..
             } => Self::Failed {
                 message,
                 rows,
-                late,
-                entries: shown,
+                timed_out,
+                entries: history_entries,
             },
             other => other,
         }
@@ -141,7 +141,7 @@ impl StepError {
 }
 
 /// Formats an error and its sources on one line, skipping sources that are already included.
-pub fn chain(error: &(dyn Error + 'static)) -> String {
+pub fn error_chain(error: &(dyn Error + 'static)) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {
@@ -164,9 +164,12 @@ mod tests {
     struct Outer(#[source] std::io::Error);
 
     #[test]
-    fn a_broken_step_tells_all_its_causes() {
+    fn error_chain_includes_all_sources() {
         let inner = std::io::Error::other("port 8081 is in use");
-        let error = StepError::broken(Outer(inner));
-        assert_eq!(chain(&error), "cannot start `worker`: port 8081 is in use");
+        let error = StepError::harness_error(Outer(inner));
+        assert_eq!(
+            error_chain(&error),
+            "cannot start `worker`: port 8081 is in use"
+        );
     }
 }

@@ -13,10 +13,10 @@ pub enum Exit {
     /// All selected scenarios passed.
     Passed,
     /// A fault was not confirmed, or no calls from the system were observed.
-    Unproven,
+    Inconclusive,
     /// The harness or its environment failed.
     #[serde(rename = "error")]
-    Broken,
+    HarnessError,
     /// The system violated an invariant or failed an assertion.
     Failed,
     /// The command line, a feature file or the manifest is invalid.
@@ -31,8 +31,8 @@ impl Exit {
         Self::Passed,
         Self::Failed,
         Self::Invalid,
-        Self::Broken,
-        Self::Unproven,
+        Self::HarnessError,
+        Self::Inconclusive,
         Self::Interrupted,
     ];
 
@@ -42,20 +42,22 @@ impl Exit {
             Self::Passed => 0,
             Self::Failed => 1,
             Self::Invalid => 2,
-            Self::Broken => 3,
-            Self::Unproven => 4,
+            Self::HarnessError => 3,
+            Self::Inconclusive => 4,
             Self::Interrupted => 130,
         }
     }
 
     /// Returns the description shown in `--help` and in reports.
-    pub fn meaning(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
             Self::Passed => "all selected scenarios passed",
             Self::Failed => "the system violated an invariant or failed an assertion",
             Self::Invalid => "the command line, a feature file or the manifest is invalid",
-            Self::Broken => "the harness or its environment failed",
-            Self::Unproven => "a fault was not confirmed, or no calls from the system were observed",
+            Self::HarnessError => "the harness or its environment failed",
+            Self::Inconclusive => {
+                "a fault was not confirmed, or no calls from the system were observed"
+            }
             Self::Interrupted => "interrupted",
         }
     }
@@ -67,8 +69,8 @@ impl fmt::Display for Exit {
             Self::Passed => "passed",
             Self::Failed => "failed",
             Self::Invalid => "invalid",
-            Self::Broken => "error",
-            Self::Unproven => "inconclusive",
+            Self::HarnessError => "error",
+            Self::Inconclusive => "inconclusive",
             Self::Interrupted => "interrupted",
         })
     }
@@ -85,11 +87,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn interruption_outranks_a_bad_request_a_broken_promise_a_broken_harness_and_no_proof() {
-        let mut ways = Exit::ALL;
-        ways.sort();
-        ways.reverse();
-        let codes: Vec<u8> = ways.iter().map(|exit| exit.code()).collect();
+    fn verdicts_sort_by_precedence() {
+        let mut verdicts = Exit::ALL;
+        verdicts.sort();
+        verdicts.reverse();
+        let codes: Vec<u8> = verdicts.iter().map(|exit| exit.code()).collect();
         assert_eq!(codes, [130, 2, 1, 3, 4, 0]);
     }
 }

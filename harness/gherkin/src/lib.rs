@@ -17,32 +17,36 @@
 mod error;
 mod exit;
 mod feature;
+mod library;
 pub mod report;
 mod runner;
 mod scenario;
-mod vocabulary;
 
-pub use error::chain;
+pub use error::error_chain;
 pub use error::{Row, StepError};
 pub use exit::Exit;
 pub use feature::problem::{Problem, ProblemKind, Problems};
 pub use feature::read;
 pub use feature::selection::{Order, Selection, SelectionError, Selector, Shard, TagExpression};
+pub use library::arguments::Arguments;
+pub use library::definition::{Attachment, Step, StepCategory, StepDefinition, StepIssue};
+pub use library::error::{DefinitionError, DefinitionErrors};
+pub use library::parameter::{
+    MESSAGES, ParameterType, Parameters, ProcessRef, Value, parse_messages,
+};
+pub use library::signature::{Action, Argument, Inputs, Reader, Signature};
+pub use library::similarity::stem as word_stem;
+pub use library::{CompiledLibrary, ScenarioIssue, StepLibrary};
 pub use runner::event::{RunEvent, RunResult, ScenarioId};
 pub use runner::interrupt::Interrupt;
-pub use runner::outcome::{Closing, ClosingFigure, Evidence, ScenarioOutcome, StepRecord, Warning};
+pub use runner::outcome::{
+    CloseResult, Evidence, FinalTotal, ScenarioOutcome, StepRecord, Warning,
+};
 pub(crate) use runner::outcome::{from_seconds, seconds};
 pub use runner::plan::Plan;
 pub use runner::project::{Limits, ProfileOptions, Project, Shared};
 pub use runner::run_id::new_run_id;
 pub use runner::scheduler::{Scheduler, Slot};
 pub use runner::world::{Context, Notes, RunInfo, ScenarioInfo, World};
-pub use runner::{Listener, RunOptions, claim_panic, keep_places_of_panics, rehearse, with_shared};
+pub use runner::{Listener, RunOptions, claim_panic, install_panic_hook, rehearse, with_shared};
 pub use scenario::{DocString, Feature, FeatureText, Scenario, StepKind, StepText, Table};
-pub use vocabulary::arguments::Arguments;
-pub use vocabulary::error::{VocabularyError, VocabularyErrors};
-pub use vocabulary::nearness::stem as word_stem;
-pub use vocabulary::parameter::{Form, MESSAGES, Parameters, ProcessRef, Value, read_messages};
-pub use vocabulary::phrase::{Below, Deed, Objection, Phrase, Step};
-pub use vocabulary::signature::{Action, Argument, Inputs, Reader, Signature};
-pub use vocabulary::{Compiled, Complaint, Vocabulary};

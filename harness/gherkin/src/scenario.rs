@@ -125,11 +125,11 @@ impl Scenario {
     #[must_use]
     pub fn altered(
         &self,
-        called: &str,
-        keeps: impl Fn(usize, &StepText) -> bool,
+        prefix: &str,
+        keep_step: impl Fn(usize, &StepText) -> bool,
         given: &[String],
     ) -> Self {
-        let set_up = given.iter().map(|text| StepText {
+        let setup = given.iter().map(|text| StepText {
             keyword: "Given".to_owned(),
             kind: StepKind::Given,
             text: text.clone(),
@@ -137,14 +137,14 @@ impl Scenario {
             doc_string: None,
             line: self.line,
             span: 0..0,
-            phrase: 0,
+            text_start: 0,
             verbatim: false,
         });
         let steps = self.steps.iter().enumerate();
-        let kept = steps.filter(|(place, step)| keeps(*place, step));
+        let kept = steps.filter(|(index, step)| keep_step(*index, step));
         Self {
-            name: format!("{called}: {}", self.name),
-            steps: set_up.chain(kept.map(|(_, step)| step.clone())).collect(),
+            name: format!("{prefix}: {}", self.name),
+            steps: setup.chain(kept.map(|(_, step)| step.clone())).collect(),
             ..self.clone()
         }
     }
@@ -169,7 +169,7 @@ pub struct StepText {
     /// The byte range in the file.
     pub(crate) span: Range<usize>,
     /// The byte offset of the text after the keyword.
-    pub(crate) phrase: usize,
+    pub(crate) text_start: usize,
     /// Whether the text is unchanged by placeholder substitution.
     pub(crate) verbatim: bool,
 }
@@ -197,9 +197,9 @@ impl Table {
 
     /// Returns each row after the header as pairs of column name and value.
     pub fn records(&self) -> impl Iterator<Item = Vec<(&str, &str)>> {
-        let heading = self.rows.first().map_or(&[][..], Vec::as_slice);
+        let header = self.rows.first().map_or(&[][..], Vec::as_slice);
         self.rows.iter().skip(1).map(move |row| {
-            heading
+            header
                 .iter()
                 .zip(row)
                 .map(|(name, cell)| (name.as_str(), cell.as_str()))
@@ -227,20 +227,20 @@ impl DocString {
         // Search line by line. Searching the rest of the file for each delimiter would be
         // quadratic.
         let mut offset = 0;
-        let (opening, marks) = rest.split_inclusive('\n').find_map(|line| {
+        let (opening, fence) = rest.split_inclusive('\n').find_map(|line| {
             let before = offset;
             offset += line.len();
             let found = ["\"\"\"", "```"]
                 .into_iter()
-                .filter_map(|marks| Some((before + line.find(marks)?, marks)));
+                .filter_map(|fence| Some((before + line.find(fence)?, fence)));
             found.min_by_key(|(position, _)| *position)
         })?;
         let line_start = rest[..opening]
             .rfind('\n')
             .map_or(0, |position| position + 1);
         let indent = opening - line_start;
-        let body = &rest[opening + marks.len()..];
-        let end = body.find(marks)?;
+        let body = &rest[opening + fence.len()..];
+        let end = body.find(fence)?;
         let mut lines = body[..end]
             .split('\n')
             .map(|line| line.trim_end_matches('\r'));
@@ -257,8 +257,8 @@ impl DocString {
 }
 
 fn dedent(line: &str, indent: usize) -> &str {
-    let blank = line.len() - line.trim_start_matches([' ', '\t']).len();
-    &line[blank.min(indent)..]
+    let whitespace = line.len() - line.trim_start_matches([' ', '\t']).len();
+    &line[whitespace.min(indent)..]
 }
 
 #[cfg(test)]
@@ -266,7 +266,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_doc_string_loses_the_marks_indentation_and_nothing_else() {
+    fn doc_string_is_dedented_to_delimiter() {
         let text = "  Given it\n    \"\"\"json\n    {\n      \"a\": 1\n    }\n\n    \"\"\"\n";
         let doc_string = DocString::read(text, 10).unwrap();
         assert_eq!(doc_string.media_type.as_deref(), Some("json"));
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_gives_records_by_its_heading() {
+    fn records_are_keyed_by_header() {
         let rows = [["name", "kind"], ["M1", "harmless"]];
         let rows = rows
             .iter()

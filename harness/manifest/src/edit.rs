@@ -7,14 +7,14 @@ mod flow;
 
 use std::fmt::Write as _;
 
-use self::flow::{closing, put_in_flow};
+use self::flow::{find_closing_bracket, insert_in_flow};
 use crate::old_keys;
 use crate::yaml::node::{Node, Value};
 use crate::yaml::source::Source;
 
 /// A value to insert under a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Put {
+pub enum NewValue {
     /// A value that fits on one line, such as `{ body: $.id }`.
     Line(String),
     /// A mapping with one entry per line.
@@ -34,9 +34,9 @@ pub struct Entry {
 
 /// The error returned when an edit cannot be made safely.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("cannot add to `{place}` automatically: {reason}")]
-pub struct NotEditable {
-    pub place: String,
+#[error("cannot add to `{path}` automatically: {reason}")]
+pub struct EditError {
+    pub path: String,
     pub reason: &'static str,
 }
 
@@ -107,35 +107,40 @@ impl Editor {
     ///
     /// # Errors
     /// Fails if `path` is not a mapping, or if the edit would change existing content.
-    pub fn put(
+    pub fn insert(
         &mut self,
         path: &[&str],
         key: &str,
-        put: &Put,
+        value: &NewValue,
         comment: &[String],
-    ) -> Result<(), NotEditable> {
-        let refused = |reason| NotEditable {
-            place: path.join("."),
+    ) -> Result<(), EditError> {
+        let error = |reason| EditError {
+            path: path.join("."),
             reason,
         };
         let tree = self
             .tree()
-            .ok_or_else(|| refused("the file is not valid YAML"))?;
-        let node = find(&tree, path).ok_or_else(|| refused("the key does not exist"))?;
+            .ok_or_else(|| error("the file is not valid YAML"))?;
+        let node = find(&tree, path).ok_or_else(|| error("the key does not exist"))?;
         let (entries, empty) = match &node.value {
             Value::Table(entries) => (entries.as_slice(), entries.is_empty()),
             Value::Null => (&[][..], true),
-            _ => return Err(refused("it is not a mapping")),
+            _ => return Err(error("it is not a mapping")),
         };
         let style = self
             .style(node, path.is_empty())
-            .ok_or_else(|| refused("it uses an anchor, an alias or a tag"))?;
+            .ok_or_else(|| error("it uses an anchor, an alias or a tag"))?;
         let mut text = self.text.clone();
         match style {
             Style::Flow(open) => {
-                let close =
-                    closing(&text, open).ok_or_else(|| refused("it has an unclosed bracket"))?;
-                put_in_flow(&mut text, open, close, &format!("{key}: {}", put.in_flow()));
+                let close = find_closing_bracket(&text, open)
+                    .ok_or_else(|| error("it has an unclosed bracket"))?;
+                insert_in_flow(
+                    &mut text,
+                    open,
+                    close,
+                    &format!("{key}: {}", value.to_flow()),
+                );
             }
             Style::Block(parent) => {
                 let column = match entries.first() {
@@ -147,11 +152,11 @@ impl Editor {
                     None => 0,
                 };
                 let at = self.end_of_block(from, parent);
-                let lines = put.lines(key, column, comment, self.newline());
+                let lines = value.to_block(key, column, comment, self.newline());
                 self.insert_lines(&mut text, at, &lines, path.is_empty() && !empty);
             }
         }
-        self.take(text, &tree, path, |editor| {
+        self.commit(text, &tree, path, |editor| {
             editor.has(&[path, &[key]].concat())
         })
     }
@@ -160,28 +165,28 @@ impl Editor {
     ///
     /// # Errors
     /// Fails if `path` is not a list, or if the edit would change existing content.
-    pub fn append(&mut self, path: &[&str], element: &str) -> Result<(), NotEditable> {
-        let refused = |reason| NotEditable {
-            place: path.join("."),
+    pub fn append(&mut self, path: &[&str], element: &str) -> Result<(), EditError> {
+        let error = |reason| EditError {
+            path: path.join("."),
             reason,
         };
         let tree = self
             .tree()
-            .ok_or_else(|| refused("the file is not valid YAML"))?;
-        let node = find(&tree, path).ok_or_else(|| refused("the key does not exist"))?;
+            .ok_or_else(|| error("the file is not valid YAML"))?;
+        let node = find(&tree, path).ok_or_else(|| error("the key does not exist"))?;
         let Value::List(elements) = &node.value else {
-            return Err(refused("it is not a list"));
+            return Err(error("it is not a list"));
         };
         let mut text = self.text.clone();
         match self.style(node, false) {
             Some(Style::Flow(open)) => {
-                let close =
-                    closing(&text, open).ok_or_else(|| refused("it has an unclosed bracket"))?;
-                put_in_flow(&mut text, open, close, element);
+                let close = find_closing_bracket(&text, open)
+                    .ok_or_else(|| error("it has an unclosed bracket"))?;
+                insert_in_flow(&mut text, open, close, element);
             }
             Some(Style::Block(Some(parent))) => {
                 let Some(first) = elements.first() else {
-                    return Err(refused("it is an empty list without brackets"));
+                    return Err(error("it is an empty list without brackets"));
                 };
                 // Align the new item with the dash of the first one.
                 let line = self.text[..first.span.offset]
@@ -193,10 +198,10 @@ impl Editor {
                 let lines = format!("{:dash$}- {element}{}", "", self.newline());
                 self.insert_lines(&mut text, at, &lines, false);
             }
-            _ => return Err(refused("it uses an anchor, an alias or a tag")),
+            _ => return Err(error("it uses an anchor, an alias or a tag")),
         }
         let count = elements.len();
-        self.take(text, &tree, path, |editor| {
+        self.commit(text, &tree, path, |editor| {
             editor.count(path) == Some(count + 1)
         })
     }
@@ -219,18 +224,18 @@ impl Editor {
     /// Accepts the edited text if it keeps all old content and contains the new value.
     ///
     /// The second check catches a value that was inserted inside a comment.
-    fn take(
+    fn commit(
         &mut self,
         text: String,
         before: &Node,
         path: &[&str],
-        is_there: impl Fn(&Self) -> bool,
-    ) -> Result<(), NotEditable> {
+        contains_new_value: impl Fn(&Self) -> bool,
+    ) -> Result<(), EditError> {
         let after = Self { text };
-        let kept = after.tree().is_some_and(|tree| keeps(&tree, before));
-        if !kept || !is_there(&after) {
-            return Err(NotEditable {
-                place: path.join("."),
+        let kept = after.tree().is_some_and(|tree| preserves(&tree, before));
+        if !kept || !contains_new_value(&after) {
+            return Err(EditError {
+                path: path.join("."),
                 reason: "its YAML formatting is not supported",
             });
         }
@@ -269,12 +274,12 @@ impl Editor {
             });
         }
         let key = node.key?;
-        let behind = key.offset + key.length;
-        let colon = behind + self.text[behind..].find(':')?;
+        let key_end = key.offset + key.length;
+        let colon = key_end + self.text[key_end..].find(':')?;
         let rest = &self.text[colon + 1..];
-        let blank = rest.len() - rest.trim_start_matches([' ', '\t']).len();
-        match rest[blank..].chars().next() {
-            Some('{' | '[') => Some(Style::Flow(colon + 1 + blank)),
+        let spaces = rest.len() - rest.trim_start_matches([' ', '\t']).len();
+        match rest[spaces..].chars().next() {
+            Some('{' | '[') => Some(Style::Flow(colon + 1 + spaces)),
             None | Some('\n' | '\r' | '#') => Some(Style::Block(Some(self.column(key.offset)))),
             Some(_) => None,
         }
@@ -320,22 +325,22 @@ impl Editor {
         end
     }
 
-    fn insert_lines(&self, text: &mut String, at: usize, lines: &str, apart: bool) {
+    fn insert_lines(&self, text: &mut String, at: usize, lines: &str, add_blank_line: bool) {
         let newline = self.newline();
-        let mut put = String::new();
+        let mut insertion = String::new();
         if at > 0 && !text[..at].ends_with('\n') {
-            put += newline;
+            insertion += newline;
         }
-        if apart {
-            put += newline;
+        if add_blank_line {
+            insertion += newline;
         }
-        put += lines;
-        text.insert_str(at, &put);
+        insertion += lines;
+        text.insert_str(at, &insertion);
     }
 }
 
-impl Put {
-    fn in_flow(&self) -> String {
+impl NewValue {
+    fn to_flow(&self) -> String {
         match self {
             Self::Line(line) => line.clone(),
             Self::Table(entries) => {
@@ -348,7 +353,7 @@ impl Put {
         }
     }
 
-    fn lines(&self, key: &str, column: usize, comment: &[String], newline: &str) -> String {
+    fn to_block(&self, key: &str, column: usize, comment: &[String], newline: &str) -> String {
         let mut lines = String::new();
         if let (Self::Line(line), [comment], true) = (self, comment, column > 0) {
             let _ = write!(lines, "{:column$}{key}: {line} # {comment}{newline}", "");
@@ -380,8 +385,8 @@ impl Put {
 fn find<'n>(tree: &'n Node, path: &[&str]) -> Option<&'n Node> {
     path.iter().try_fold(tree, |node, key| match &node.value {
         Value::Table(entries) => {
-            let is = |name: &Node| matches!(&name.value, Value::Text(text) if text == key);
-            let found = entries.iter().find(|(name, _)| is(name));
+            let is_key = |name: &Node| matches!(&name.value, Value::Text(text) if text == key);
+            let found = entries.iter().find(|(name, _)| is_key(name));
             found.map(|(_, value)| value)
         }
         _ => None,
@@ -389,27 +394,27 @@ fn find<'n>(tree: &'n Node, path: &[&str]) -> Option<&'n Node> {
 }
 
 /// Returns whether `after` contains everything in `before`, in the same order.
-fn keeps(after: &Node, before: &Node) -> bool {
+fn preserves(after: &Node, before: &Node) -> bool {
     match (&after.value, &before.value) {
         (Value::Table(after), Value::Table(before)) => {
             let mut rest = after.iter();
-            before
-                .iter()
-                .all(|(key, value)| rest.any(|(found, now)| same(found, key) && keeps(now, value)))
+            before.iter().all(|(key, value)| {
+                rest.any(|(found, current)| is_same_scalar(found, key) && preserves(current, value))
+            })
         }
         (Value::List(after), Value::List(before)) => {
             after.len() >= before.len()
                 && after
                     .iter()
                     .zip(before)
-                    .all(|(after, before)| keeps(after, before))
+                    .all(|(after, before)| preserves(after, before))
         }
         (_, Value::Null) => true,
-        _ => same(after, before),
+        _ => is_same_scalar(after, before),
     }
 }
 
-fn same(one: &Node, other: &Node) -> bool {
+fn is_same_scalar(one: &Node, other: &Node) -> bool {
     match (&one.value, &other.value) {
         (Value::Null, Value::Null) => true,
         (Value::Flag(one, _), Value::Flag(other, _)) => one == other,

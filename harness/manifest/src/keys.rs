@@ -27,8 +27,8 @@ pub(crate) struct Keys {
 /// The declaration of one key.
 pub(crate) struct Key {
     pub(crate) name: &'static str,
-    pub(crate) shape: Shape,
-    pub(crate) default: Fallback,
+    pub(crate) shape: ValueType,
+    pub(crate) default: DefaultValue,
     /// Markdown on one line.
     pub(crate) description: &'static str,
     /// A YAML value, or empty.
@@ -36,7 +36,7 @@ pub(crate) struct Key {
 }
 
 /// The values that a key accepts.
-pub(crate) enum Shape {
+pub(crate) enum ValueType {
     Text,
     /// An integer that is not negative.
     Integer,
@@ -53,16 +53,16 @@ pub(crate) enum Shape {
     Word(&'static str),
     /// One of these strings.
     Words(&'static [&'static str]),
-    List(&'static Shape),
+    List(&'static ValueType),
     /// A table whose keys the user chooses.
-    Map(&'static Shape),
+    Map(&'static ValueType),
     /// A table with declared keys.
     Table(&'static Keys),
-    AnyOf(&'static [Shape]),
+    AnyOf(&'static [ValueType]),
 }
 
 /// What happens if a key is absent.
-pub(crate) enum Fallback {
+pub(crate) enum DefaultValue {
     /// The manifest is invalid.
     Required,
     /// The key has this YAML value.
@@ -92,7 +92,7 @@ impl Key {
     /// Returns the default value. Panics if it is not a [`Fallback::Literal`].
     pub(crate) fn default_literal(&self) -> &'static str {
         match self.default {
-            Fallback::Literal(value) => value,
+            DefaultValue::Literal(value) => value,
             _ => panic!("`{}` has no literal default", self.name),
         }
     }
@@ -103,7 +103,7 @@ impl Key {
     }
 }
 
-impl Shape {
+impl ValueType {
     /// Returns the fixed strings that the shape accepts.
     pub(crate) fn words(&self) -> Vec<&'static str> {
         match self {
@@ -147,7 +147,7 @@ macro_rules! keys {
             $(pub(crate) const $key: &'static str = $name;)+
 
             pub(crate) const ALL: &'static $crate::keys::Keys = {
-                use $crate::keys::{Fallback::*, Shape::*};
+                use $crate::keys::{DefaultValue::*, ValueType::*};
                 &$crate::keys::Keys {
                     table: $table,
                     title: $title,

@@ -29,44 +29,48 @@ mod suggestion;
 mod values;
 mod yaml;
 
-pub use edit::{Editor, Entry, NotEditable, Put};
-pub use error::problem::{Defect, Expected, Mistake};
-pub use error::tls::TlsFault;
-pub use error::{Invalid, ManifestError};
+pub use edit::{EditError, Editor, Entry, NewValue};
+pub use error::problem::{Expected, ManifestErrorKind, ManifestProblem};
+pub use error::tls::TlsOptionError;
+pub use error::{InvalidManifest, ManifestError};
 pub use manifest::Manifest;
-pub use reader::query::{Query, Refusal};
+pub use reader::query::{Query, QueryError};
 pub use reference::{reference_page, schema};
 pub use sections::attempts::{Attempts, Exhausted};
 pub use sections::background::{Background, Backlog, Tick};
 pub use sections::command::{Command, RenderedCommand};
 pub use sections::consumption::Consumption;
 pub use sections::container::{Address, Container};
-pub use sections::defects::{Defects, OwnDefect};
 pub use sections::dependencies::tls::{TlsOptions, Verification, read_certificates};
 pub use sections::dependencies::{Dependency, Provide};
 pub use sections::explore::Explore;
 pub use sections::findings::{Findings, Level};
 pub use sections::limits::Limits;
-pub use sections::messages::{MessageKind, Messages, Recognise, Submit, SubmitPut, SubmitRequest};
+pub use sections::messages::{
+    CorrelationRule, MessageKind, Messages, Submit, SubmitRequest, SubmitToQueue,
+};
+pub use sections::mutants::{CodeMutant, Mutants};
 pub use sections::operator::{OPERATOR, Observation, OperatorCommand};
 pub use sections::pattern::{Pattern, RowChange};
-pub use sections::place::{BindPlace, CapturePlace};
-pub use sections::processes::{MOST_INSTANCES, Process, Ready, Restart};
+pub use sections::processes::{MAX_INSTANCES, Process, Ready, Restart};
 pub use sections::profiles::Profile;
+pub use sections::selector::{BindSelector, CaptureSource};
 pub use sections::settings::Setting;
-pub use sections::stages::{Binding, Stage, instead};
+pub use sections::stages::{Binding, Stage, similar_calls_hint};
 pub use sections::subscribers::Subscriber;
-pub use sections::totals::{Claim, Observed, Order, Terminal, Total, Witness, built_in_totals};
+pub use sections::totals::{
+    Expectation, Order, SqlQuery, StageCount, Terminal, Total, built_in_totals,
+};
 pub use suggestion::nearest;
-pub use values::command_line::{CommandLineFault, split_command_line as split_command};
-pub use values::json_path::{JsonPathFault, PathStep, show_json_path};
+pub use values::command_line::{CommandLineError, split_command_line as split_command};
+pub use values::json_path::{JsonPathError, PathStep, format_json_path};
 pub use values::noun::Noun;
-pub use values::pipeline::{DECODERS, Pipeline, PipelineFault, Reading};
-pub use values::place::{Holder, Place};
-pub use values::route::RouteFault;
+pub use values::pipeline::{DECODERS, Pipeline, PipelineError, PipelineStep};
+pub use values::route::RouteError;
+pub use values::selector::{Selector, SelectorTarget};
 pub use values::template::{
-    BodyError, Lookup, Template, TemplateFault, TemplatePart, UnknownPlaceholder, render_json,
+    BodyError, Lookup, Template, TemplateError, TemplatePart, UnknownPlaceholder, render_json,
     render_table,
 };
 pub use yaml::node::ValueKind;
-pub use yaml::source::{Span, Spot};
+pub use yaml::source::{SourceLocation, Span};

@@ -4,9 +4,9 @@ pub mod decoding;
 
 use serde_json::Value;
 
-pub use self::decoding::{form, unbase64, unpack};
+pub use self::decoding::{decode_base64, decompress, parse_form};
 
-use crate::{PathStep, Place};
+use crate::{PathStep, Selector};
 
 /// Returns the scalar at `path` as text, or `None` if it is missing, null, an object or an array.
 pub fn lookup_body(body: &Value, path: &[PathStep]) -> Option<String> {
@@ -15,33 +15,38 @@ pub fn lookup_body(body: &Value, path: &[PathStep]) -> Option<String> {
 }
 
 /// Returns the values that a selector finds in the body or attributes of an SQS message.
-pub fn lookup_message(place: &Place, message: &Value) -> Vec<String> {
-    match place {
-        Place::Body(pipeline) => message_body(message)
+pub fn lookup_message(selector: &Selector, message: &Value) -> Vec<String> {
+    match selector {
+        Selector::Body(pipeline) => message_body(message)
             .map(|body| decoding::read(body.as_bytes(), pipeline))
             .unwrap_or_default(),
-        Place::Attribute(name, pipeline) => attribute(message, name)
+        Selector::Attribute(name, pipeline) => attribute(message, name)
             .map(|(value, binary)| {
                 if binary {
-                    decoding::read(&unbase64(value.as_bytes()).unwrap_or_default(), pipeline)
+                    decoding::read(
+                        &decode_base64(value.as_bytes()).unwrap_or_default(),
+                        pipeline,
+                    )
                 } else {
                     decoding::read_text(value, pipeline)
                 }
             })
             .unwrap_or_default(),
-        Place::Header(..) | Place::Path(_) | Place::Key(_) => Vec::new(),
+        Selector::Header(..) | Selector::Path(_) | Selector::Key(_) => Vec::new(),
     }
 }
 
 /// Returns the values that a selector finds in raw content, such as a Redis list element or hash
 /// field.
-pub fn lookup_content(place: &Place, content: &[u8]) -> Vec<String> {
-    match place {
-        Place::Attribute(_, pipeline) if pipeline.0.is_empty() => {
+pub fn lookup_content(selector: &Selector, content: &[u8]) -> Vec<String> {
+    match selector {
+        Selector::Attribute(_, pipeline) if pipeline.0.is_empty() => {
             vec![String::from_utf8_lossy(content).into_owned()]
         }
-        Place::Body(pipeline) | Place::Attribute(_, pipeline) => decoding::read(content, pipeline),
-        Place::Header(..) | Place::Path(_) | Place::Key(_) => Vec::new(),
+        Selector::Body(pipeline) | Selector::Attribute(_, pipeline) => {
+            decoding::read(content, pipeline)
+        }
+        Selector::Header(..) | Selector::Path(_) | Selector::Key(_) => Vec::new(),
     }
 }
 
@@ -59,7 +64,7 @@ pub fn attributes(message: &Value) -> Vec<(&str, Vec<u8>)> {
         .filter_map(|name| {
             let (value, binary) = attribute(message, name)?;
             let bytes = if binary {
-                unbase64(value.as_bytes())?
+                decode_base64(value.as_bytes())?
             } else {
                 value.as_bytes().to_vec()
             };
@@ -72,12 +77,12 @@ pub fn attributes(message: &Value) -> Vec<(&str, Vec<u8>)> {
 ///
 /// Message attributes take precedence over system attributes such as `MessageGroupId`.
 fn attribute<'m>(message: &'m Value, name: &str) -> Option<(&'m str, bool)> {
-    let own = message
+    let custom = message
         .get("MessageAttributes")
         .and_then(|all| all.get(name));
-    if let Some(own) = own {
-        let text = own.get("StringValue").and_then(Value::as_str);
-        let bytes = || own.get("BinaryValue").and_then(Value::as_str);
+    if let Some(custom) = custom {
+        let text = custom.get("StringValue").and_then(Value::as_str);
+        let bytes = || custom.get("BinaryValue").and_then(Value::as_str);
         return text
             .map(|text| (text, false))
             .or_else(|| bytes().map(|bytes| (bytes, true)));
@@ -94,14 +99,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::{Pipeline, Reading};
+    use crate::{Pipeline, PipelineStep};
 
     fn member(name: &str) -> PathStep {
         PathStep::Member(name.to_owned())
     }
 
     #[test]
-    fn a_json_path_finds_scalars_as_text() {
+    fn json_path_finds_scalars() {
         let body = json!({"job": {"ids": ["a", 12, true, null]}});
         let at = |index| vec![member("job"), member("ids"), PathStep::Element(index)];
         assert_eq!(lookup_body(&body, &at(0)).as_deref(), Some("a"));
@@ -114,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_message_holds_ids_in_its_body_and_in_its_attributes() {
+    fn finds_ids_in_body_and_attributes() {
         let bytes = |text: &str| base64::Engine::encode(&base64::prelude::BASE64_STANDARD, text);
         let message = json!({
             "Body": r#"{"job": 7}"#,
@@ -125,17 +130,20 @@ mod tests {
                 "context": {"DataType": "String", "StringValue": r#"{"job": 9}"#},
             },
         });
-        let find = |name: &str, readings: &[Reading]| {
-            let pipeline = Pipeline(readings.to_vec());
-            lookup_message(&Place::Attribute(name.to_owned(), pipeline), &message)
+        let find = |name: &str, steps: &[PipelineStep]| {
+            let pipeline = Pipeline(steps.to_vec());
+            lookup_message(&Selector::Attribute(name.to_owned(), pipeline), &message)
         };
         assert_eq!(find("job", &[]), ["7"]);
         assert_eq!(find("raw", &[]), ["8"]);
-        let within = [Reading::Json, Reading::Select(vec![member("job")])];
+        let within = [
+            PipelineStep::Json,
+            PipelineStep::Select(vec![member("job")]),
+        ];
         assert_eq!(find("context", &within), ["9"]);
         assert_eq!(find("MessageGroupId", &[]), ["g"]);
         assert!(find("other", &[]).is_empty());
-        let body = Place::Body(Pipeline(vec![Reading::Select(vec![member("job")])]));
+        let body = Selector::Body(Pipeline(vec![PipelineStep::Select(vec![member("job")])]));
         assert_eq!(lookup_message(&body, &message), ["7"]);
         let sent = json!({"MessageBody": r#"{"job": 7}"#, "MessageGroupId": "g"});
         assert_eq!(lookup_message(&body, &sent), ["7"]);

@@ -7,7 +7,7 @@ use std::path::Path;
 use rehearsal_core::renamed::{self, MANIFEST_KEYS, Rename};
 
 use crate::yaml::node::{Node, Value};
-use crate::yaml::source::{Source, Span, Spot};
+use crate::yaml::source::{Source, SourceLocation, Span};
 
 /// The scope of a manifest file.
 pub(crate) const MANIFEST: &[&str] = &[];
@@ -27,7 +27,8 @@ pub(crate) struct OldKey {
 impl OldKey {
     /// Formats the warning, including its location.
     pub(crate) fn warning(&self, path: &Path, source: &Source<'_>) -> String {
-        let Spot { line, column, .. } = source.spot(source.narrow(self.span, self.rename.old));
+        let SourceLocation { line, column, .. } =
+            source.locate(source.narrow(self.span, self.rename.old));
         let warning = renamed::warning(self.rename.old, self.rename.new);
         format!("{}:{line}:{column}: {warning}", path.display())
     }
@@ -118,9 +119,9 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::keys::{Keys, Shape};
+    use crate::keys::{Keys, ValueType};
     use crate::manifest::RootKeys;
-    use crate::{Defect, Editor, Manifest, Put};
+    use crate::{Editor, Manifest, ManifestErrorKind, NewValue};
 
     /// A valid manifest that uses the new spelling of every renamed key.
     const CURRENT: &str = include_str!("old_keys/current.yaml");
@@ -130,16 +131,16 @@ mod tests {
     }
 
     fn load(path: &Path, text: &str) -> Manifest {
-        Manifest::parse(path, text).unwrap_or_else(|error| panic!("{}", error.plain()))
+        Manifest::parse(path, text).unwrap_or_else(|error| panic!("{}", error.to_plain_text()))
     }
 
     fn rename_warnings(manifest: &Manifest) -> Vec<&String> {
-        let warnings = manifest.remarks.iter();
+        let warnings = manifest.warnings.iter();
         warnings.filter(|it| it.contains("renamed")).collect()
     }
 
     /// Finds the new spelling of `rename` in [`CURRENT`].
-    fn locate(rename: &Rename) -> Spot {
+    fn locate(rename: &Rename) -> SourceLocation {
         fn search(node: &Node, path: &[&str], rename: &Rename) -> Option<Span> {
             let in_scope = is_in_scope(rename, path);
             let Value::Table(entries) = &node.value else {
@@ -154,7 +155,7 @@ mod tests {
         let source = Source::new(CURRENT);
         let root = Node::parse(&source, CURRENT).unwrap();
         let span = search(&root, &[], rename).unwrap_or_else(|| panic!("add {rename:?}"));
-        source.spot(source.narrow(span, rename.new))
+        source.locate(source.narrow(span, rename.new))
     }
 
     fn replace(span: Span, replacement: &str) -> String {
@@ -165,19 +166,19 @@ mod tests {
 
     /// Returns the debug output of a manifest without the parts that depend on its source text.
     fn contents(mut manifest: Manifest) -> String {
-        manifest.remarks.clear();
+        manifest.warnings.clear();
         let debug = format!("{manifest:?}");
         debug.split_once(" queries: [").unwrap().0.to_owned()
     }
 
     /// Returns the types that are declared for the key `part`, or for the values of a map if `part`
     /// is `*`.
-    fn children(shape: &'static Shape, part: &str) -> Vec<&'static Shape> {
+    fn children(shape: &'static ValueType, part: &str) -> Vec<&'static ValueType> {
         let find = |keys: &Keys| keys.entries.iter().find(|key| key.name == part);
         match shape {
-            Shape::Table(keys) => find(keys).map(|key| &key.shape).into_iter().collect(),
-            Shape::Map(value) if part == "*" => vec![value],
-            Shape::AnyOf(shapes) => shapes.iter().flat_map(|it| children(it, part)).collect(),
+            ValueType::Table(keys) => find(keys).map(|key| &key.shape).into_iter().collect(),
+            ValueType::Map(value) if part == "*" => vec![value],
+            ValueType::AnyOf(shapes) => shapes.iter().flat_map(|it| children(it, part)).collect(),
             _ => Vec::new(),
         }
     }
@@ -187,7 +188,7 @@ mod tests {
         let current = load(Path::new("rehearsal.yaml"), CURRENT);
         assert!(rename_warnings(&current).is_empty());
         for rename in MANIFEST_KEYS {
-            let Spot { line, column, span } = locate(rename);
+            let SourceLocation { line, column, span } = locate(rename);
             let manifest = load(Path::new("rehearsal.yaml"), &replace(span, rename.old));
             let warning = renamed::warning(rename.old, rename.new);
             let expected = format!("rehearsal.yaml:{line}:{column}: {warning}");
@@ -199,21 +200,21 @@ mod tests {
     #[test]
     fn rejects_both_spellings_of_a_key() {
         for rename in MANIFEST_KEYS.iter().filter(|it| !is_placeholder(it)) {
-            let Spot { column, span, .. } = locate(rename);
+            let SourceLocation { column, span, .. } = locate(rename);
             let indent = " ".repeat(column - 1);
             let both = format!("{}: 1\n{indent}{}", rename.old, rename.new);
             let error = parse(&replace(span, &both)).unwrap_err();
             assert!(
-                matches!(error.problems(), [only] if matches!(only.defect, Defect::BothSpellings { .. })),
+                matches!(error.problems(), [only] if matches!(only.kind, ManifestErrorKind::BothSpellings { .. })),
                 "{}",
-                error.plain()
+                error.to_plain_text()
             );
         }
     }
 
     #[test]
     fn only_new_spellings_are_declared() {
-        const ROOT: &Shape = &Shape::Table(RootKeys::ALL);
+        const ROOT: &ValueType = &ValueType::Table(RootKeys::ALL);
         for rename in MANIFEST_KEYS.iter().filter(|it| !is_placeholder(it)) {
             let is_declared = |name| {
                 let path = rename.scope.split_terminator('.').chain([name]);
@@ -252,12 +253,12 @@ mod tests {
         assert!(warnings[0].contains("queues.yaml:1:8: "), "{warnings:?}");
         assert!(warnings[1].contains("mutants.yaml:1:9: "), "{warnings:?}");
         assert!(format!("{:?}", manifest.dependencies).contains("is_taken"));
-        let mutants = manifest.all_defects().unwrap();
-        assert_eq!(mutants["late"].what.as_deref(), Some("Late."));
+        let mutants = manifest.all_mutants().unwrap();
+        assert_eq!(mutants["late"].description.as_deref(), Some("Late."));
 
         let both = format!("late: {{ {description}: a, description: b }}");
         write("mutants.yaml", both);
-        assert!(manifest.all_defects().is_err());
+        assert!(manifest.all_mutants().is_err());
         let both = format!("own: {{ {in_flight}: a, in_flight: b }}");
         write("queues.yaml", both);
         assert!(Manifest::parse(&path, &text).is_err());
@@ -269,8 +270,8 @@ mod tests {
         let mut editor = Editor::new(format!("messages:\n  {old}:\n    a: 1\n"));
         let path = ["messages", "correlate"];
         assert!(editor.has(&path));
-        let value = Put::Line("2".to_owned());
-        editor.put(&path, "b", &value, &[]).unwrap();
+        let value = NewValue::Line("2".to_owned());
+        editor.insert(&path, "b", &value, &[]).unwrap();
         let expected = format!("messages:\n  {old}:\n    a: 1\n    b: 2\n");
         assert_eq!(editor.text(), expected);
     }

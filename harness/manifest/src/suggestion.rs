@@ -21,12 +21,12 @@ pub fn nearest<'k>(written: &str, known: impl IntoIterator<Item = &'k str>) -> O
 pub(crate) fn any_of<S: AsRef<str>>(names: &[S]) -> String {
     let mut text = String::new();
     for (index, name) in names.iter().enumerate() {
-        let joint = match index {
+        let separator = match index {
             0 => "",
             _ if index + 1 == names.len() => " or ",
             _ => ", ",
         };
-        let _ = write!(text, "{joint}`{}`", name.as_ref());
+        let _ = write!(text, "{separator}`{}`", name.as_ref());
     }
     text
 }
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_nearest_name_is_found_through_a_slip_of_the_pen() {
+    fn suggests_name_for_typo() {
         let known = ["statement", "transaction", "action"];
         assert_eq!(nearest("statment", known).as_deref(), Some("statement"));
         assert_eq!(
@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_listed_as_people_list_them() {
+    fn joins_names_with_or() {
         assert_eq!(any_of(&["a", "b", "c"]), "`a`, `b` or `c`");
         assert_eq!(any_of::<&str>(&[]), "");
     }

@@ -6,9 +6,9 @@ use futures::future::BoxFuture;
 use rehearsal_manifest::protocol::postgres::{POSTGRES, PgConfig};
 use rehearsal_manifest::protocol::{Config, Protocol};
 use rehearsal_proxy::dependency::{ProtocolRuntime, Provider};
-use rehearsal_proxy::tap::{Tap, TapContext};
+use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
-use crate::provider::Databases;
+use crate::provider::PgProvider;
 
 /// The runtime of `protocol: postgres`.
 pub struct Runtime;
@@ -19,11 +19,11 @@ impl ProtocolRuntime for Runtime {
     }
 
     fn provider(&self, config: &dyn Config) -> Box<dyn Provider> {
-        let PgConfig { queues } = config.own::<PgConfig>().clone();
-        Box::new(Databases { queues })
+        let PgConfig { queues } = config.downcast::<PgConfig>().clone();
+        Box::new(PgProvider { queues })
     }
 
-    fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {
+    fn open(&self, context: ProxyContext) -> BoxFuture<'static, io::Result<Proxy>> {
         Box::pin(crate::proxy::open(context))
     }
 }

@@ -1,6 +1,6 @@
 //! A handle to a started process, for signaling it and waiting for it to exit.
 
-pub(crate) mod mark;
+pub(crate) mod marker;
 pub(crate) mod spawn;
 
 use std::ffi::OsString;
@@ -18,19 +18,19 @@ use nix::unistd::{Pid, getpgid};
 use rehearsal_core::redact::redactor;
 use tokio::sync::{oneshot, watch};
 
-use self::mark::Mark;
-use self::spawn::{Account, Launch, Ties, reap};
+use self::marker::Marker;
+use self::spawn::{Account, Isolation, Launch, reap};
 use crate::capture::LogPipe;
 use crate::exit::ExitOutcome;
 use crate::output::Logs;
 use crate::procfs::{self, StartTime};
 use crate::registry::RegistryError;
 use crate::variables::{self, Variables};
-use crate::{Leftover, Registry, deaths};
+use crate::{Leftover, Registry, kill};
 
 /// The configuration of a process to start.
 #[derive(Clone, Debug)]
-pub struct Start {
+pub struct ProcessSpec {
     /// The name used in errors, logs and records, such as `worker-1#2`.
     pub name: String,
     /// The program. A path with a `/` is relative to `directory`. Otherwise it is looked up in
@@ -55,7 +55,7 @@ pub struct Start {
     pub namespace: bool,
 }
 
-impl Start {
+impl ProcessSpec {
     /// Registers the secrets in the environment and arguments before the process can print them.
     pub(crate) fn register_secrets(&self) {
         for (name, value) in &self.environment {
@@ -109,7 +109,7 @@ pub enum StartError {
 pub enum SignalError {
     /// The process has already exited.
     #[error("cannot send {signal} to `{name}`: it {outcome}")]
-    Gone {
+    Exited {
         name: String,
         signal: Signal,
         outcome: ExitOutcome,
@@ -121,7 +121,7 @@ pub enum SignalError {
     )]
     Ignored { name: String, signal: Signal },
     #[error("cannot send {signal} to `{name}` (PID {pid}): {source}")]
-    Refused {
+    Failed {
         name: String,
         signal: Signal,
         pid: Pid,
@@ -168,7 +168,7 @@ impl Drop for KillOnDrop {
 
 impl Child {
     /// Creates the handle for a process that a driver has started.
-    pub(crate) fn of(shared: &Arc<Shared>) -> Self {
+    pub(crate) fn new(shared: &Arc<Shared>) -> Self {
         Self {
             _last: Arc::new(KillOnDrop(Arc::clone(shared))),
             shared: Arc::clone(shared),
@@ -241,20 +241,20 @@ impl Child {
 
     /// Waits until the process is suspended. Returns `false` if it exits first.
     pub async fn stopped(&self) -> bool {
-        self.reached(ProcessState::Stopped).await
+        self.wait_for_state(ProcessState::Stopped).await
     }
 
     /// Waits until the process is running. Returns `false` if it exits first.
     pub async fn running(&self) -> bool {
-        self.reached(ProcessState::Running).await
+        self.wait_for_state(ProcessState::Running).await
     }
 
-    async fn reached(&self, wanted: ProcessState) -> bool {
+    async fn wait_for_state(&self, expected: ProcessState) -> bool {
         let mut state = self.shared.state.subscribe();
-        let reached = state
-            .wait_for(|state| *state == wanted || matches!(state, ProcessState::Exited(_)))
+        let wait_for_state = state
+            .wait_for(|state| *state == expected || matches!(state, ProcessState::Exited(_)))
             .await;
-        reached.is_ok_and(|state| *state == wanted)
+        wait_for_state.is_ok_and(|state| *state == expected)
     }
 
     /// Kills the process group and waits for the process to exit.
@@ -280,59 +280,59 @@ impl Child {
     ///
     /// # Errors
     /// Fails if the process cannot be started or registered. Nothing is left running in that case.
-    pub async fn start(start: Start, registry: &Registry) -> Result<Self, StartError> {
-        let ties = if start.namespace {
-            Ties::Namespace
+    pub async fn start(spec: ProcessSpec, registry: &Registry) -> Result<Self, StartError> {
+        let isolation = if spec.namespace {
+            Isolation::Namespace
         } else {
-            Ties::Group
+            Isolation::Group
         };
         let variables = variables::compose(
-            registry.ambient().clone(),
-            &start.environment,
+            registry.environment().clone(),
+            &spec.environment,
             registry.run(),
         );
-        start.register_secrets();
+        spec.register_secrets();
         let (pipes, stdout, stderr) =
-            open_pipes(&start.logs).map_err(|(path, source)| StartError::Log {
-                name: start.name.clone(),
+            open_pipes(&spec.logs).map_err(|(path, source)| StartError::Log {
+                name: spec.name.clone(),
                 path,
                 source,
             })?;
         let failed = |source: io::Error| StartError::Launch {
-            name: start.name.clone(),
-            reason: reason(&source, &start.program, &start.directory),
+            name: spec.name.clone(),
+            reason: reason(&source, &spec.program, &spec.directory),
             source,
         };
-        let mark = Mark::next_of(registry.run());
+        let marker = Marker::next(registry.run());
         let launch = Launch {
-            program: start.program.clone(),
-            arguments: start.arguments,
+            program: spec.program.clone(),
+            arguments: spec.arguments,
             variables,
-            directory: start.directory.clone(),
+            directory: spec.directory.clone(),
             stdin: File::open("/dev/null").map_err(failed)?.into(),
             stdout,
             stderr,
-            account: start.account,
-            memory: start.memory,
-            mark: Some(mark),
-            ties,
+            account: spec.account,
+            memory: spec.memory,
+            marker: Some(marker),
+            isolation,
         };
-        let child = launch_watched(launch, start.name.clone(), start.logs, pipes)
+        let child = launch_watched(launch, spec.name.clone(), spec.logs, pipes)
             .await
             .map_err(failed)?;
         let record = Leftover::Process {
-            name: start.name.clone(),
+            name: spec.name.clone(),
             pid: child.pid().as_raw(),
             started: child.started(),
         };
         registry
             .register(&record)
             .map_err(|source| StartError::Record {
-                name: start.name,
+                name: spec.name,
                 source,
             })?;
         let logs = child.logs().clone();
-        registry.cut_logs().keep(logs, child.exited());
+        registry.log_limiter().watch(logs, child.exited());
         Ok(child)
     }
 }
@@ -370,7 +370,7 @@ impl Shared {
 
     /// Publishes the exit. No signals are delivered after this.
     #[cfg_attr(not(feature = "containers"), allow(dead_code))]
-    pub(crate) fn end(&self, outcome: ExitOutcome) {
+    pub(crate) fn publish_exit(&self, outcome: ExitOutcome) {
         *self.reaped.lock().unwrap_or_else(PoisonError::into_inner) = true;
         self.publish(ProcessState::Exited(outcome));
     }
@@ -383,7 +383,7 @@ impl Shared {
                 ProcessState::Exited(outcome) => outcome,
                 ProcessState::Running | ProcessState::Stopped => ExitOutcome::Unknown,
             };
-            return Err(SignalError::Gone {
+            return Err(SignalError::Exited {
                 name,
                 signal,
                 outcome,
@@ -393,7 +393,7 @@ impl Shared {
             .deliver(signal, group)
             .map_err(|source| match source {
                 Errno::ENOTSUP => SignalError::Ignored { name, signal },
-                source => SignalError::Refused {
+                source => SignalError::Failed {
                     name,
                     signal,
                     pid: self.pid,
@@ -403,14 +403,14 @@ impl Shared {
     }
 
     /// Publishes each state change until the process exits.
-    fn watch(&self, mark: Option<Mark>, pipes: &[Arc<LogPipe>]) {
+    fn watch(&self, marker: Option<Marker>, pipes: &[Arc<LogPipe>]) {
         let wait = |flags| crate::kernel::wait_for_child(self.pid, flags);
-        let look = WaitPidFlag::WEXITED
+        let flags_without_reaping = WaitPidFlag::WEXITED
             | WaitPidFlag::WSTOPPED
             | WaitPidFlag::WCONTINUED
             | WaitPidFlag::WNOWAIT;
         loop {
-            match wait(look) {
+            match wait(flags_without_reaping) {
                 Ok(WaitStatus::Stopped(..)) => {
                     if let Ok(WaitStatus::Stopped(..)) =
                         wait(WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG)
@@ -430,7 +430,7 @@ impl Shared {
                 Ok(_) | Err(_) => break,
             }
         }
-        self.end_offspring(mark);
+        self.kill_descendants(marker);
         for pipe in pipes {
             pipe.finish();
         }
@@ -444,13 +444,14 @@ impl Shared {
     /// would keep doing the work of a process that is supposed to be dead.
     ///
     /// The group leader has not been reaped yet, so its PID cannot have been reused.
-    fn end_offspring(&self, mark: Option<Mark>) {
-        let is_meant = |pid| {
+    fn kill_descendants(&self, marker: Option<Marker>) {
+        let is_descendant = |pid| {
             // A descendant cannot be older than the process.
-            let escaped = |mark: Mark| mark.is_on(pid) && procfs::is_since(pid, self.started);
-            getpgid(Some(pid)) == Ok(self.pid) || mark.is_some_and(escaped)
+            let escaped =
+                |marker: Marker| marker.matches(pid) && procfs::started_since(pid, self.started);
+            getpgid(Some(pid)) == Ok(self.pid) || marker.is_some_and(escaped)
         };
-        deaths::end_all(GROUP_DEATH, is_meant, || {
+        kill::kill_all(GROUP_KILL_TIMEOUT, is_descendant, || {
             let _ = killpg(self.pid, Signal::SIGKILL);
         });
     }
@@ -458,7 +459,7 @@ impl Shared {
 
 /// The time to wait for a process group to exit after SIGKILL. Only a process that is stuck in the
 /// kernel takes longer.
-const GROUP_DEATH: Duration = Duration::from_secs(2);
+const GROUP_KILL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A direct child of the harness, signaled by its PID.
 #[derive(Debug)]
@@ -497,8 +498,8 @@ async fn launch_watched(
     logs: Logs,
     pipes: Pipes,
 ) -> io::Result<Child> {
-    let (tell, told) = oneshot::channel();
-    let mark = launch.mark;
+    let (sender, receiver) = oneshot::channel();
+    let marker = launch.marker;
     thread::Builder::new()
         .name(format!("watch {name}"))
         .stack_size(256 * 1024)
@@ -506,7 +507,7 @@ async fn launch_watched(
             let pid = match launch.spawn() {
                 Ok(pid) => pid,
                 Err(error) => {
-                    let _ = tell.send(Err(error));
+                    let _ = sender.send(Err(error));
                     return;
                 }
             };
@@ -514,10 +515,11 @@ async fn launch_watched(
             let started = procfs::stat(pid).map_or(StartTime(0), |stat| stat.started);
             let shared = Arc::new(Shared::new(name, pid, started, logs, OwnChild(pid)));
             // If the caller is gone, the handle is dropped, which kills the process.
-            let _ = tell.send(Ok(Child::of(&shared)));
-            shared.watch(mark, &pipes);
+            let _ = sender.send(Ok(Child::new(&shared)));
+            shared.watch(marker, &pipes);
         })?;
-    told.await
+    receiver
+        .await
         .unwrap_or_else(|_| Err(io::Error::other("the launcher thread exited unexpectedly")))
 }
 
@@ -579,18 +581,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn why_a_program_is_not_found_goes_by_how_it_is_named() {
+    fn explains_missing_program() {
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("crlf"), "#!/bin/sh\r\ntrue\r\n").unwrap();
-        let why = |program: &str| {
+        let describe = |program: &str| {
             reason(
                 &io::ErrorKind::NotFound.into(),
                 program.as_ref(),
                 directory.path(),
             )
         };
-        assert!(why("./crlf").contains(r"interpreter `/bin/sh\r`"));
-        assert!(why("crlf").contains("not found in `PATH`"));
-        assert!(why("").contains("is empty"));
+        assert!(describe("./crlf").contains(r"interpreter `/bin/sh\r`"));
+        assert!(describe("crlf").contains("not found in `PATH`"));
+        assert!(describe("").contains("is empty"));
     }
 }

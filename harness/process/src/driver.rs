@@ -14,14 +14,14 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 
-use crate::child::{Child, Start, StartError};
+use crate::child::{Child, ProcessSpec, StartError};
 
-pub use rehearsal_core::driver::Room;
+pub use rehearsal_core::driver::ContainerSettings;
 
 /// Runs the processes of one run.
 pub trait Driver: Send + Sync + 'static {
     /// Returns the host address at which the driver's processes can reach the proxies.
-    fn near_side(&self) -> IpAddr;
+    fn host_address(&self) -> IpAddr;
 
     /// Reserves a placement, which is released when it is dropped.
     fn placement(&self) -> BoxFuture<'_, Result<Arc<dyn Placement>, StartError>>;
@@ -37,8 +37,8 @@ pub trait Placement: Debug + Send + Sync + 'static {
     /// Starts a process. A placement runs only one process at a time.
     fn start<'a>(
         &'a self,
-        start: Start,
-        room: &'a Room,
+        spec: ProcessSpec,
+        settings: &'a ContainerSettings,
     ) -> BoxFuture<'a, Result<Child, StartError>>;
 
     /// Allocates a new port for the process to listen on.
@@ -51,23 +51,23 @@ pub trait Placement: Debug + Send + Sync + 'static {
     }
 
     /// Silently drops all traffic to and from the process. It keeps its address.
-    fn cut_off(&self) -> BoxFuture<'_, Result<(), PlacementError>> {
+    fn partition(&self) -> BoxFuture<'_, Result<(), PlacementError>> {
         Box::pin(async { Err(PlacementError::Host) })
     }
 
     /// Returns whether the partition is confirmed to be in effect.
-    fn is_cut_off(&self) -> BoxFuture<'_, Result<bool, PlacementError>> {
+    fn is_partitioned(&self) -> BoxFuture<'_, Result<bool, PlacementError>> {
         Box::pin(async { Ok(false) })
     }
 
     /// Heals a partition, if there is one. Connections that have not timed out resume.
-    fn join(&self) -> BoxFuture<'_, Result<(), PlacementError>> {
+    fn heal(&self) -> BoxFuture<'_, Result<(), PlacementError>> {
         Box::pin(async { Ok(()) })
     }
 }
 
 /// The future that opens a driver.
-pub type Opened<'a> = BoxFuture<'a, Result<Arc<dyn Driver>, DriverError>>;
+pub type OpenFuture<'a> = BoxFuture<'a, Result<Arc<dyn Driver>, DriverError>>;
 
 /// A driver-specific error.
 pub type DriverError = Box<dyn std::error::Error + Send + Sync>;
@@ -97,5 +97,5 @@ pub struct Port {
     /// The address that the process binds.
     pub listen: SocketAddr,
     /// The address that the harness connects to.
-    pub reached: SocketAddr,
+    pub connect: SocketAddr,
 }

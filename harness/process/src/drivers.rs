@@ -3,10 +3,10 @@
 use std::fmt;
 use std::str::FromStr;
 
-use rehearsal_core::driver::{self, Room};
+use rehearsal_core::driver::{self, ContainerSettings};
 
 use crate::container::{self, Engine};
-use crate::driver::Opened;
+use crate::driver::OpenFuture;
 use crate::host;
 use crate::registry::Registry;
 
@@ -18,7 +18,7 @@ pub struct DriverKind {
     /// Whether [`Opening::engine`] is required.
     pub needs_engine: bool,
     /// Creates the driver for a run.
-    pub open: fn(Opening<'_>) -> Opened<'_>,
+    pub open: fn(DriverContext<'_>) -> OpenFuture<'_>,
 }
 
 impl DriverKind {
@@ -26,14 +26,14 @@ impl DriverKind {
     pub const PROCESSES: Self = Self {
         name: driver::PROCESSES,
         needs_engine: false,
-        open: |opening| host::open(opening.registry),
+        open: |context| host::open(context.registry),
     };
 
     /// Runs each process in its own container.
     pub const CONTAINERS: Self = Self {
         name: driver::CONTAINERS,
         needs_engine: true,
-        open: |it| container::open(it.engine, it.rooms, it.tell),
+        open: |it| container::open(it.engine, it.settings, it.progress),
     };
 
     const KNOWN: &[Self] = &[Self::PROCESSES, Self::CONTAINERS];
@@ -42,8 +42,9 @@ impl DriverKind {
     pub const ALL: &[&str] = driver::DRIVERS;
 
     /// Returns the driver that a validated manifest names.
-    pub fn of_manifest(name: &str) -> Self {
-        name.parse().expect("manifest validation rejects unknown drivers")
+    pub fn from_manifest(name: &str) -> Self {
+        name.parse()
+            .expect("manifest validation rejects unknown drivers")
     }
 }
 
@@ -76,24 +77,24 @@ impl fmt::Debug for DriverKind {
 impl FromStr for DriverKind {
     type Err = String;
 
-    fn from_str(written: &str) -> Result<Self, Self::Err> {
-        let found = Self::KNOWN.iter().find(|kind| kind.name == written);
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
+        let found = Self::KNOWN.iter().find(|kind| kind.name == name);
         found.copied().ok_or_else(|| {
             let known = Self::ALL.join(" or ");
-            format!("unknown driver `{written}`: expected {known}")
+            format!("unknown driver `{name}`: expected {known}")
         })
     }
 }
 
 /// The inputs for opening a driver.
 #[derive(Clone, Copy)]
-pub struct Opening<'a> {
+pub struct DriverContext<'a> {
     /// The registry of resources to clean up when the run ends.
     pub registry: &'a Registry,
     /// The container engine, if the run has one.
     pub engine: Option<&'a Engine>,
     /// The container settings of each process in the manifest.
-    pub rooms: &'a [&'a Room],
+    pub settings: &'a [&'a ContainerSettings],
     /// A callback for progress messages.
-    pub tell: &'a (dyn Fn(&str) + Send + Sync),
+    pub progress: &'a (dyn Fn(&str) + Send + Sync),
 }

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_outcome_says_what_a_person_would_say() {
+    fn displays_exit_status() {
         assert_eq!(
             ExitOutcome::from(ExitStatus::from_raw(3 << 8)).to_string(),
             "exited with code 3"

@@ -5,20 +5,22 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use rehearsal_core::driver::Room;
+use rehearsal_core::driver::ContainerSettings;
 
-use super::{Child, Driver, Opened, Placement, Port, Registry, Start, StartError, free_port};
+use super::{
+    Child, Driver, OpenFuture, Placement, Port, ProcessSpec, Registry, StartError, free_port,
+};
 
 /// The host, which acts as both the driver and every placement.
 #[derive(Clone, Debug)]
 struct Host(Registry);
 
-pub(crate) fn open(registry: &Registry) -> Opened<'_> {
+pub(crate) fn open(registry: &Registry) -> OpenFuture<'_> {
     Box::pin(async move { Ok(Arc::new(Host(registry.clone())) as _) })
 }
 
 impl Driver for Host {
-    fn near_side(&self) -> IpAddr {
+    fn host_address(&self) -> IpAddr {
         Ipv4Addr::LOCALHOST.into()
     }
 
@@ -28,7 +30,11 @@ impl Driver for Host {
 }
 
 impl Placement for Host {
-    fn start<'a>(&'a self, start: Start, _: &'a Room) -> BoxFuture<'a, Result<Child, StartError>> {
+    fn start<'a>(
+        &'a self,
+        start: ProcessSpec,
+        _: &'a ContainerSettings,
+    ) -> BoxFuture<'a, Result<Child, StartError>> {
         Box::pin(Child::start(start, &self.0))
     }
 
@@ -36,7 +42,7 @@ impl Placement for Host {
         let free = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?));
         Ok(Port {
             listen: free,
-            reached: free,
+            connect: free,
         })
     }
 }

@@ -127,8 +127,8 @@ mod calls {
         };
         let (pid, unchanged) = (pid.as_raw(), std::ptr::null());
         // SAFETY: the call only writes to `limit`.
-        let told = unsafe { libc::prlimit64(pid, libc::RLIMIT_RSS, unchanged, &raw mut limit) };
-        Errno::result(told).map(|_| limit.rlim_max)
+        let result = unsafe { libc::prlimit64(pid, libc::RLIMIT_RSS, unchanged, &raw mut limit) };
+        Errno::result(result).map(|_| limit.rlim_max)
     }
 
     /// Deallocates a byte range without changing the file's length.

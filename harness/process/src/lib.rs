@@ -20,14 +20,14 @@ pub mod container;
 #[cfg(not(feature = "containers"))]
 #[path = "container/absent.rs"]
 pub mod container;
-mod deaths;
+mod descendant;
 mod driver;
 mod drivers;
 mod exit;
 mod host;
 pub mod kernel;
-mod log_bound;
-mod offspring;
+mod kill;
+mod log_limit;
 mod open_files;
 mod output;
 mod port;
@@ -42,19 +42,21 @@ mod watchdog;
 
 pub use capture::flush_log;
 pub use child::spawn::Account;
-pub use child::{Child, ProcessState, SignalError, Start, StartError};
-pub use driver::{Driver, DriverError, Opened, Placement, PlacementError, Port, Room};
-pub use drivers::{DriverKind, Opening};
+pub use child::{Child, ProcessSpec, ProcessState, SignalError, StartError};
+pub use descendant::{Descendant, DescendantError};
+pub use driver::{
+    ContainerSettings, Driver, DriverError, OpenFuture, Placement, PlacementError, Port,
+};
+pub use drivers::{DriverContext, DriverKind};
 pub use exit::ExitOutcome;
 pub use nix::sys::signal::Signal;
 pub use nix::unistd::{Gid, Pid, Uid};
-pub use offspring::{Offspring, OffspringError};
 pub use open_files::raise_file_limit;
 pub use output::Logs;
 pub use port::free_port;
 pub use registry::{Leftover, Registry, RegistryError};
 pub use run::{RunError, RunGuard, RunOptions};
-pub use sweep::end_server;
+pub use sweep::kill_server;
 pub use sweep::{SweepReport, SweptRun, sweep, unrecorded};
 pub use variables::{RUN_ID_VARIABLE, Variables, is_allowed};
-pub use watchdog::{Reexecute, guard};
+pub use watchdog::{WatchdogCommand, run_watchdog};

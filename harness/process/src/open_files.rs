@@ -4,12 +4,16 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 /// The target limit. It is capped because child processes inherit it, and some allocate tables of
 /// that size.
-const ENOUGH: u64 = 65_536;
+const TARGET_LIMIT: u64 = 65_536;
 
 /// Raises the soft limit on open files as far as permitted, ignoring errors. Each proxied
 /// connection needs up to three file descriptors.
 pub fn raise_file_limit() {
-    if let Ok((now, most)) = getrlimit(Resource::RLIMIT_NOFILE) {
-        let _ = setrlimit(Resource::RLIMIT_NOFILE, most.min(ENOUGH).max(now), most);
+    if let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {
+        let _ = setrlimit(
+            Resource::RLIMIT_NOFILE,
+            hard.min(TARGET_LIMIT).max(soft),
+            hard,
+        );
     }
 }

@@ -11,9 +11,9 @@ use rehearsal_core::redact::redactor;
 use super::capture::{LogWriter, RawOutput, flush_log, lock};
 
 /// The number of bytes to read from the end of a log to find its last lines.
-const TAIL: u64 = 16 * 1024;
+const TAIL_BYTES: u64 = 16 * 1024;
 /// The interval for polling a log. Polling avoids the low per-user limit on inotify instances.
-const TICK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The log files of one incarnation.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ pub struct Logs {
 
 impl Logs {
     /// Logs both streams to one file.
-    pub fn together(path: impl Into<PathBuf>) -> Self {
+    pub fn combined(path: impl Into<PathBuf>) -> Self {
         let stdout = path.into();
         Self {
             stderr: stdout.clone(),
@@ -99,7 +99,7 @@ fn last_lines(path: &Path, count: usize) -> io::Result<Vec<String>> {
     flush_log(path);
     let mut file = File::open(path)?;
     let length = file.metadata()?.len();
-    file.seek(SeekFrom::Start(length.saturating_sub(TAIL)))?;
+    file.seek(SeekFrom::Start(length.saturating_sub(TAIL_BYTES)))?;
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);
@@ -122,7 +122,7 @@ async fn line_containing(path: &Path, text: &str) -> io::Result<String> {
                 return Ok(line.trim_end_matches('\r').to_owned());
             }
         }
-        tokio::time::sleep(TICK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -133,9 +133,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_line_counts_once_it_is_whole() {
+    async fn waits_for_complete_line() {
         let directory = tempfile::tempdir().unwrap();
-        let logs = Logs::together(directory.path().join("log"));
+        let logs = Logs::combined(directory.path().join("log"));
         let (mut file, _) = logs.open().unwrap();
         file.write_all(b"nothing\nserver is rea").unwrap();
         let waiting = tokio::spawn({
@@ -151,9 +151,9 @@ mod tests {
     }
 
     #[test]
-    fn the_last_lines_are_the_last() {
+    fn reads_last_lines() {
         let directory = tempfile::tempdir().unwrap();
-        let logs = Logs::together(directory.path().join("log"));
+        let logs = Logs::combined(directory.path().join("log"));
         let (mut file, _) = logs.open().unwrap();
         file.write_all("a line that is long enough\n".repeat(2000).as_bytes())
             .unwrap();

@@ -13,9 +13,9 @@ use std::sync::PoisonError;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-const LOWEST: u16 = 12_000;
+const MIN_PORT: u16 = 12_000;
 /// The default start of the kernel's ephemeral port range.
-const EPHEMERAL: u16 = 32_768;
+const DEFAULT_EPHEMERAL_START: u16 = 32_768;
 
 static NEXT: Mutex<Option<u16>> = Mutex::new(None);
 
@@ -24,13 +24,13 @@ static NEXT: Mutex<Option<u16>> = Mutex::new(None);
 /// # Errors
 /// Fails if every port in the range is in use.
 pub fn free_port() -> io::Result<u16> {
-    let highest = ephemeral_start().saturating_sub(1).max(LOWEST + 1);
+    let highest = ephemeral_start().saturating_sub(1).max(MIN_PORT + 1);
     let mut next = NEXT.lock().unwrap_or_else(PoisonError::into_inner);
     // Start at a random port, so that concurrent harnesses rarely collide.
-    let start = next.unwrap_or_else(|| StdRng::from_os_rng().random_range(LOWEST..=highest));
+    let start = next.unwrap_or_else(|| StdRng::from_os_rng().random_range(MIN_PORT..=highest));
     let mut port = start;
     loop {
-        let following = if port >= highest { LOWEST } else { port + 1 };
+        let following = if port >= highest { MIN_PORT } else { port + 1 };
         if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
             *next = Some(following);
             return Ok(port);
@@ -39,7 +39,7 @@ pub fn free_port() -> io::Result<u16> {
         if port == start {
             return Err(io::Error::new(
                 io::ErrorKind::AddrInUse,
-                format!("every port from {LOWEST} to {highest} is in use"),
+                format!("every port from {MIN_PORT} to {highest} is in use"),
             ));
         }
     }
@@ -49,7 +49,7 @@ fn ephemeral_start() -> u16 {
     fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range")
         .ok()
         .and_then(|range| range.split_whitespace().next()?.parse().ok())
-        .unwrap_or(EPHEMERAL)
+        .unwrap_or(DEFAULT_EPHEMERAL_START)
 }
 
 #[cfg(test)]
@@ -57,9 +57,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_differ_and_lie_below_those_that_the_kernel_gives_out() {
+    fn ports_are_distinct_and_below_ephemeral_range() {
         let (first, second) = (free_port().unwrap(), free_port().unwrap());
         assert_ne!(first, second);
-        assert!(first < ephemeral_start() && first >= LOWEST);
+        assert!(first < ephemeral_start() && first >= MIN_PORT);
     }
 }

@@ -69,9 +69,9 @@ fn ignores_by_status(status: &str, signal: Signal) -> bool {
     let mut numbers = field(status, "NSpid")
         .unwrap_or_default()
         .split_whitespace();
-    let is_first = numbers.next().is_some() && numbers.next_back() == Some("1");
+    let is_init = numbers.next().is_some() && numbers.next_back() == Some("1");
     let always = [Signal::SIGKILL, Signal::SIGSTOP, Signal::SIGCONT].contains(&signal);
-    is_first && !always && has(status, "SigCgt", signal) == Some(false)
+    is_init && !always && mask_contains(status, "SigCgt", signal) == Some(false)
 }
 
 fn field<'s>(status: &'s str, name: &str) -> Option<&'s str> {
@@ -81,7 +81,7 @@ fn field<'s>(status: &'s str, name: &str) -> Option<&'s str> {
 }
 
 /// Returns whether a signal mask contains `signal`, or `None` if the field is missing.
-fn has(status: &str, set: &str, signal: Signal) -> Option<bool> {
+fn mask_contains(status: &str, set: &str, signal: Signal) -> Option<bool> {
     let mask = u64::from_str_radix(field(status, set)?.trim(), 16).ok()?;
     Some(mask >> (signal as i32 - 1) & 1 == 1)
 }
@@ -92,14 +92,14 @@ pub fn is_running(pid: Pid, started: StartTime) -> bool {
 }
 
 /// Returns whether the process exists and started at or after the given time.
-pub(crate) fn is_since(pid: Pid, then: StartTime) -> bool {
-    stat(pid).is_some_and(|stat| stat.started >= then)
+pub(crate) fn started_since(pid: Pid, time: StartTime) -> bool {
+    stat(pid).is_some_and(|stat| stat.started >= time)
 }
 
 /// Returns the status of every visible process.
 pub fn processes() -> Vec<(Pid, Stat)> {
-    let told = |pid| Some((pid, stat(pid)?));
-    pids().into_iter().filter_map(told).collect()
+    let with_stat = |pid| Some((pid, stat(pid)?));
+    pids().into_iter().filter_map(with_stat).collect()
 }
 
 /// Returns the PID of every visible process, without reading its files.
@@ -147,7 +147,7 @@ pub fn tree(root: Pid) -> Vec<Pid> {
 }
 
 /// Returns the boot ID. Start times are only comparable within one boot.
-pub fn boot() -> io::Result<String> {
+pub fn boot_id() -> io::Result<String> {
     Ok(
         fs::read_to_string(Path::new("/proc/sys/kernel/random/boot_id"))?
             .trim()
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn process_1_of_a_namespace_gets_only_what_it_handles() {
+    fn pid_1_ignores_unhandled_signals() {
         let (abort, terminate, kill) = (Signal::SIGABRT, Signal::SIGTERM, Signal::SIGKILL);
         let first = "Name:\tworker\nNSpid:\t4711\t1\nSigCgt:\t0000000000004000\n";
         assert!(ignores_by_status(first, abort));
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_with_blanks_and_parentheses_does_not_shift_the_fields() {
+    fn parses_name_with_spaces_and_parentheses() {
         let line = "42 (a) b (c) S 7 40 40 0 -1 4194560 1 2 3 4 5 6 7 8 20 0 1 0 987654 1 2 3";
         let stat = parse_stat(line).unwrap();
         assert_eq!(stat.state, 'S');
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_is_running_since_its_own_start_only() {
+    fn is_running_compares_start_time() {
         let own = Pid::this();
         let started = stat(own).unwrap().started;
         assert!(is_running(own, started));

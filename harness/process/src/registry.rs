@@ -19,7 +19,7 @@ use rehearsal_core::ids::RunId;
 use rehearsal_core::private_dir::{PrivateDir, PrivateDirError};
 use serde::{Deserialize, Serialize};
 
-use crate::log_bound::CutLogs;
+use crate::log_limit::LogLimiter;
 use crate::procfs::StartTime;
 use crate::variables::Variables;
 
@@ -69,7 +69,7 @@ pub enum RegistryError {
     NotPrivate(#[from] PrivateDirError),
     /// The directory may not belong to the run, so it is not safe to remove.
     #[error("cannot register {} for cleanup: its name must start with `rehearse-{run}-`", path.display())]
-    NotOurs { path: PathBuf, run: RunId },
+    ForeignDirectory { path: PathBuf, run: RunId },
 }
 
 /// Records the resources of a run. Clones write to the same file.
@@ -80,17 +80,17 @@ pub struct Registry(Arc<RegistryInner>);
 struct RegistryInner {
     run: RunId,
     directory: PathBuf,
-    ambient: Variables,
+    environment: Variables,
     leftovers: Mutex<File>,
     certificates: Mutex<Option<PathBuf>>,
-    cut_logs: CutLogs,
+    log_limiter: LogLimiter,
 }
 
 impl Registry {
     pub(crate) fn create(
         run: RunId,
         directory: PathBuf,
-        ambient: Variables,
+        environment: Variables,
     ) -> Result<Self, RegistryError> {
         let path = directory.join(LEFTOVERS);
         let open = OpenOptions::new().create(true).append(true).open(&path);
@@ -98,10 +98,10 @@ impl Registry {
         Ok(Self(Arc::new(RegistryInner {
             run,
             directory,
-            ambient,
+            environment,
             leftovers,
             certificates: Mutex::default(),
-            cut_logs: CutLogs::default(),
+            log_limiter: LogLimiter::default(),
         })))
     }
 
@@ -131,19 +131,19 @@ impl Registry {
         }
         let record = std::path::absolute(&self.0.directory)?;
         let parent = record.ancestors().nth(2).unwrap_or(&record);
-        let created = self.make_directory(parent, "certificates");
+        let created = self.create_directory(parent, "certificates");
         Ok(certificates
             .insert(created.map_err(io::Error::other)?)
             .clone())
     }
 
-    pub(crate) fn cut_logs(&self) -> &CutLogs {
-        &self.0.cut_logs
+    pub(crate) fn log_limiter(&self) -> &LogLimiter {
+        &self.0.log_limiter
     }
 
     /// Returns the harness's environment, before the allow list is applied.
-    pub fn ambient(&self) -> &Variables {
-        &self.0.ambient
+    pub fn environment(&self) -> &Variables {
+        &self.0.environment
     }
 
     /// Records a resource. Register a directory before creating it.
@@ -152,9 +152,9 @@ impl Registry {
     /// Fails if the record cannot be written, or if a directory's name lacks the run's prefix.
     pub fn register(&self, leftover: &Leftover) -> Result<(), RegistryError> {
         if let Leftover::Directory { path } = leftover
-            && !is_ours(path, &self.0.run)
+            && !belongs_to_run(path, &self.0.run)
         {
-            return Err(RegistryError::NotOurs {
+            return Err(RegistryError::ForeignDirectory {
                 path: path.clone(),
                 run: self.0.run.clone(),
             });
@@ -177,11 +177,11 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if the directory already exists or cannot be created or registered.
-    pub fn make_directory(&self, parent: &Path, label: &str) -> Result<PathBuf, RegistryError> {
+    pub fn create_directory(&self, parent: &Path, label: &str) -> Result<PathBuf, RegistryError> {
         let path = parent.join(format!("rehearse-{}-{label}", self.0.run));
         self.register(&Leftover::Directory { path: path.clone() })?;
-        let made = fs::DirBuilder::new().mode(0o700).create(&path);
-        made.map_err(|source| RegistryError::Directory {
+        let created = fs::DirBuilder::new().mode(0o700).create(&path);
+        created.map_err(|source| RegistryError::Directory {
             path: path.clone(),
             source,
         })?;
@@ -191,7 +191,7 @@ impl Registry {
 }
 
 /// Returns whether a path is absolute and its name has the run's prefix.
-pub(crate) fn is_ours(path: &Path, run: &RunId) -> bool {
+pub(crate) fn belongs_to_run(path: &Path, run: &RunId) -> bool {
     let name = path.file_name().and_then(|name| name.to_str());
     path.is_absolute()
         && !run.as_str().is_empty()

@@ -13,7 +13,7 @@ use crate::procfs::{self, StartTime};
 use crate::registry::{HARNESS, Harness, Registry, RegistryError};
 use crate::sweep::{self, SweptRun};
 use crate::variables::Variables;
-use crate::watchdog::{Reexecute, Watchdog};
+use crate::watchdog::{Watchdog, WatchdogCommand};
 
 /// The options for starting a run.
 #[derive(Clone, Debug)]
@@ -23,9 +23,9 @@ pub struct RunOptions {
     /// so that a sweep can find them.
     pub state_root: PathBuf,
     /// The harness's environment. Processes inherit only the variables on the allow list.
-    pub ambient: Variables,
+    pub environment: Variables,
     /// The command that starts the watchdog.
-    pub watchdog: Reexecute,
+    pub watchdog: WatchdogCommand,
 }
 
 /// An error from starting a run.
@@ -48,7 +48,7 @@ pub enum RunError {
     #[error(transparent)]
     StateDirectory(#[from] PrivateDirError),
     #[error("cannot start run `{run}`: {} already exists; choose another run ID", path.display())]
-    Taken { run: RunId, path: PathBuf },
+    AlreadyExists { run: RunId, path: PathBuf },
     /// The ID is not a safe directory name.
     #[error("invalid run ID `{run}`: use 6 to 64 letters, digits and hyphens")]
     Id { run: RunId },
@@ -69,12 +69,12 @@ pub enum RunError {
 #[derive(Debug)]
 pub struct RunGuard {
     registry: Registry,
-    lifeline: Option<Lifeline>,
+    state: Option<RunState>,
 }
 
 /// The resources that are held for the duration of the run.
 #[derive(Debug)]
-struct Lifeline {
+struct RunState {
     directory: PathBuf,
     watchdog: Watchdog,
     /// The locked file that shows sweeps that the run is alive.
@@ -91,19 +91,19 @@ impl RunGuard {
         let RunOptions {
             run,
             state_root,
-            ambient,
+            environment,
             watchdog,
         } = options;
         if !cfg!(target_os = "linux") {
             return Err(RunError::NotLinux);
         }
-        let sensible = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-        if !(6..=64).contains(&run.as_str().len()) || !run.as_str().bytes().all(sensible) {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+        if !(6..=64).contains(&run.as_str().len()) || !run.as_str().bytes().all(is_allowed) {
             return Err(RunError::Id { run });
         }
         let directory = state_root.join(run.as_str());
         let failed = |source: io::Error| match source.kind() {
-            io::ErrorKind::AlreadyExists => RunError::Taken {
+            io::ErrorKind::AlreadyExists => RunError::AlreadyExists {
                 run: run.clone(),
                 path: directory.clone(),
             },
@@ -121,7 +121,7 @@ impl RunGuard {
         let harness = record_harness(&directory).map_err(failed)?;
         drop(root_lock);
         let registry =
-            Registry::create(run.clone(), directory.clone(), ambient).map_err(|source| {
+            Registry::create(run.clone(), directory.clone(), environment).map_err(|source| {
                 RunError::Registry {
                     run: run.clone(),
                     source,
@@ -135,12 +135,12 @@ impl RunGuard {
                 source,
             }
         })?;
-        let lifeline = Some(Lifeline {
+        let state = Some(RunState {
             directory,
             watchdog,
             harness,
         });
-        Ok(Self { registry, lifeline })
+        Ok(Self { registry, state })
     }
 
     pub fn id(&self) -> &RunId {
@@ -155,15 +155,15 @@ impl RunGuard {
     /// shutdown, only directories remain.
     pub async fn finish(mut self) -> SweptRun {
         let run = self.registry.run().clone();
-        let lifeline = self.lifeline.take();
-        let cut_logs = self.registry.cut_logs().clone();
-        let cleaning = tokio::task::spawn_blocking(move || {
-            let swept = lifeline.map(Lifeline::clean);
-            cut_logs.close();
+        let state = self.state.take();
+        let log_limiter = self.registry.log_limiter().clone();
+        let cleanup = tokio::task::spawn_blocking(move || {
+            let swept = state.map(RunState::clean);
+            log_limiter.compact();
             swept
         })
         .await;
-        cleaning
+        cleanup
             .ok()
             .flatten()
             .unwrap_or_else(|| SweptRun::failed(run, "the cleanup thread panicked"))
@@ -172,18 +172,18 @@ impl RunGuard {
 
 impl Drop for RunGuard {
     fn drop(&mut self) {
-        if let Some(lifeline) = self.lifeline.take() {
-            lifeline.clean();
+        if let Some(state) = self.state.take() {
+            state.clean();
         }
     }
 }
 
-impl Lifeline {
+impl RunState {
     fn clean(self) -> SweptRun {
         let swept = sweep::clean(&self.directory);
         // If something could not be removed, the watchdog takes the lock and tries again.
         drop(self.harness);
-        self.watchdog.dismiss();
+        self.watchdog.stop();
         swept
     }
 }
@@ -199,7 +199,7 @@ fn record_harness(directory: &Path) -> io::Result<File> {
     let harness = Harness {
         pid: pid.as_raw(),
         started,
-        boot: procfs::boot()?,
+        boot: procfs::boot_id()?,
     };
     file.write_all(&serde_json::to_vec(&harness)?)?;
     Ok(file)

@@ -9,41 +9,49 @@ use nix::unistd::{Pid, Uid};
 use super::procfs;
 
 /// The kernel's `TCP_LISTEN` state.
-const LISTENS: &str = "0A";
+const TCP_LISTEN: &str = "0A";
 
 /// The local and remote addresses of a TCP connection, from the client's side.
-pub type Ends = (SocketAddr, SocketAddr);
+pub type Endpoints = (SocketAddr, SocketAddr);
 
 /// One row of the kernel's socket table.
 struct Socket {
-    ends: Ends,
-    listens: bool,
+    endpoints: Endpoints,
+    is_listening: bool,
     owner: u32,
     inode: u64,
 }
 
 /// Returns the TCP addresses that a process or its descendants listen on.
 pub fn listening(root: Pid) -> BTreeSet<SocketAddr> {
-    let own: BTreeSet<u64> = procfs::tree(root).into_iter().flat_map(held_by).collect();
+    let own: BTreeSet<u64> = procfs::tree(root)
+        .into_iter()
+        .flat_map(socket_inodes)
+        .collect();
     table(root)
-        .filter(|socket| socket.listens && own.contains(&socket.inode))
-        .map(|socket| socket.ends.0)
+        .filter(|socket| socket.is_listening && own.contains(&socket.inode))
+        .map(|socket| socket.endpoints.0)
         .collect()
 }
 
 /// Returns the inode of each connection in a process's network namespace.
-pub(crate) fn connections(pid: Pid) -> BTreeMap<Ends, u64> {
+pub(crate) fn connections(pid: Pid) -> BTreeMap<Endpoints, u64> {
     // Read the table twice, because the kernel can skip a row if it changes during a read.
     table(pid)
         .chain(table(pid))
-        .filter(|socket| !socket.listens && socket.inode != 0)
-        .map(|socket| ((plain(socket.ends.0), plain(socket.ends.1)), socket.inode))
+        .filter(|socket| !socket.is_listening && socket.inode != 0)
+        .map(|socket| {
+            (
+                (canonical(socket.endpoints.0), canonical(socket.endpoints.1)),
+                socket.inode,
+            )
+        })
         .collect()
 }
 
 /// Returns whether a client belongs to the current user, to a descendant of this process, or to a
 /// container. Blocks.
-pub fn is_trusted(client: Ends) -> bool {
+pub fn is_trusted(client: Endpoints) -> bool {
     // An address that cannot be bound here is in the network namespace of a container.
     let bound = UdpSocket::bind((client.0.ip(), 0));
     if bound.is_err_and(|error| error.kind() == std::io::ErrorKind::AddrNotAvailable) {
@@ -52,9 +60,11 @@ pub fn is_trusted(client: Ends) -> bool {
     let this = Pid::this();
     // Retry because the kernel can skip a row. A closed socket has no inode and no owner.
     let mut sockets = (0..3).flat_map(|_| table(this));
-    let found = sockets.find(|it| it.inode != 0 && (plain(it.ends.0), plain(it.ends.1)) == client);
+    let found = sockets.find(|it| {
+        it.inode != 0 && (canonical(it.endpoints.0), canonical(it.endpoints.1)) == client
+    });
     found.is_some_and(|socket| {
-        let holds = |pid| held_by(pid).contains(&socket.inode);
+        let holds = |pid| socket_inodes(pid).contains(&socket.inode);
         socket.owner == Uid::effective().as_raw() || procfs::tree(this).into_iter().any(holds)
     })
 }
@@ -67,12 +77,12 @@ pub async fn is_trusted_peer(peer: std::io::Result<SocketAddr>, local: SocketAdd
 }
 
 /// Converts an IPv4-mapped IPv6 address to IPv4.
-fn plain(address: SocketAddr) -> SocketAddr {
+fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
 /// Returns the inodes of a process's open sockets.
-pub(crate) fn held_by(pid: Pid) -> BTreeSet<u64> {
+pub(crate) fn socket_inodes(pid: Pid) -> BTreeSet<u64> {
     let open = fs::read_dir(format!("/proc/{pid}/fd"))
         .into_iter()
         .flatten();
@@ -96,19 +106,19 @@ fn socket(line: &str) -> Option<Socket> {
     let address = |text: &str| {
         let (ip, port) = text.split_once(':')?;
         let port = u16::from_str_radix(port, 16).ok()?;
-        Some(SocketAddr::new(ip_of(ip)?, port))
+        Some(SocketAddr::new(parse_ip(ip)?, port))
     };
     let mut fields = line.split_whitespace().skip(1);
     Some(Socket {
-        ends: (address(fields.next()?)?, address(fields.next()?)?),
-        listens: fields.next()? == LISTENS,
+        endpoints: (address(fields.next()?)?, address(fields.next()?)?),
+        is_listening: fields.next()? == TCP_LISTEN,
         owner: fields.nth(3)?.parse().ok()?,
         inode: fields.nth(1)?.parse().ok()?,
     })
 }
 
 /// Parses a hex address, in which each 32-bit word is in native byte order.
-fn ip_of(text: &str) -> Option<IpAddr> {
+fn parse_ip(text: &str) -> Option<IpAddr> {
     let word = |at: usize| u32::from_str_radix(text.get(at..at + 8)?, 16).ok();
     if text.len() == 8 {
         return Some(IpAddr::V4(Ipv4Addr::from(word(0)?.to_ne_bytes())));
@@ -127,13 +137,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_is_found_to_listen_where_it_does() {
-        let four = TcpListener::bind("127.0.0.1:0").unwrap();
+    fn finds_listening_addresses() {
+        let ipv4 = TcpListener::bind("127.0.0.1:0").unwrap();
         let found = listening(Pid::this());
-        assert!(found.contains(&four.local_addr().unwrap()), "{found:?}");
-        if let Ok(six) = TcpListener::bind("[::1]:0") {
+        assert!(found.contains(&ipv4.local_addr().unwrap()), "{found:?}");
+        if let Ok(ipv6) = TcpListener::bind("[::1]:0") {
             let found = listening(Pid::this());
-            assert!(found.contains(&six.local_addr().unwrap()), "{found:?}");
+            assert!(found.contains(&ipv6.local_addr().unwrap()), "{found:?}");
         }
     }
 }

@@ -11,13 +11,13 @@ use nix::unistd::Pid;
 use rehearsal_core::ids::RunId;
 use rehearsal_core::private_dir::PrivateDir;
 
-use crate::child::mark::Mark;
-use crate::registry::{HARNESS, Harness, LEFTOVERS, Leftover, is_ours};
+use crate::child::marker::Marker;
+use crate::registry::{HARNESS, Harness, LEFTOVERS, Leftover, belongs_to_run};
 use crate::variables::{RUN_ID_VARIABLE, Variables};
-use crate::{container, deaths, procfs};
+use crate::{container, kill, procfs};
 
 /// The time to wait for processes to exit after SIGKILL.
-const DEATH: Duration = Duration::from_secs(5);
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of a sweep.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -72,7 +72,7 @@ pub fn sweep(state_root: &Path) -> io::Result<SweepReport> {
             continue;
         }
         match claim(&directory)? {
-            Claim::Alive => report.alive.push(run_of(&directory)),
+            Claim::Alive => report.alive.push(run_id(&directory)),
             Claim::Dead(lock) => dead.push((directory, lock)),
         }
     }
@@ -117,7 +117,7 @@ pub(crate) fn lock_root(state_root: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-fn run_of(directory: &Path) -> RunId {
+fn run_id(directory: &Path) -> RunId {
     RunId::new(
         directory
             .file_name()
@@ -131,7 +131,7 @@ fn run_of(directory: &Path) -> RunId {
 /// The caller must have exclusive access, and must either be the run's harness or know that it has
 /// exited.
 pub(crate) fn clean(directory: &Path) -> SweptRun {
-    let run = run_of(directory);
+    let run = run_id(directory);
     let mut swept = SweptRun {
         run,
         killed: Vec::new(),
@@ -144,7 +144,7 @@ pub(crate) fn clean(directory: &Path) -> SweptRun {
     // Remove containers first. Their processes are visible on the host and would otherwise be
     // killed one by one.
     remove_containers(&leftovers, directory, &mut swept);
-    end_processes(&leftovers, same_boot(directory), Some(&run), &mut swept);
+    kill_processes(&leftovers, same_boot(directory), Some(&run), &mut swept);
     for leftover in &leftovers {
         if let Leftover::Server { directory, .. } = leftover {
             remove_shared_memory(directory);
@@ -159,10 +159,9 @@ pub(crate) fn clean(directory: &Path) -> SweptRun {
         && let Err(error) = fs::remove_dir_all(directory)
         && error.kind() != io::ErrorKind::NotFound
     {
-        swept.problems.push(format!(
-            "cannot remove {}: {error}",
-            directory.display()
-        ));
+        swept
+            .problems
+            .push(format!("cannot remove {}: {error}", directory.display()));
     }
     swept
 }
@@ -172,7 +171,7 @@ fn remove_containers(leftovers: &[Leftover], directory: &Path, swept: &mut Swept
     for leftover in leftovers {
         if let Leftover::Engine { host } = leftover {
             let removed = container::remove_all(host, swept.run.as_str(), &records);
-            swept.killed.extend(removed.things);
+            swept.killed.extend(removed.resources);
             swept.problems.extend(removed.problems);
         }
     }
@@ -180,8 +179,8 @@ fn remove_containers(leftovers: &[Leftover], directory: &Path, swept: &mut Swept
 
 /// Lists container resources whose run no longer has a record in `state_root`, each with the
 /// command that removes it. Returns nothing if there is no engine. Blocks.
-pub fn unrecorded(state_root: &Path, ambient: &Variables) -> Vec<String> {
-    let host = container::host(ambient);
+pub fn unrecorded(state_root: &Path, environment: &Variables) -> Vec<String> {
+    let host = container::host(environment);
     let socket = host.strip_prefix("unix://");
     if !socket.is_some_and(|socket| Path::new(socket).exists()) {
         return Vec::new();
@@ -196,8 +195,8 @@ fn read(path: &Path) -> (Vec<Leftover>, Vec<String>) {
     let (mut leftovers, mut problems) = (Vec::new(), Vec::new());
     // Ignore an incomplete last line from a killed harness. Its resource either does not exist yet,
     // or is a process that can be found by its run ID.
-    let whole = text.rfind('\n').map_or("", |end| &text[..end]);
-    for line in whole.lines() {
+    let complete_lines = text.rfind('\n').map_or("", |end| &text[..end]);
+    for line in complete_lines.lines() {
         match serde_json::from_str(line) {
             Ok(leftover) => leftovers.push(leftover),
             Err(error) => {
@@ -213,19 +212,19 @@ fn read(path: &Path) -> (Vec<Leftover>, Vec<String>) {
 fn same_boot(directory: &Path) -> bool {
     let harness = fs::read(directory.join(HARNESS)).ok();
     let harness: Option<Harness> = harness.and_then(|bytes| serde_json::from_slice(&bytes).ok());
-    match (harness, procfs::boot()) {
+    match (harness, procfs::boot_id()) {
         (Some(harness), Ok(boot)) => harness.boot == boot,
         _ => false,
     }
 }
 
-fn end_processes(
+fn kill_processes(
     leftovers: &[Leftover],
     same_boot: bool,
     run: Option<&RunId>,
     swept: &mut SweptRun,
 ) {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let mut seen = Vec::new();
     loop {
         let mut alive = find(leftovers, same_boot, run);
@@ -233,7 +232,7 @@ fn end_processes(
         if alive.is_empty() {
             return;
         }
-        if begun.elapsed() > DEATH {
+        if started_at.elapsed() > KILL_TIMEOUT {
             let names: Vec<&str> = alive.iter().map(|(_, name)| name.as_str()).collect();
             swept
                 .problems
@@ -251,16 +250,16 @@ fn end_processes(
             }
             let _ = kill(pid, Signal::SIGKILL);
         }
-        deaths::wait(&pids);
+        kill::wait(&pids);
     }
 }
 
 /// Returns the PID and display name of each live process of the run.
 fn find(leftovers: &[Leftover], same_boot: bool, run: Option<&RunId>) -> Vec<(Pid, String)> {
-    let mark = run.map(Mark::of);
-    let bears_run = |pid: Pid| {
+    let marker = run.map(Marker::for_run);
+    let belongs_to_this_run = |pid: Pid| {
         run.is_some_and(|run| procfs::has_variable(pid, RUN_ID_VARIABLE, run.as_str()))
-            || mark.is_some_and(|mark| mark.is_of_run(pid))
+            || marker.is_some_and(|marker| marker.matches_run(pid))
     };
     let mut found = Vec::new();
     for (pid, stat) in procfs::processes() {
@@ -286,7 +285,7 @@ fn find(leftovers: &[Leftover], same_boot: bool, run: Option<&RunId>) -> Vec<(Pi
         });
         if let Some(name) = recorded {
             found.push((pid, format!("{name} ({pid})")));
-        } else if bears_run(pid) {
+        } else if belongs_to_this_run(pid) {
             found.push((pid, format!("escaped process ({pid})")));
         }
     }
@@ -295,7 +294,7 @@ fn find(leftovers: &[Leftover], same_boot: bool, run: Option<&RunId>) -> Vec<(Pi
 
 /// Kills all processes of a server (see [`Leftover::Server`]) and removes its shared memory.
 /// Blocks.
-pub fn end_server(program: &Path, directory: &Path) {
+pub fn kill_server(program: &Path, directory: &Path) {
     let (program, directory) = (program.to_owned(), directory.to_owned());
     let server = Leftover::Server {
         name: String::new(),
@@ -303,7 +302,7 @@ pub fn end_server(program: &Path, directory: &Path) {
         directory: directory.clone(),
     };
     let mut swept = SweptRun::failed(RunId::new(""), "");
-    end_processes(&[server], true, None, &mut swept);
+    kill_processes(&[server], true, None, &mut swept);
     remove_shared_memory(&directory);
 }
 
@@ -361,7 +360,7 @@ fn remove(path: &Path, record: &Path, swept: &mut SweptRun) {
     if fs::symlink_metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
         return;
     }
-    if !is_ours(path, &swept.run) || !is_removable(path, record) {
+    if !belongs_to_run(path, &swept.run) || !is_removable(path, record) {
         swept.problems.push(format!(
             "skipped {} because it does not belong to this run",
             path.display()

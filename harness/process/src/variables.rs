@@ -39,15 +39,15 @@ pub fn is_allowed(name: &OsStr) -> bool {
 /// Merges the allowed inherited variables, the configured variables and the run ID. Later ones take
 /// precedence.
 pub(crate) fn compose(
-    ambient: impl IntoIterator<Item = (OsString, OsString)>,
-    given: &Variables,
+    inherited: impl IntoIterator<Item = (OsString, OsString)>,
+    configured: &Variables,
     run: &RunId,
 ) -> Variables {
-    let mut variables: Variables = ambient
+    let mut variables: Variables = inherited
         .into_iter()
         .filter(|(name, _)| is_allowed(name))
         .collect();
-    variables.extend(given.clone());
+    variables.extend(configured.clone());
     variables.insert(RUN_ID_VARIABLE.into(), run.as_str().into());
     variables
 }
@@ -64,8 +64,8 @@ mod tests {
     }
 
     #[test]
-    fn proxies_and_credentials_stay_behind() {
-        let ambient = variables(&[
+    fn excludes_proxy_settings_and_credentials() {
+        let inherited = variables(&[
             ("PATH", "/bin"),
             ("LC_ALL", "C"),
             ("HTTP_PROXY", "http://proxy"),
@@ -73,8 +73,8 @@ mod tests {
             ("AWS_SECRET_ACCESS_KEY", "secret"),
             ("REHEARSE_RUN_ID", "another"),
         ]);
-        let given = variables(&[("PATH", "/opt/bin"), ("LISTEN", "127.0.0.1:1")]);
-        let composed = compose(ambient, &given, &RunId::new("r1"));
+        let configured = variables(&[("PATH", "/opt/bin"), ("LISTEN", "127.0.0.1:1")]);
+        let composed = compose(inherited, &configured, &RunId::new("r1"));
         let expected = variables(&[
             ("PATH", "/opt/bin"),
             ("LC_ALL", "C"),

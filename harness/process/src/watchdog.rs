@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use nix::unistd::Pid;
 use rehearsal_core::private_dir::PrivateDir;
 
-use crate::child::spawn::{Launch, Ties, reap};
+use crate::child::spawn::{Isolation, Launch, reap};
 use crate::registry::HARNESS;
 use crate::sweep::{self, SweptRun};
 use crate::variables::Variables;
@@ -17,7 +17,7 @@ use crate::variables::Variables;
 /// The command that starts the watchdog: the harness's own binary with a hidden subcommand that
 /// calls [`guard`].
 #[derive(Clone, Debug)]
-pub struct Reexecute {
+pub struct WatchdogCommand {
     pub program: PathBuf,
     /// The arguments, to which the run directory is appended.
     pub arguments: Vec<OsString>,
@@ -28,7 +28,7 @@ pub struct Reexecute {
 ///
 /// # Errors
 /// Fails if the run's lock cannot be taken.
-pub fn guard(mut harness: impl Read, run_directory: &Path) -> io::Result<Option<SweptRun>> {
+pub fn run_watchdog(mut harness: impl Read, run_directory: &Path) -> io::Result<Option<SweptRun>> {
     io::copy(&mut harness, &mut io::sink())?;
     PrivateDir::open(run_directory).map_err(io::Error::other)?;
     let lock = match File::open(run_directory.join(HARNESS)) {
@@ -49,31 +49,31 @@ pub(crate) struct Watchdog {
 }
 
 impl Watchdog {
-    pub(crate) fn start(reexecute: &Reexecute, run_directory: &Path) -> io::Result<Self> {
-        let nothing = || fs::OpenOptions::new().write(true).open("/dev/null");
-        let mut arguments = reexecute.arguments.clone();
+    pub(crate) fn start(command: &WatchdogCommand, run_directory: &Path) -> io::Result<Self> {
+        let dev_null = || fs::OpenOptions::new().write(true).open("/dev/null");
+        let mut arguments = command.arguments.clone();
         arguments.push(run_directory.into());
         let (stdin, pipe) = io::pipe()?;
         // Omit the run ID from its environment so that it does not kill itself.
         let launch = Launch {
-            program: reexecute.program.clone(),
+            program: command.program.clone(),
             arguments,
             variables: Variables::new(),
             directory: PathBuf::from("/"),
             stdin: stdin.into(),
-            stdout: nothing()?,
-            stderr: nothing()?,
+            stdout: dev_null()?,
+            stderr: dev_null()?,
             account: None,
             memory: None,
-            mark: None,
-            ties: Ties::None,
+            marker: None,
+            isolation: Isolation::Detached,
         };
         let pid = launch.spawn()?;
         Ok(Self { pid, pipe })
     }
 
     /// Closes the pipe and waits for the watchdog to exit. Call this after cleaning up the run.
-    pub(crate) fn dismiss(self) {
+    pub(crate) fn stop(self) {
         drop(self.pipe);
         reap(self.pid);
     }

@@ -19,24 +19,25 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 
 use crate::http::client::{Client, Incoming};
-use crate::http::connection::HttpEnding;
+use crate::http::connection::HttpEnd;
 use crate::http::message::{RequestMessage, ResponseMessage};
 use crate::http::{HttpReply, HttpRequest};
-use crate::tap::{
-    Before, Call, ConnectionContext, Director, Discard, Gate, Reply, Request, Tap, TapContext,
+use crate::intercept::{
+    Call, CloseMode, ConnectionContext, Gate, Interceptor, Proxy, ProxyContext, Reply, Request,
+    RequestAction,
 };
 use crate::tls::{Stream, Tls};
-pub use rehearsal_core::boundary::CHECKPOINT as DEPENDENCY;
-use rehearsal_core::boundary::{Extent, Side};
-use rehearsal_core::ids::{Author, DependencyName};
+pub use rehearsal_core::call::CHECKPOINT as DEPENDENCY;
+use rehearsal_core::call::{Extent, Side};
+use rehearsal_core::ids::{Caller, DependencyName};
 use rehearsal_core::url::decode;
 
 /// The environment variable that holds the checkpoint URL.
-pub const VARIABLE: &str = "REHEARSE_CHECKPOINT_URL";
+pub const URL_VARIABLE: &str = "REHEARSE_CHECKPOINT_URL";
 
 /// The checkpoint endpoint of one incarnation.
 pub struct Checkpoint {
-    tap: Tap,
+    proxy: Proxy,
     token: Arc<str>,
 }
 
@@ -46,11 +47,11 @@ impl Checkpoint {
     /// # Errors
     /// Fails if no port is available.
     pub async fn open(
-        author: Author,
-        director: Arc<dyn Director>,
+        caller: Caller,
+        interceptor: Arc<dyn Interceptor>,
         gate: Arc<Gate>,
     ) -> io::Result<Self> {
-        Self::open_at(Ipv4Addr::LOCALHOST.into(), author, director, gate).await
+        Self::open_at(Ipv4Addr::LOCALHOST.into(), caller, interceptor, gate).await
     }
 
     /// Listens on a free port at `listen_ip`, the address at which the process reaches this
@@ -59,44 +60,44 @@ impl Checkpoint {
     /// # Errors
     /// Fails if no port is available.
     pub async fn open_at(
-        near_side: IpAddr,
-        author: Author,
-        director: Arc<dyn Director>,
+        listen_ip: IpAddr,
+        caller: Caller,
+        interceptor: Arc<dyn Interceptor>,
         gate: Arc<Gate>,
     ) -> io::Result<Self> {
         let token: Arc<str> = uuid::Uuid::new_v4().simple().to_string().into();
-        let context = TapContext {
-            author,
+        let context = ProxyContext {
+            caller,
             dependency: DependencyName::from(DEPENDENCY),
             // Unused, because announcements are never forwarded.
             upstream: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
-            near_side,
-            director,
+            listen_ip,
+            interceptor,
             gate,
             tls: Tls::default(),
         };
         let expected = Arc::clone(&token);
-        let tap = Tap::open(context, move |stream, connection| {
+        let proxy = Proxy::open(context, move |stream, connection| {
             serve(stream, connection, Arc::clone(&expected))
         })
         .await?;
-        Ok(Self { tap, token })
+        Ok(Self { proxy, token })
     }
 
     /// Returns the value for [`URL_VARIABLE`].
     pub fn url(&self) -> String {
-        format!("http://{}/{}", self.tap.address(), self.token)
+        format!("http://{}/{}", self.proxy.address(), self.token)
     }
 
     /// Stops accepting and waits until every connection has ended. Call this after the process has
     /// exited.
     pub async fn drain(&self) {
-        self.tap.drain().await;
+        self.proxy.drain().await;
     }
 
     /// Stops accepting and closes every connection.
     pub async fn close(&self) {
-        self.tap.close().await;
+        self.proxy.close().await;
     }
 }
 
@@ -111,60 +112,63 @@ pub fn unknown_stage(reason: &str) -> Reply {
 
 async fn serve(stream: Stream, context: ConnectionContext, token: Arc<str>) -> String {
     let mut client = Client::new(stream, context.closing.clone());
-    let ending = announcements(&mut client, &context, &token).await;
-    client.part(ending.parting).await;
-    ending.reason
+    let end = serve_announcements(&mut client, &context, &token).await;
+    client.close(end.close).await;
+    end.reason
 }
 
-async fn announcements(
+async fn serve_announcements(
     client: &mut Client,
     context: &ConnectionContext,
     token: &str,
-) -> HttpEnding {
+) -> HttpEnd {
     loop {
-        let request = match client.request().await {
+        let request = match client.next_complete_request().await {
             Incoming::Request(request, _) => request,
-            Incoming::Left => return HttpEnding::left(),
-            Incoming::Refused(malformed) => {
-                client.refuse(&malformed).await;
-                return HttpEnding::close(format!("invalid checkpoint request: {malformed}"));
+            Incoming::Disconnected => return HttpEnd::client_closed(),
+            Incoming::Malformed(malformed) => {
+                client.reject(&malformed).await;
+                return HttpEnd::with_close(format!("invalid checkpoint request: {malformed}"));
             }
         };
-        if context.tap.gate.is_closed() {
-            return HttpEnding::gate_closed();
+        if context.proxy.gate.is_closed() {
+            return HttpEnd::gate_closed();
         }
-        let announcement = match announcement(&request, token) {
+        let announcement = match parse_announcement(&request, token) {
             Ok(announcement) => announcement,
             Err((status, reason)) => {
-                let director = &context.tap.director;
-                director.misannounced(&context.tap.author, &reason);
-                let refusal = ResponseMessage::refusal(status, &reason);
+                let interceptor = &context.proxy.interceptor;
+                interceptor.on_invalid_announcement(&context.proxy.caller, &reason);
+                let refusal = ResponseMessage::error(status, &reason);
                 client.send(&refusal, &request, false).await;
-                return HttpEnding::close(reason);
+                return HttpEnd::with_close(reason);
             }
         };
-        if let Break(ending) = pass(client, context, &request, announcement).await {
-            return ending;
+        if let Break(end) = handle_announcement(client, context, &request, announcement).await {
+            return end;
         }
     }
 }
 
 /// Validates an announcement and strips the token from its path. The error is the status and body
 /// of the response.
-fn announcement(request: &RequestMessage, token: &str) -> Result<HttpRequest, (u16, String)> {
-    let recorded = request.recorded();
-    let below = recorded
+fn parse_announcement(request: &RequestMessage, token: &str) -> Result<HttpRequest, (u16, String)> {
+    let recorded = request.to_recorded();
+    let after_token = recorded
         .path
         .strip_prefix('/')
         .and_then(|path| path.strip_prefix(token));
-    let Some(path) = below.filter(|path| path.is_empty() || path.starts_with('/')) else {
+    let Some(path) = after_token.filter(|path| path.is_empty() || path.starts_with('/')) else {
         let stage = recorded.path.rsplit('/').next().map(decode);
         let stage = stage.filter(|stage| !stage.is_empty());
-        let what = stage.map_or_else(|| "a stage".to_owned(), |stage| format!("stage `{stage}`"));
-        return Err((403, format!("{what} was announced with the wrong token")));
+        let label = stage.map_or_else(|| "a stage".to_owned(), |stage| format!("stage `{stage}`"));
+        return Err((403, format!("{label} was announced with the wrong token")));
     };
     if path.trim_start_matches('/').is_empty() {
-        return Err((404, format!("the stage name is missing; use POST ${VARIABLE}/STAGE")));
+        return Err((
+            404,
+            format!("the stage name is missing; use POST ${URL_VARIABLE}/STAGE"),
+        ));
     }
     if recorded.method != "POST" {
         return Err((
@@ -173,12 +177,8 @@ fn announcement(request: &RequestMessage, token: &str) -> Result<HttpRequest, (u
         ));
     }
     if !recorded.body.is_empty() {
-        serde_json::from_slice::<serde::de::IgnoredAny>(&recorded.body).map_err(|fault| {
-            (
-                400,
-                format!("the request body is not valid JSON: {fault}"),
-            )
-        })?;
+        serde_json::from_slice::<serde::de::IgnoredAny>(&recorded.body)
+            .map_err(|error| (400, format!("the request body is not valid JSON: {error}")))?;
     }
     Ok(HttpRequest {
         path: path.to_owned(),
@@ -187,63 +187,64 @@ fn announcement(request: &RequestMessage, token: &str) -> Result<HttpRequest, (u
 }
 
 /// Submits one announcement to the interceptor and sends the response.
-async fn pass(
+async fn handle_announcement(
     client: &mut Client,
     context: &ConnectionContext,
     request: &RequestMessage,
     announcement: HttpRequest,
-) -> ControlFlow<HttpEnding> {
-    let director = &context.tap.director;
+) -> ControlFlow<HttpEnd> {
+    let interceptor = &context.proxy.interceptor;
     let call = Arc::new(Call {
-        id: director.next_call(),
-        author: context.tap.author.clone(),
-        dependency: context.tap.dependency.clone(),
+        id: interceptor.next_call_id(),
+        caller: context.proxy.caller.clone(),
+        dependency: context.proxy.dependency.clone(),
         connection: context.id,
         request: Request::new(announcement),
     });
-    let answer = match client.hold(director.before(Arc::clone(&call))).await {
+    let response = match client
+        .unless_closed(interceptor.before(Arc::clone(&call)))
+        .await
+    {
         None => {
-            director.abandoned(&call, Side::Before);
-            return Break(HttpEnding::left());
+            interceptor.on_abandoned(&call, Side::Before);
+            return Break(HttpEnd::client_closed());
         }
-        Some(Before::Discard(how)) => return Break(HttpEnding::discarded(how)),
-        Some(Before::Answer(ref reply)) if let Some(reply) = reply.get() => {
+        Some(RequestAction::Disconnect(mode)) => return Break(HttpEnd::discarded(mode)),
+        Some(RequestAction::Respond(ref reply)) if let Some(reply) = reply.get() => {
             ResponseMessage::from_recorded(reply)
         }
-        Some(Before::Answer(_)) => return Break(HttpEnding::discarded(Discard::Close)),
+        Some(RequestAction::Respond(_)) => return Break(HttpEnd::discarded(CloseMode::Close)),
         Some(
-            Before::Forward
-            | Before::ForwardTwice
-            | Before::ForwardInstead(_)
-            | Before::ForwardAgain(_)
-            | Before::TakeBack
-            | Before::AnswerFirst(_)
-            | Before::Spoil,
+            RequestAction::Forward
+            | RequestAction::ForwardTwice
+            | RequestAction::ForwardWithBody(_)
+            | RequestAction::ForwardAndReplay(_)
+            | RequestAction::RollBack
+            | RequestAction::AcknowledgeEarly(_)
+            | RequestAction::Corrupt,
         ) => {
-            let passed = context.tap.gate.forward(async { Ok(()) }).await;
-            let extent = passed.unwrap_or(Extent::Nothing);
-            director.forwarded(&call, extent);
-            if extent != Extent::Whole {
-                return Break(HttpEnding::gate_closed());
+            let forwarded = context.proxy.gate.forward(async { Ok(()) }).await;
+            let extent = forwarded.unwrap_or(Extent::Nothing);
+            interceptor.on_forwarded(&call, extent);
+            if extent != Extent::Full {
+                return Break(HttpEnd::gate_closed());
             }
-            let nothing = HttpReply {
+            let no_content = HttpReply {
                 status: 204,
                 headers: Vec::new().into(),
                 body: bytes::Bytes::new(),
             };
-            ResponseMessage::from_recorded(&nothing)
+            ResponseMessage::from_recorded(&no_content)
         }
     };
-    let keeps_alive = request.keeps_alive();
-    if !client.send(&answer, request, keeps_alive).await {
-        return Break(HttpEnding::left());
+    let keep_alive = request.keep_alive();
+    if !client.send(&response, request, keep_alive).await {
+        return Break(HttpEnd::client_closed());
     }
-    if keeps_alive {
+    if keep_alive {
         Continue(())
     } else {
-        Break(HttpEnding::close(
-            "the client sent `Connection: close`",
-        ))
+        Break(HttpEnd::with_close("the client sent `Connection: close`"))
     }
 }
 
@@ -252,7 +253,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::call::Asks as _;
+    use crate::call::ProtocolRequest as _;
 
     fn request(path: &str, query: Option<&str>, body: &'static str) -> HttpRequest {
         HttpRequest {
@@ -261,27 +262,27 @@ mod tests {
             query: query.map(str::to_owned),
             headers: Vec::new().into(),
             body: Bytes::from_static(body.as_bytes()),
-            is_cut: false,
+            is_truncated: false,
         }
     }
 
     #[test]
-    fn ids_are_read_from_the_body_or_the_query() {
+    fn reads_ids_from_body_or_query() {
         let body = r#"{"job": 7, "message_id": "m"}"#;
-        let read = request("/about%20to%20parse", None, body)
+        let parsed = request("/about%20to%20parse", None, body)
             .announcement()
             .unwrap();
-        assert_eq!(read.stage, "about to parse");
+        assert_eq!(parsed.stage, "about to parse");
         assert_eq!(
-            (read.job.as_deref(), read.message_id.as_deref()),
+            (parsed.job.as_deref(), parsed.message_id.as_deref()),
             (Some("7"), Some("m"))
         );
 
-        let read = request("/parse", Some("x=1&job=a%2Bb+c"), "")
+        let parsed = request("/parse", Some("x=1&job=a%2Bb+c"), "")
             .announcement()
             .unwrap();
         assert_eq!(
-            (read.job.as_deref(), read.message_id),
+            (parsed.job.as_deref(), parsed.message_id),
             (Some("a+b c"), None)
         );
     }

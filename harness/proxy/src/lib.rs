@@ -5,7 +5,7 @@ pub mod call;
 pub mod checkpoint;
 pub mod dependency;
 pub mod http;
+pub mod intercept;
 pub mod protocol;
 pub mod runtime;
-pub mod tap;
 pub mod tls;

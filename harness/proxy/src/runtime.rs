@@ -7,7 +7,7 @@ use rehearsal_manifest::protocol::Protocol;
 use rehearsal_manifest::protocol::http::HTTP;
 
 use crate::dependency::ProtocolRuntime;
-use crate::tap::{Tap, TapContext};
+use crate::intercept::{Proxy, ProxyContext};
 
 /// The runtime of `protocol: http`.
 pub struct Runtime;
@@ -17,7 +17,7 @@ impl ProtocolRuntime for Runtime {
         HTTP
     }
 
-    fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {
+    fn open(&self, context: ProxyContext) -> BoxFuture<'static, io::Result<Proxy>> {
         Box::pin(crate::http::open(context))
     }
 }

@@ -6,9 +6,9 @@ use futures::future::BoxFuture;
 use rehearsal_manifest::protocol::redis::{REDIS, RedisConfig};
 use rehearsal_manifest::protocol::{Config, Protocol};
 use rehearsal_proxy::dependency::{ProtocolRuntime, Provider};
-use rehearsal_proxy::tap::{Tap, TapContext};
+use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
-use crate::provider::RedisServices;
+use crate::provider::RedisProvider;
 
 /// The runtime for `protocol: redis`.
 pub struct Runtime;
@@ -19,11 +19,11 @@ impl ProtocolRuntime for Runtime {
     }
 
     fn provider(&self, config: &dyn Config) -> Box<dyn Provider> {
-        let RedisConfig { queues } = config.own::<RedisConfig>().clone();
-        Box::new(RedisServices { queues })
+        let RedisConfig { queues } = config.downcast::<RedisConfig>().clone();
+        Box::new(RedisProvider { queues })
     }
 
-    fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {
+    fn open(&self, context: ProxyContext) -> BoxFuture<'static, io::Result<Proxy>> {
         Box::pin(crate::proxy::open(context))
     }
 }

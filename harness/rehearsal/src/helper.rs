@@ -26,9 +26,9 @@ pub(crate) const WATCHDOG: &str = "__watchdog";
 #[used]
 // SAFETY: `.init_array` holds pointers to C functions, and this is one.
 #[unsafe(link_section = ".init_array")]
-static BEFORE_MAIN: extern "C" fn() = run_if_asked;
+static BEFORE_MAIN: extern "C" fn() = run_if_helper;
 
-extern "C" fn run_if_asked() {
+extern "C" fn run_if_helper() {
     // `env::args` is still empty at this point with some C libraries.
     let line = fs::read("/proc/self/cmdline").unwrap_or_default();
     let words = line
@@ -38,7 +38,7 @@ extern "C" fn run_if_asked() {
     let arguments: Vec<&OsStr> = words.skip(1).map(OsStr::from_bytes).collect();
     let result = match arguments.as_slice() {
         [first, directory] if *first == WATCHDOG => {
-            let guarded = deployment::guard(io::stdin(), Path::new(directory));
+            let guarded = deployment::run_watchdog(io::stdin(), Path::new(directory));
             guarded.map(drop).map_err(Into::into)
         }
         [first, rest @ ..] if *first == "serve" && env::var_os(QUEUE_SERVER_VARIABLE).is_some() => {
@@ -50,7 +50,7 @@ extern "C" fn run_if_asked() {
         Ok(()) => Exit::Passed,
         Err(error) => {
             let _ = writeln!(io::stderr(), "{error}");
-            Exit::Broken
+            Exit::HarnessError
         }
     };
     process::exit(exit.code().into());

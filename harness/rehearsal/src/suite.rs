@@ -8,24 +8,24 @@ use std::sync::Arc;
 use nix::unistd::Uid;
 use rehearsal_engine::rehearsal::{Environment, EnvironmentError, EnvironmentOptions};
 use rehearsal_gherkin as gherkin;
-use rehearsal_gherkin::{Interrupt, Notes, Project, RunInfo, Shared, StepError, Vocabulary};
+use rehearsal_gherkin::{Interrupt, Notes, Project, RunInfo, Shared, StepError, StepLibrary};
 use rehearsal_manifest::Manifest;
-use rehearsal_process::{DriverKind, Reexecute, Variables};
+use rehearsal_process::{DriverKind, Variables, WatchdogCommand};
 
 use crate::helper::WATCHDOG;
 use crate::steps::{self, ScenarioWorld};
 
 /// The environment variable that selects the driver if `--driver` is not given.
-const DRIVER: &str = "REHEARSE_DRIVER";
+const DRIVER_VARIABLE: &str = "REHEARSE_DRIVER";
 
 /// The environment variable that skips the build, for machines without a compiler.
-const BUILT: &str = "REHEARSE_NO_BUILD";
+const NO_BUILD_VARIABLE: &str = "REHEARSE_NO_BUILD";
 
 /// The properties of the host that a suite needs.
 #[derive(Clone, Debug)]
 pub struct Machine {
     /// The harness's environment variables. Processes inherit only those on the allow-list.
-    pub ambient: Variables,
+    pub variables: Variables,
     /// The directory for the state of all of this user's runs.
     pub state_root: PathBuf,
     /// The harness executable, which is re-executed to start helper processes.
@@ -36,16 +36,16 @@ impl Machine {
     /// Describes the current process, with `program` as the harness executable.
     pub fn with_program(program: PathBuf) -> Self {
         Self {
-            ambient: env::vars_os().collect(),
+            variables: env::vars_os().collect(),
             state_root: env::temp_dir().join(format!("rehearsal-{}", Uid::current())),
             program,
         }
     }
 
     /// Returns the command that starts the watchdog.
-    pub fn watchdog(&self) -> Reexecute {
+    pub fn watchdog(&self) -> WatchdogCommand {
         let arguments = vec![OsString::from(WATCHDOG)];
-        Reexecute {
+        WatchdogCommand {
             program: self.program.clone(),
             arguments,
         }
@@ -82,12 +82,14 @@ impl Suite {
         if let Some(driver) = &run.driver {
             return driver.parse().map_err(StepError::invalid);
         }
-        match self.machine.ambient.get(OsStr::new(DRIVER)) {
-            Some(written) if !written.is_empty() => {
-                let parsed = written.to_string_lossy().parse();
-                parsed.map_err(|error: String| StepError::invalid(format!("${DRIVER}: {error}")))
+        match self.machine.variables.get(OsStr::new(DRIVER_VARIABLE)) {
+            Some(value) if !value.is_empty() => {
+                let parsed = value.to_string_lossy().parse();
+                parsed.map_err(|error: String| {
+                    StepError::invalid(format!("${DRIVER_VARIABLE}: {error}"))
+                })
             }
-            _ => Ok(DriverKind::of_manifest(self.manifest.driver)),
+            _ => Ok(DriverKind::from_manifest(self.manifest.driver)),
         }
     }
 
@@ -97,7 +99,7 @@ impl Suite {
 
     /// Returns a suite for another manifest on the same machine.
     #[must_use]
-    pub fn with(&self, manifest: Manifest) -> Self {
+    pub fn with_manifest(&self, manifest: Manifest) -> Self {
         Self::new(manifest, self.machine.clone())
     }
 
@@ -108,12 +110,12 @@ impl Suite {
     pub async fn environment(
         &self,
         run: &RunInfo,
-        tell: Arc<dyn Fn(&str) + Send + Sync>,
+        on_progress: Arc<dyn Fn(&str) + Send + Sync>,
     ) -> Result<Environment, StepError> {
-        let opened = self.open(run, self.driver(run)?, false, tell).await;
+        let opened = self.open(run, self.driver(run)?, false, on_progress).await;
         opened.map_err(|error| match &error {
             EnvironmentError::Queries(_) => StepError::invalid(error.to_string()),
-            _ => StepError::broken(error),
+            _ => StepError::harness_error(error),
         })
     }
 
@@ -121,11 +123,11 @@ impl Suite {
     ///
     /// # Errors
     /// Fails if a database rejects a query or cannot start.
-    pub async fn examine(&self, directory: PathBuf) -> Result<(), EnvironmentError> {
+    pub async fn check_queries(&self, directory: PathBuf) -> Result<(), EnvironmentError> {
         let run = RunInfo {
             id: gherkin::new_run_id(),
             system: self.system(),
-            whole: false,
+            is_full_suite: false,
             seed: 0,
             directory,
             real_time: false,
@@ -141,30 +143,31 @@ impl Suite {
         run: &RunInfo,
         driver: DriverKind,
         strict: bool,
-        tell: Arc<dyn Fn(&str) + Send + Sync>,
+        on_progress: Arc<dyn Fn(&str) + Send + Sync>,
     ) -> Result<Environment, EnvironmentError> {
         rehearsal_process::raise_file_limit();
         let Machine {
-            ambient,
+            variables,
             state_root,
             program,
         } = self.machine.clone();
-        let set = |name| {
-            ambient
+        let is_set = |name| {
+            variables
                 .get(OsStr::new(name))
                 .is_some_and(|it| !it.is_empty())
         };
         let options = EnvironmentOptions {
             driver: Some(driver),
-            built: set(BUILT),
+            built: is_set(NO_BUILD_VARIABLE),
             run: run.id.clone(),
             directory: run.directory.clone(),
             state_root,
-            ambient,
+            env: variables,
             watchdog: self.machine.watchdog(),
             program,
         };
-        let environment = Environment::open(Arc::clone(&self.manifest), options, tell).await?;
+        let environment =
+            Environment::open(Arc::clone(&self.manifest), options, on_progress).await?;
         match environment.check_queries(strict).await {
             Ok(()) => Ok(environment),
             Err(error) => {
@@ -178,14 +181,14 @@ impl Suite {
 impl Project for Suite {
     fn warnings(&self) -> Vec<String> {
         let manifest = &self.manifest;
-        let mut warnings = manifest.remarks.clone();
-        warnings.extend(manifest.unclaimed_ends());
-        warnings.extend(manifest.vague_ends());
+        let mut warnings = manifest.warnings.clone();
+        warnings.extend(manifest.unverified_terminal_warnings());
+        warnings.extend(manifest.ambiguous_write_warnings());
         warnings
     }
 
-    fn objections(&self) -> Vec<String> {
-        self.manifest.objections.clone()
+    fn lint_errors(&self) -> Vec<String> {
+        self.manifest.lint_errors.clone()
     }
 
     fn profiles(&self) -> Vec<(String, Vec<(String, Vec<String>)>)> {
@@ -197,8 +200,8 @@ impl Project for Suite {
 
     type World = ScenarioWorld;
 
-    fn vocabulary(&self) -> Vocabulary<ScenarioWorld> {
-        steps::vocabulary(&self.manifest, (self.custom_steps)())
+    fn step_library(&self) -> StepLibrary<ScenarioWorld> {
+        steps::step_library(&self.manifest, (self.custom_steps)())
     }
 
     fn system(&self) -> String {
@@ -211,12 +214,12 @@ impl Project for Suite {
             step: limits.step,
             scenario: limits.scenario,
             // Closing a passed scenario waits for the system to become idle again.
-            close: 2 * limits.quiet + gherkin::Limits::default().close,
+            close: 2 * limits.idle + gherkin::Limits::default().close,
             ..gherkin::Limits::default()
         }
     }
 
-    fn leaves_out(&self, run: &RunInfo, tags: &[String]) -> Option<String> {
+    fn skip_reason(&self, run: &RunInfo, tags: &[String]) -> Option<String> {
         // `prepare` reports an invalid driver name.
         let driver = self.driver(run).ok()?;
         let tagged = |name: &&str| tags.iter().any(|tag| tag == name);
@@ -233,46 +236,48 @@ impl Project for Suite {
         _: &Interrupt,
     ) -> Result<Shared<Self>, StepError> {
         let notes = notes.clone();
-        let tell = Arc::new(move |line: &str| notes.say(line));
-        self.environment(run, tell).await.map(Arc::new)
+        let on_progress = Arc::new(move |line: &str| notes.send(line));
+        self.environment(run, on_progress).await.map(Arc::new)
     }
 
-    fn remarks(&self, run: &RunInfo, shared: &Shared<Self>) -> Vec<String> {
-        let mut remarks = shared.inferred();
-        remarks.extend(rehearsal_engine::rehearsal::unjudged(&self.manifest));
+    fn run_warnings(&self, run: &RunInfo, shared: &Shared<Self>) -> Vec<String> {
+        let mut warnings = shared.inferred();
+        warnings.extend(rehearsal_engine::rehearsal::unchecked_warning(
+            &self.manifest,
+        ));
         // A partial run is not expected to reach every stage.
-        if !run.whole {
-            return remarks;
+        if !run.is_full_suite {
+            return warnings;
         }
-        let never = shared.never_passed();
-        if never.is_empty() {
-            return remarks;
+        let unreached = shared.unreached_stages();
+        if unreached.is_empty() {
+            return warnings;
         }
-        let stages = match never.len() {
+        let stages = match unreached.len() {
             1 => "1 stage was".to_owned(),
             count => format!("{count} stages were"),
         };
         // Keep the names and drop the patterns, which can be long SQL statements.
-        let names: Vec<&str> = never
+        let names: Vec<&str> = unreached
             .iter()
             .map(|stage| stage.split_once(" (").map_or(&**stage, |(name, _)| name))
             .collect();
-        remarks.push(format!(
+        warnings.push(format!(
             "{stages} never reached: {}\n  \
              help: check the stage patterns, or add a scenario that reaches them",
             names.join(", ")
         ));
-        remarks
+        warnings
     }
 
     async fn finish(&self, shared: Arc<Shared<Self>>) -> Result<(), StepError> {
-        let left = shared.close().await;
-        if left.is_empty() {
+        let leftovers = shared.close().await;
+        if leftovers.is_empty() {
             return Ok(());
         }
-        Err(StepError::broken(format!(
+        Err(StepError::harness_error(format!(
             "cleanup after the run was incomplete: {}",
-            left.join("; ")
+            leftovers.join("; ")
         )))
     }
 }

@@ -3,9 +3,9 @@
 //! | request | effect | body | response |
 //! |---|---|---|---|
 //! | `GET callers?queue=NAME` | lists the client ports that called a queue | | [`Ports`] |
-//! | `POST due` | ends the delay of a message | [`OneMessage`] | [`Done`] |
+//! | `POST due` | ends the delay of a message | [`MessageRequest`] | [`Done`] |
 //! | `POST release` | ends the long polls on a queue | [`Release`] | [`Released`] |
-//! | `POST forget` | ends the deduplication of a message | [`OneMessage`] | [`Done`] |
+//! | `POST forget` | ends the deduplication of a message | [`MessageRequest`] | [`Done`] |
 //!
 //! Responses to SQS deletions also carry the [`DELETIONS`] header.
 //!
@@ -18,9 +18,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::api_error::{ApiError, ErrorCode};
 use crate::context::Shared;
 use crate::journal::Record;
-use crate::refusal::{Code, Refusal};
 
 /// The path prefix of the admin API.
 pub const PREFIX: &str = "/_rehearsal/";
@@ -38,13 +38,13 @@ pub struct Ports {
 /// A request that refers to one message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct OneMessage {
+pub struct MessageRequest {
     pub message_id: Uuid,
 }
 
 /// The response to a successful request about one message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Done {
+pub struct MessageResponse {
     pub message_id: Uuid,
     /// The queue that contains the message.
     pub queue: String,
@@ -72,14 +72,14 @@ pub(crate) struct AdminError {
 }
 
 impl AdminError {
-    fn bad(message: impl Into<String>) -> Self {
+    fn bad_request(message: impl Into<String>) -> Self {
         Self {
             status: 400,
             message: message.into(),
         }
     }
 
-    fn missing(message: impl Into<String>) -> Self {
+    fn not_found(message: impl Into<String>) -> Self {
         Self {
             status: 404,
             message: message.into(),
@@ -93,27 +93,27 @@ impl AdminError {
     }
 }
 
-impl From<Refusal> for AdminError {
-    fn from(refusal: Refusal) -> Self {
-        match refusal.code {
-            Code::QueueDoesNotExist => Self::missing(refusal.message),
+impl From<ApiError> for AdminError {
+    fn from(error: ApiError) -> Self {
+        match error.code {
+            ErrorCode::QueueDoesNotExist => Self::not_found(error.message),
             code => Self {
                 status: code.status(),
-                message: refusal.message,
+                message: error.message,
             },
         }
     }
 }
 
 /// Handles one admin request. `endpoint` is the path after the prefix.
-pub(crate) fn answer(
+pub(crate) fn handle(
     shared: &Shared,
     method: &Method,
-    place: &str,
+    endpoint: &str,
     parameters: &str,
     body: &[u8],
 ) -> Result<Vec<u8>, AdminError> {
-    match (method.as_str(), place) {
+    match (method.as_str(), endpoint) {
         ("GET", "callers") => render(&callers(shared, parameters)?),
         ("POST", "due") => render(&make_due(shared, &parse(body)?)?),
         ("POST", "release") => {
@@ -122,8 +122,8 @@ pub(crate) fn answer(
             render(&Released { polls })
         }
         ("POST", "forget") => render(&forget(shared, &parse(body)?)?),
-        _ => Err(AdminError::missing(format!(
-            "unknown endpoint {method} {PREFIX}{place}; expected GET callers, POST due, POST \
+        _ => Err(AdminError::not_found(format!(
+            "unknown endpoint {method} {PREFIX}{endpoint}; expected GET callers, POST due, POST \
              release or POST forget"
         ))),
     }
@@ -131,7 +131,7 @@ pub(crate) fn answer(
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, AdminError> {
     serde_json::from_slice(body)
-        .map_err(|error| AdminError::bad(format!("invalid request: {error}")))
+        .map_err(|error| AdminError::bad_request(format!("invalid request: {error}")))
 }
 
 fn render<T: Serialize>(reply: &T) -> Result<Vec<u8>, AdminError> {
@@ -144,8 +144,8 @@ fn render<T: Serialize>(reply: &T) -> Result<Vec<u8>, AdminError> {
 fn callers(shared: &Shared, parameters: &str) -> Result<Ports, AdminError> {
     let queue = parameters
         .strip_prefix("queue=")
-        .ok_or_else(|| AdminError::bad("missing queue name; use callers?queue=NAME"))?;
-    let ports = shared.callers.of(queue);
+        .ok_or_else(|| AdminError::bad_request("missing queue name; use callers?queue=NAME"))?;
+    let ports = shared.callers.ports(queue);
     let ports = ports.map_err(|message| AdminError {
         status: 500,
         message,
@@ -153,29 +153,33 @@ fn callers(shared: &Shared, parameters: &str) -> Result<Ports, AdminError> {
     Ok(Ports { ports })
 }
 
-fn make_due(shared: &Shared, request: &OneMessage) -> Result<Done, AdminError> {
+fn make_due(shared: &Shared, request: &MessageRequest) -> Result<MessageResponse, AdminError> {
     let message = request.message_id;
-    let queue = shared.broker.change(|state, now| {
+    let queue = shared.broker.update(|state, now| {
         let queue = state.make_due(message, now);
         let record = queue.is_some().then_some(Record::MakeDue { message });
         Ok((queue, record))
     })?;
-    done(message, queue, "is delayed")
+    message_response(message, queue, "is delayed")
 }
 
-fn forget(shared: &Shared, request: &OneMessage) -> Result<Done, AdminError> {
+fn forget(shared: &Shared, request: &MessageRequest) -> Result<MessageResponse, AdminError> {
     let message = request.message_id;
-    let queue = shared.broker.change(|state, _| {
+    let queue = shared.broker.update(|state, _| {
         let queue = state.forget_sent(message);
         let record = queue.is_some().then_some(Record::ForgetSent { message });
         Ok((queue, record))
     })?;
-    done(message, queue, "is in the deduplication window")
+    message_response(message, queue, "is in the deduplication window")
 }
 
-fn done(message_id: Uuid, queue: Option<String>, what: &str) -> Result<Done, AdminError> {
+fn message_response(
+    message_id: Uuid,
+    queue: Option<String>,
+    condition: &str,
+) -> Result<MessageResponse, AdminError> {
     let queue = queue.ok_or_else(|| {
-        AdminError::missing(format!("no message with ID {message_id} {what}"))
+        AdminError::not_found(format!("no message with ID {message_id} {condition}"))
     })?;
-    Ok(Done { message_id, queue })
+    Ok(MessageResponse { message_id, queue })
 }

@@ -10,33 +10,33 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use super::api_error::{ApiError, ErrorCode};
 use super::journal::{Journal, Record};
-use super::moment::{Clock, Moment};
-use super::refusal::{Code, Refusal};
-use super::state::{Asked, Delivery, QueueStore};
+use super::state::{Delivery, QueueStore, ReceiveRequest};
+use super::time::{Clock, Timestamp};
 
 /// The thread-safe front end to all queues.
 #[derive(Debug)]
 pub(crate) struct Broker {
-    desk: Mutex<Desk>,
+    inner: Mutex<BrokerState>,
     clock: Clock,
     /// Wakes the timer task when something becomes due before its next deadline.
-    hurry: Notify,
+    timer_wakeup: Notify,
 }
 
 #[derive(Debug)]
-struct Desk {
+struct BrokerState {
     state: QueueStore,
     journal: Option<Journal>,
     /// The long polls of each queue that has any, by queue number.
-    bells: BTreeMap<u64, Bell>,
+    wait_lists: BTreeMap<u64, WaitList>,
     /// The timer task's next deadline.
-    next_look: Option<Moment>,
+    next_deadline: Option<Timestamp>,
 }
 
 /// The long polls that are waiting on one queue. The entry is removed with the last of them.
 #[derive(Debug)]
-struct Bell {
+struct WaitList {
     queue: String,
     notify: Arc<Notify>,
     waiting: usize,
@@ -46,7 +46,7 @@ struct Bell {
 
 /// The parameters of a receive.
 #[derive(Clone, Debug)]
-pub(crate) struct Want {
+pub(crate) struct ReceiveOptions {
     pub(crate) queue: String,
     pub(crate) max: usize,
     pub(crate) visibility: Option<u32>,
@@ -66,70 +66,70 @@ struct Waiter<'b> {
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        let mut desk = self.broker.lock();
-        if let Some(bell) = desk.bells.get_mut(&self.number) {
-            bell.waiting -= 1;
-            if bell.waiting == 0 {
-                desk.bells.remove(&self.number);
+        let mut inner = self.broker.lock();
+        if let Some(wait_list) = inner.wait_lists.get_mut(&self.number) {
+            wait_list.waiting -= 1;
+            if wait_list.waiting == 0 {
+                inner.wait_lists.remove(&self.number);
             }
         }
     }
 }
 
 impl Broker {
-    pub(crate) fn new(state: QueueStore, journal: Option<Journal>, last: Moment) -> Self {
+    pub(crate) fn new(state: QueueStore, journal: Option<Journal>, last: Timestamp) -> Self {
         Self {
-            desk: Mutex::new(Desk {
+            inner: Mutex::new(BrokerState {
                 state,
                 journal,
-                bells: BTreeMap::new(),
-                next_look: None,
+                wait_lists: BTreeMap::new(),
+                next_deadline: None,
             }),
             clock: Clock::start(last),
-            hurry: Notify::new(),
+            timer_wakeup: Notify::new(),
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Desk> {
+    fn lock(&self) -> MutexGuard<'_, BrokerState> {
         // The state machine does not panic in the middle of an update, so a poisoned lock is safe
         // to use.
-        self.desk.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Reads the state at the current time.
-    pub(crate) fn read<T>(&self, work: impl FnOnce(&mut QueueStore, Moment) -> T) -> T {
-        let mut desk = self.lock();
+    pub(crate) fn read<T>(&self, operation: impl FnOnce(&mut QueueStore, Timestamp) -> T) -> T {
+        let mut inner = self.lock();
         let now = self.clock.now();
-        let value = work(&mut desk.state, now);
-        self.settle(&mut desk);
+        let value = operation(&mut inner.state, now);
+        self.wake_waiters(&mut inner);
         value
     }
 
     /// Changes the state, and writes the change to the journal before the caller can respond.
-    pub(crate) fn change<T>(
+    pub(crate) fn update<T>(
         &self,
-        work: impl FnOnce(&mut QueueStore, Moment) -> Result<(T, Option<Record>), Refusal>,
-    ) -> Result<T, Refusal> {
-        let mut desk = self.lock();
+        operation: impl FnOnce(&mut QueueStore, Timestamp) -> Result<(T, Option<Record>), ApiError>,
+    ) -> Result<T, ApiError> {
+        let mut inner = self.lock();
         let now = self.clock.now();
-        let result = work(&mut desk.state, now);
-        self.settle(&mut desk);
+        let result = operation(&mut inner.state, now);
+        self.wake_waiters(&mut inner);
         let (value, record) = result?;
         if let Some(record) = record {
-            desk.write(&record, now)?;
+            inner.write(&record, now)?;
         }
         Ok(value)
     }
 
     /// Deletes a queue and wakes its long polls.
-    pub(crate) fn delete_queue(&self, name: &str) -> Result<(), Refusal> {
-        let mut desk = self.lock();
+    pub(crate) fn delete_queue(&self, name: &str) -> Result<(), ApiError> {
+        let mut inner = self.lock();
         let now = self.clock.now();
-        let number = desk.state.delete_queue(name, now)?;
-        if let Some(bell) = desk.bells.get(&number) {
-            bell.notify.notify_waiters();
+        let number = inner.state.delete_queue(name, now)?;
+        if let Some(wait_list) = inner.wait_lists.get(&number) {
+            wait_list.notify.notify_waiters();
         }
-        desk.write(
+        inner.write(
             &Record::DeleteQueue {
                 queue: name.to_owned(),
             },
@@ -139,93 +139,100 @@ impl Broker {
 
     /// Ends every long poll on a queue as if its wait time had expired. Returns the number of
     /// polls.
-    pub(crate) fn release(&self, name: &str) -> Result<usize, Refusal> {
-        let mut desk = self.lock();
-        let number = desk.state.queue(name)?.number;
-        let Some(bell) = desk.bells.get_mut(&number) else {
+    pub(crate) fn release(&self, name: &str) -> Result<usize, ApiError> {
+        let mut inner = self.lock();
+        let number = inner.state.queue(name)?.number;
+        let Some(wait_list) = inner.wait_lists.get_mut(&number) else {
             return Ok(0);
         };
-        bell.releases += 1;
-        bell.notify.notify_waiters();
-        Ok(bell.waiting)
+        wait_list.releases += 1;
+        wait_list.notify.notify_waiters();
+        Ok(wait_list.waiting)
     }
 
     /// Receives messages, waiting up to the requested time. `is_connected` is checked just before
     /// any message is taken.
     pub(crate) async fn receive(
         &self,
-        want: Want,
-        is_client_there: impl Fn() -> bool,
-    ) -> Result<Vec<Delivery>, Refusal> {
+        options: ReceiveOptions,
+        is_connected: impl Fn() -> bool,
+    ) -> Result<Vec<Delivery>, ApiError> {
         let mut deadline = None;
-        let mut place: Option<Waiter<'_>> = None;
+        let mut waiter: Option<Waiter<'_>> = None;
         loop {
-            if !is_client_there() {
+            if !is_connected() {
                 // Pass the wakeup on, because another poll may want the message.
-                if let Some(place) = place {
-                    place.notify.notify_one();
+                if let Some(waiter) = waiter {
+                    waiter.notify.notify_one();
                 }
                 return Ok(Vec::new());
             }
-            let (mut bell, until) = {
-                let mut desk = self.lock();
+            let (mut wakeup, until) = {
+                let mut inner = self.lock();
                 let now = self.clock.now();
-                let queue = desk.state.queue(&want.queue)?;
+                let queue = inner.state.queue(&options.queue)?;
                 let number = queue.number;
-                if place.as_ref().is_some_and(|place| place.number != number) {
+                if waiter
+                    .as_ref()
+                    .is_some_and(|waiter| waiter.number != number)
+                {
                     // The queue was deleted and recreated under the same name.
-                    return Err(Refusal::no_queue());
+                    return Err(ApiError::queue_not_found());
                 }
-                let seconds = want.wait.unwrap_or(queue.settings.wait);
+                let seconds = options.wait.unwrap_or(queue.settings.wait);
                 let until = *deadline
                     .get_or_insert_with(|| now.plus(Duration::from_secs(u64::from(seconds))));
-                let deliveries = desk.take(&want, seconds > 0, now)?;
-                self.settle(&mut desk);
-                let is_released = place.as_ref().is_some_and(|place| desk.has_released(place));
+                let deliveries = inner.try_receive(&options, seconds > 0, now)?;
+                self.wake_waiters(&mut inner);
+                let is_released = waiter
+                    .as_ref()
+                    .is_some_and(|waiter| inner.has_released(waiter));
                 if !deliveries.is_empty() || now >= until || is_released {
                     return Ok(deliveries);
                 }
-                let notify = desk.take_place(self, number, &want.queue, &mut place);
-                let mut rung = Box::pin(notify.notified_owned());
-                rung.as_mut().enable();
-                let due = desk.state.next_due(&want.queue);
-                self.look_by(&mut desk, due);
-                (rung, until)
+                let notify = inner.register(self, number, &options.queue, &mut waiter);
+                let mut notified = Box::pin(notify.notified_owned());
+                notified.as_mut().enable();
+                let due = inner.state.next_due(&options.queue);
+                self.schedule_timer(&mut inner, due);
+                (notified, until)
             };
             tokio::select! {
-                () = bell.as_mut() => {}
-                () = tokio::time::sleep_until(self.clock.instant_of(until).into()) => {}
+                () = wakeup.as_mut() => {}
+                () = tokio::time::sleep_until(self.clock.to_instant(until).into()) => {}
             }
         }
     }
 
     /// Runs the timer task, which wakes long polls when a delay or visibility timeout ends. Never
     /// returns.
-    pub(crate) async fn keep_time(self: Arc<Self>) {
+    pub(crate) async fn run_timer(self: Arc<Self>) {
         loop {
             let next = {
-                let mut desk = self.lock();
+                let mut inner = self.lock();
                 let now = self.clock.now();
-                let Desk { state, bells, .. } = &mut *desk;
-                for bell in bells.values() {
-                    state.advance(&bell.queue, now);
+                let BrokerState {
+                    state, wait_lists, ..
+                } = &mut *inner;
+                for wait_list in wait_lists.values() {
+                    state.advance(&wait_list.queue, now);
                 }
-                let due = bells
+                let due = wait_lists
                     .values()
-                    .filter_map(|bell| state.next_due(&bell.queue));
-                desk.next_look = due.min();
-                self.settle(&mut desk);
-                desk.next_look
+                    .filter_map(|wait_list| state.next_due(&wait_list.queue));
+                inner.next_deadline = due.min();
+                self.wake_waiters(&mut inner);
+                inner.next_deadline
             };
             match next {
                 Some(moment) => {
-                    let instant = self.clock.instant_of(moment);
+                    let instant = self.clock.to_instant(moment);
                     tokio::select! {
                         () = tokio::time::sleep_until(instant.into()) => {}
-                        () = self.hurry.notified() => {}
+                        () = self.timer_wakeup.notified() => {}
                     }
                 }
-                None => self.hurry.notified().await,
+                None => self.timer_wakeup.notified().await,
             }
         }
     }
@@ -234,49 +241,54 @@ impl Broker {
     /// moved forward.
     ///
     /// This runs after every operation, so it only inspects the queues that the operation touched.
-    fn settle(&self, desk: &mut Desk) {
-        let touched = desk.state.take_touched();
-        if desk.bells.is_empty() {
+    fn wake_waiters(&self, inner: &mut BrokerState) {
+        let touched = inner.state.take_touched();
+        if inner.wait_lists.is_empty() {
             return;
         }
-        let mut due = desk.state.transfer_due();
+        let mut due = inner.state.next_move_due();
         for queue in touched {
-            if let Some(bell) = desk.bells.get(&queue.number) {
-                for _ in 0..queue.fresh.min(bell.waiting) {
-                    bell.notify.notify_one();
+            if let Some(wait_list) = inner.wait_lists.get(&queue.number) {
+                for _ in 0..queue.newly_visible.min(wait_list.waiting) {
+                    wait_list.notify.notify_one();
                 }
                 due = due.into_iter().chain(queue.due).min();
             }
         }
-        self.look_by(desk, due);
+        self.schedule_timer(inner, due);
     }
 
-    fn look_by(&self, desk: &mut Desk, due: Option<Moment>) {
+    fn schedule_timer(&self, inner: &mut BrokerState, due: Option<Timestamp>) {
         if let Some(due) = due
-            && desk.next_look.is_none_or(|look| due < look)
+            && inner.next_deadline.is_none_or(|deadline| due < deadline)
         {
-            desk.next_look = Some(due);
-            self.hurry.notify_one();
+            inner.next_deadline = Some(due);
+            self.timer_wakeup.notify_one();
         }
     }
 }
 
-impl Desk {
+impl BrokerState {
     /// Receives the messages that are available now.
-    fn take(&mut self, want: &Want, patient: bool, now: Moment) -> Result<Vec<Delivery>, Refusal> {
-        let asked = Asked {
-            max: want.max,
-            visibility: want.visibility,
-            patient,
-            attempt: want.attempt.as_deref(),
+    fn try_receive(
+        &mut self,
+        options: &ReceiveOptions,
+        is_long_poll: bool,
+        now: Timestamp,
+    ) -> Result<Vec<Delivery>, ApiError> {
+        let request = ReceiveRequest {
+            max: options.max,
+            visibility: options.visibility,
+            is_long_poll,
+            attempt: options.attempt.as_deref(),
         };
-        let received = self.state.receive(&want.queue, asked, now)?;
+        let received = self.state.receive(&options.queue, request, now)?;
         if !received.deliveries.is_empty() || received.dead_lettered {
             let record = Record::Receive {
-                queue: want.queue.clone(),
-                max: want.max,
-                visibility: want.visibility,
-                attempt: want.attempt.clone(),
+                queue: options.queue.clone(),
+                max: options.max,
+                visibility: options.visibility,
+                attempt: options.attempt.clone(),
             };
             self.write(&record, now)?;
         }
@@ -285,49 +297,49 @@ impl Desk {
 
     /// Registers a long poll in a queue's wait list, unless it is already registered, and returns
     /// the list's notifier.
-    fn take_place<'b>(
+    fn register<'b>(
         &mut self,
         broker: &'b Broker,
         number: u64,
         queue: &str,
-        place: &mut Option<Waiter<'b>>,
+        waiter: &mut Option<Waiter<'b>>,
     ) -> Arc<Notify> {
-        let bell = self.bells.entry(number).or_insert_with(|| Bell {
+        let wait_list = self.wait_lists.entry(number).or_insert_with(|| WaitList {
             queue: queue.to_owned(),
             notify: Arc::default(),
             waiting: 0,
             releases: 0,
         });
-        if place.is_none() {
-            bell.waiting += 1;
-            *place = Some(Waiter {
+        if waiter.is_none() {
+            wait_list.waiting += 1;
+            *waiter = Some(Waiter {
                 broker,
                 number,
-                notify: Arc::clone(&bell.notify),
-                releases: bell.releases,
+                notify: Arc::clone(&wait_list.notify),
+                releases: wait_list.releases,
             });
         }
-        Arc::clone(&bell.notify)
+        Arc::clone(&wait_list.notify)
     }
 
     /// Returns `true` if the queue's long polls were released since this one registered.
-    fn has_released(&self, place: &Waiter<'_>) -> bool {
-        let bell = self.bells.get(&place.number);
-        bell.is_some_and(|bell| bell.releases > place.releases)
+    fn has_released(&self, waiter: &Waiter<'_>) -> bool {
+        let wait_list = self.wait_lists.get(&waiter.number);
+        wait_list.is_some_and(|wait_list| wait_list.releases > waiter.releases)
     }
 
-    fn write(&mut self, record: &Record, now: Moment) -> Result<(), Refusal> {
+    fn write(&mut self, record: &Record, now: Timestamp) -> Result<(), ApiError> {
         let Some(journal) = &mut self.journal else {
             return Ok(());
         };
-        journal
-            .append(record, &self.state, now)
-            .map_err(|error| {
-                Refusal::new(
-                    Code::InternalFailure,
-                    format!("Cannot write the journal, so the call was not acknowledged: {error}. \
-                     Restart the server with a --data directory that has free space."),
-                )
-            })
+        journal.append(record, &self.state, now).map_err(|error| {
+            ApiError::new(
+                ErrorCode::InternalFailure,
+                format!(
+                    "Cannot write the journal, so the call was not acknowledged: {error}. \
+                     Restart the server with a --data directory that has free space."
+                ),
+            )
+        })
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use md5::{Digest as _, Md5};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::refusal::{Code, Refusal};
+use crate::api_error::{ApiError, ErrorCode};
 
 /// The maximum size of a message or a batch, in bytes.
 pub(crate) const MAX_SIZE: usize = 1_048_576;
@@ -57,13 +57,13 @@ impl Content {
         attributes: BTreeMap<String, Attribute>,
         trace: Option<String>,
         group: Option<String>,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, ApiError> {
         if body.is_empty() {
-            return Err(Refusal::missing("MessageBody"));
+            return Err(ApiError::missing_parameter("MessageBody"));
         }
-        if let Some(bad) = forbidden(&body) {
-            return Err(Refusal::new(
-                Code::InvalidMessageContents,
+        if let Some(bad) = find_invalid_char(&body) {
+            return Err(ApiError::new(
+                ErrorCode::InvalidMessageContents,
                 format!(
                     "Invalid characters found: U+{:04X}. Valid are #x9 | #xA | #xD | #x20 to #xD7FF | #xE000 to #xFFFD | #x10000 to #x10FFFF.",
                     u32::from(bad)
@@ -71,8 +71,8 @@ impl Content {
             ));
         }
         if attributes.len() > MAX_ATTRIBUTES {
-            return Err(Refusal::new(
-                Code::InvalidParameterValue,
+            return Err(ApiError::new(
+                ErrorCode::InvalidParameterValue,
                 format!(
                     "Number of message attributes [{}] exceeds the allowed maximum [{MAX_ATTRIBUTES}].",
                     attributes.len()
@@ -106,7 +106,7 @@ impl Content {
     }
 }
 
-fn forbidden(text: &str) -> Option<char> {
+fn find_invalid_char(text: &str) -> Option<char> {
     // Fast path: nearly every body is printable ASCII.
     if text
         .bytes()
@@ -119,7 +119,7 @@ fn forbidden(text: &str) -> Option<char> {
     })
 }
 
-fn check_name(name: &str) -> Result<(), Refusal> {
+fn check_name(name: &str) -> Result<(), ApiError> {
     let reserved = |prefix: &str| {
         name.get(..prefix.len())
             .is_some_and(|start| start.eq_ignore_ascii_case(prefix))
@@ -137,18 +137,18 @@ fn check_name(name: &str) -> Result<(), Refusal> {
     if well_formed {
         return Ok(());
     }
-    Err(Refusal::new(
-        Code::InvalidParameterValue,
+    Err(ApiError::new(
+        ErrorCode::InvalidParameterValue,
         format!(
             "Message (user) attribute name '{name}' is invalid: 1 to 256 of A-Z, a-z, 0-9, underscore, hyphen and period; no period first, last or twice in a row; not starting with AWS. or Amazon."
         ),
     ))
 }
 
-fn check_attribute(name: &str, attribute: &Attribute) -> Result<(), Refusal> {
-    let refuse = |reason: &str| {
-        Err(Refusal::new(
-            Code::InvalidParameterValue,
+fn check_attribute(name: &str, attribute: &Attribute) -> Result<(), ApiError> {
+    let invalid = |reason: &str| {
+        Err(ApiError::new(
+            ErrorCode::InvalidParameterValue,
             format!("The message attribute '{name}' {reason}."),
         ))
     };
@@ -157,27 +157,29 @@ fn check_attribute(name: &str, attribute: &Attribute) -> Result<(), Refusal> {
         .split_once('.')
         .map_or(attribute.data_type.as_str(), |(kind, _)| kind);
     if attribute.data_type.is_empty() || attribute.data_type.len() > 256 {
-        return refuse("must contain a non-empty message attribute type of at most 256 characters");
+        return invalid(
+            "must contain a non-empty message attribute type of at most 256 characters",
+        );
     }
     match (kind, &attribute.payload) {
         ("String" | "Number", Payload::Text(text)) => {
             if text.is_empty() {
-                return refuse("must contain a non-empty value of its type");
+                return invalid("must contain a non-empty value of its type");
             }
-            if forbidden(text).is_some() {
-                return refuse("contains characters outside the allowed set");
+            if find_invalid_char(text).is_some() {
+                return invalid("contains characters outside the allowed set");
             }
             if kind == "Number" && !is_number(text) {
-                return refuse("cannot be cast to a number");
+                return invalid("cannot be cast to a number");
             }
             Ok(())
         }
         ("Binary", Payload::Binary(bytes)) if bytes.is_empty() => {
-            refuse("must contain a non-empty value of its type")
+            invalid("must contain a non-empty value of its type")
         }
         ("Binary", Payload::Binary(_)) => Ok(()),
-        ("String" | "Number" | "Binary", _) => refuse("must carry the value that its type names"),
-        _ => refuse("has an invalid message attribute type; use String, Number or Binary"),
+        ("String" | "Number" | "Binary", _) => invalid("must carry the value that its type names"),
+        _ => invalid("has an invalid message attribute type; use String, Number or Binary"),
     }
 }
 
@@ -243,34 +245,34 @@ pub(crate) fn attributes_md5<'a>(
     if sorted.is_empty() {
         return None;
     }
-    let mut sum = Md5::new();
+    let mut digest = Md5::new();
     for (name, attribute) in sorted {
-        update(&mut sum, name.as_bytes());
-        update(&mut sum, attribute.data_type.as_bytes());
-        sum.update([match attribute.payload {
+        update(&mut digest, name.as_bytes());
+        update(&mut digest, attribute.data_type.as_bytes());
+        digest.update([match attribute.payload {
             Payload::Text(_) => 1,
             Payload::Binary(_) => 2,
         }]);
-        update(&mut sum, attribute.payload.bytes());
+        update(&mut digest, attribute.payload.bytes());
     }
-    Some(hex(&sum.finalize()))
+    Some(hex(&digest.finalize()))
 }
 
-fn update(sum: &mut Md5, bytes: &[u8]) {
+fn update(digest: &mut Md5, bytes: &[u8]) {
     let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-    sum.update(length.to_be_bytes());
-    sum.update(bytes);
+    digest.update(length.to_be_bytes());
+    digest.update(bytes);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn body(text: &str) -> Result<Content, Refusal> {
+    fn body(text: &str) -> Result<Content, ApiError> {
         Content::new(text.to_owned(), BTreeMap::new(), None, None)
     }
 
-    fn with(name: &str, data_type: &str, payload: Payload) -> Result<Content, Refusal> {
+    fn with_attribute(name: &str, data_type: &str, payload: Payload) -> Result<Content, ApiError> {
         let attribute = Attribute {
             data_type: data_type.to_owned(),
             payload,
@@ -284,47 +286,47 @@ mod tests {
     }
 
     #[test]
-    fn bodies_are_limited_to_the_characters_that_aws_allows() {
+    fn rejects_invalid_body_characters() {
         for good in ["x", "\t\n\r ~\u{7f}", "\u{85}ü\u{fffd}\u{10ffff}"] {
             assert!(body(good).is_ok(), "{good:?}");
         }
         for bad in ["a\u{0}", "\u{8}", "\u{1f}", "ü\u{fffe}", "\u{ffff}"] {
             assert_eq!(
                 body(bad).unwrap_err().code,
-                Code::InvalidMessageContents,
+                ErrorCode::InvalidMessageContents,
                 "{bad:?}"
             );
         }
-        assert_eq!(body("").unwrap_err().code, Code::MissingParameter);
+        assert_eq!(body("").unwrap_err().code, ErrorCode::MissingParameter);
     }
 
     #[test]
     fn attributes_count_toward_the_size() {
-        let content = with("name", "String", Payload::Text("value".into())).unwrap();
+        let content = with_attribute("name", "String", Payload::Text("value".into())).unwrap();
         assert_eq!(content.size(), 4 + 4 + 6 + 5);
     }
 
     #[test]
-    fn attribute_names_and_types_follow_the_rules() {
+    fn validates_attribute_names_and_types() {
         let text = || Payload::Text("1".into());
         for name in ["a", "A-b_c.d", "aws", "AWSome"] {
-            assert!(with(name, "String", text()).is_ok(), "{name}");
+            assert!(with_attribute(name, "String", text()).is_ok(), "{name}");
         }
         for name in ["", ".a", "a.", "a..b", "aws.x", "Amazon.x", "sp ace", "ü"] {
-            assert!(with(name, "String", text()).is_err(), "{name}");
+            assert!(with_attribute(name, "String", text()).is_err(), "{name}");
         }
         for kind in ["String", "String.custom", "Number", "Number.int"] {
-            assert!(with("a", kind, text()).is_ok(), "{kind}");
+            assert!(with_attribute("a", kind, text()).is_ok(), "{kind}");
         }
         for kind in ["", "string", "Float", "Binary"] {
-            assert!(with("a", kind, text()).is_err(), "{kind}");
+            assert!(with_attribute("a", kind, text()).is_err(), "{kind}");
         }
-        assert!(with("a", "Binary.png", Payload::Binary(vec![0])).is_ok());
-        assert!(with("a", "Binary", Payload::Binary(vec![])).is_err());
+        assert!(with_attribute("a", "Binary.png", Payload::Binary(vec![0])).is_ok());
+        assert!(with_attribute("a", "Binary", Payload::Binary(vec![])).is_err());
     }
 
     #[test]
-    fn numbers_are_numbers() {
+    fn validates_numbers() {
         for good in ["0", "-1", "+1.5", "1e10", ".5", "1E-100"] {
             assert!(is_number(good), "{good}");
         }
@@ -349,7 +351,7 @@ mod digest_tests {
     use super::*;
 
     #[test]
-    fn a_body_has_the_well_known_sum() {
+    fn body_digest_matches_known_value() {
         assert_eq!(
             body_md5(b"This is a test message"),
             "fafb00f5732ab283681e124bf8747ed1"
@@ -357,7 +359,7 @@ mod digest_tests {
     }
 
     #[test]
-    fn no_attributes_have_no_sum() {
+    fn empty_attributes_have_no_digest() {
         assert_eq!(attributes_md5([]), None);
     }
 }

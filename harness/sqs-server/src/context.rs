@@ -7,13 +7,13 @@ use tokio::net::TcpStream;
 
 use crate::broker::Broker;
 use crate::callers::Callers;
-use crate::state::Terms;
+use crate::state::ServerConfig;
 
 /// The state shared by all connections.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) broker: Arc<Broker>,
-    pub(crate) terms: Terms,
+    pub(crate) config: ServerConfig,
     pub(crate) address: SocketAddr,
     pub(crate) callers: Callers,
 }
@@ -38,7 +38,7 @@ pub(crate) fn with_probe(stream: TcpStream) -> std::io::Result<(TcpStream, Probe
 impl Probe {
     /// Returns `false` once the client has closed or reset the connection, even if the runtime has
     /// not noticed yet.
-    pub(crate) fn is_client_there(&self) -> bool {
+    pub(crate) fn is_connected(&self) -> bool {
         match self.client.peek(&mut [0]) {
             Ok(read) => read > 0,
             Err(error) => matches!(

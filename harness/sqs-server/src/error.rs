@@ -17,27 +17,23 @@ pub enum QueueError {
         "the queue server cannot listen on {address}: it does not check credentials, so it only \
          accepts loopback addresses; use 127.0.0.1"
     )]
-    NotLoopback {
-        address: SocketAddr,
-    },
+    NotLoopback { address: SocketAddr },
     #[error("`{0}` is not a valid account ID; use twelve digits, such as 000000000000")]
     Account(String),
     #[error(
         "the journal in {directory} is in use by another queue server; stop that server or use \
          another directory"
     )]
-    InUse {
-        directory: PathBuf,
-    },
-    #[error("cannot replay the journal in {directory}: {reason}; move it elsewhere to start with empty queues")]
+    InUse { directory: PathBuf },
+    #[error(
+        "cannot replay the journal in {directory}: {reason}; move it elsewhere to start with empty queues"
+    )]
     Damaged {
         directory: PathBuf,
         /// The line number and the problem with that line.
         reason: String,
     },
-    #[error(
-        "cannot open the journal in {directory}: {reason}; use a writable directory"
-    )]
+    #[error("cannot open the journal in {directory}: {reason}; use a writable directory")]
     Journal {
         directory: PathBuf,
         #[source]

@@ -10,19 +10,19 @@ use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use uuid::Uuid;
 
-use crate::action::{self, Answer, Caller};
+use crate::action::{self, ActionResponse, Client};
 use crate::admin;
+use crate::api_error::{ApiError, ErrorCode};
 use crate::callers::{self, CALLER};
 use crate::context::{Probe, Shared};
 use crate::json;
 use crate::query;
-use crate::refusal::{Code, Refusal};
 
 /// The maximum request size. It fits a 1 MiB message that grows sixfold through JSON escaping.
-const MAX_REQUEST: usize = 8 << 20;
+const MAX_REQUEST_LEN: usize = 8 << 20;
 
 /// Handles one request. This never fails, because errors become HTTP responses.
-pub(crate) async fn answer(
+pub(crate) async fn handle(
     shared: &Shared,
     probe: &Arc<Probe>,
     request: Request<Incoming>,
@@ -37,39 +37,39 @@ pub(crate) async fn answer(
             .unwrap_or_default()
     };
     let target = header("x-amz-target").to_owned();
-    let caller = Caller {
+    let client = Client {
         base: base(head.headers.get(HOST), shared),
         probe: Arc::clone(probe),
         path: path.clone(),
     };
-    let body = if body.size_hint().lower() > MAX_REQUEST as u64 {
+    let body = if body.size_hint().lower() > MAX_REQUEST_LEN as u64 {
         Err(too_large())
     } else {
-        match Limited::new(body, MAX_REQUEST).collect().await {
+        match Limited::new(body, MAX_REQUEST_LEN).collect().await {
             Ok(collected) => Ok(collected.to_bytes()),
             Err(error) if error.is::<http_body_util::LengthLimitError>() => Err(too_large()),
-            Err(error) => Err(Refusal::new(
-                Code::MalformedRequest,
+            Err(error) => Err(ApiError::new(
+                ErrorCode::MalformedRequest,
                 format!("Cannot read the request body: {error}"),
             )),
         }
     };
-    if let Some(place) = path.strip_prefix(admin::PREFIX) {
+    if let Some(endpoint) = path.strip_prefix(admin::PREFIX) {
         let result = match body {
-            Ok(body) => admin::answer(shared, &head.method, place, &parameters, &body),
-            Err(refusal) => Err(admin::AdminError::from(refusal)),
+            Ok(body) => admin::handle(shared, &head.method, endpoint, &parameters, &body),
+            Err(api_error) => Err(admin::AdminError::from(api_error)),
         };
         return Ok(admin_response(result));
     }
-    let port = (!callers::is_own(&head.headers)).then_some(probe.port);
+    let port = (!callers::is_from_harness(&head.headers)).then_some(probe.port);
     let form = header("content-type").starts_with("application/x-www-form-urlencoded");
     if target.is_empty() && (form || parameters.contains("Action=")) {
         let result = match body {
             Ok(body) => {
-                let answering = query::answer(shared, &caller, &parameters, &body);
-                CALLER.scope(port, answering).await
+                let query_future = query::handle(shared, &client, &parameters, &body);
+                CALLER.scope(port, query_future).await
             }
-            Err(refusal) => Err(refusal),
+            Err(api_error) => Err(api_error),
         };
         return Ok(query_response(result));
     }
@@ -78,12 +78,12 @@ pub(crate) async fn answer(
     }
     let result = match (body, target.strip_prefix("AmazonSQS.")) {
         (Ok(body), Some(action)) => {
-            let performing = action::perform(shared, &caller, action, &body);
-            CALLER.scope(port, performing).await
+            let action_future = action::perform(shared, &client, action, &body);
+            CALLER.scope(port, action_future).await
         }
-        (Err(refusal), _) => Err(refusal),
-        (_, None) => Err(Refusal::new(
-            Code::InvalidAction,
+        (Err(api_error), _) => Err(api_error),
+        (_, None) => Err(ApiError::new(
+            ErrorCode::InvalidAction,
             "The request does not specify an action. Send X-Amz-Target: AmazonSQS.<Action> with \
              a JSON body, or a form with Action=<Action>.",
         )),
@@ -100,31 +100,35 @@ fn base(host: Option<&HeaderValue>, shared: &Shared) -> String {
     }
 }
 
-fn too_large() -> Refusal {
-    Refusal::new(
-        Code::RequestTooLarge,
-        format!("The request exceeds the limit of {MAX_REQUEST} bytes."),
+fn too_large() -> ApiError {
+    ApiError::new(
+        ErrorCode::RequestTooLarge,
+        format!("The request exceeds the limit of {MAX_REQUEST_LEN} bytes."),
     )
 }
 
-fn json_response(result: Result<Answer, Refusal>) -> Response<Full<Bytes>> {
+fn json_response(result: Result<ActionResponse, ApiError>) -> Response<Full<Bytes>> {
     let id = Uuid::new_v4();
     let mut deletions = None;
-    let (status, body, error) = match result {
-        Ok(answer) => {
-            deletions = answer.deletions;
-            (200, answer.body, None)
+    let (status, body, query_error) = match result {
+        Ok(output) => {
+            deletions = output.deletions;
+            (200, output.body, None)
         }
-        Err(refusal) => (
-            refusal.code.status(),
-            json::error(&refusal),
-            Some(format!("{};{}", refusal.code.query(), refusal.code.blame())),
+        Err(api_error) => (
+            api_error.code.status(),
+            json::error(&api_error),
+            Some(format!(
+                "{};{}",
+                api_error.code.query_code(),
+                api_error.code.fault_type()
+            )),
         ),
     };
     let mut response = respond(status, "application/x-amz-json-1.0", body);
     insert(&mut response, "x-amzn-requestid", &id.to_string());
-    if let Some(error) = error {
-        insert(&mut response, "x-amzn-query-error", &error);
+    if let Some(query_error) = query_error {
+        insert(&mut response, "x-amzn-query-error", &query_error);
     }
     if let Some(deletions) = deletions {
         insert(&mut response, admin::DELETIONS, &deletions);
@@ -132,11 +136,11 @@ fn json_response(result: Result<Answer, Refusal>) -> Response<Full<Bytes>> {
     response
 }
 
-fn query_response(result: Result<query::Reply, Refusal>) -> Response<Full<Bytes>> {
+fn query_response(result: Result<query::Reply, ApiError>) -> Response<Full<Bytes>> {
     let id = Uuid::new_v4().to_string();
     let (status, body) = match result {
         Ok(reply) => (200, query::render(&reply, &id)),
-        Err(refusal) => (refusal.code.status(), query::error(&refusal, &id)),
+        Err(error) => (error.code.status(), query::error(&error, &id)),
     };
     let mut response = respond(status, "text/xml", body.into_bytes());
     insert(&mut response, "x-amzn-requestid", &id);
@@ -146,7 +150,7 @@ fn query_response(result: Result<query::Reply, Refusal>) -> Response<Full<Bytes>
 fn admin_response(result: Result<Vec<u8>, admin::AdminError>) -> Response<Full<Bytes>> {
     match result {
         Ok(body) => respond(200, "application/json", body),
-        Err(problem) => respond(problem.status, "application/json", problem.body()),
+        Err(error) => respond(error.status, "application/json", error.body()),
     }
 }
 

@@ -15,15 +15,15 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::moment::Moment;
 use super::receipt::Receipt;
-use super::state::{Asked, Outgoing, QueueStore, Terms};
+use super::state::{Outgoing, QueueStore, ReceiveRequest, ServerConfig};
+use super::time::Timestamp;
 
 const FILE: &str = "queue-journal.jsonl";
 const LOCK: &str = "queue-journal.lock";
 const VERSION: u32 = 1;
 /// The size in bytes below which a journal is not compacted.
-const SMALL: u64 = 16 << 20;
+const MIN_COMPACTION_LEN: u64 = 16 << 20;
 
 /// A call that changed the state.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -89,7 +89,7 @@ pub(crate) enum Record {
 
 impl Record {
     /// Applies the call again. Errors are ignored, because they are the same as the first time.
-    fn replay(self, state: &mut QueueStore, now: Moment) {
+    fn replay(self, state: &mut QueueStore, now: Timestamp) {
         match self {
             Self::Create {
                 queue,
@@ -122,13 +122,13 @@ impl Record {
                 visibility,
                 attempt,
             } => {
-                let asked = Asked {
+                let request = ReceiveRequest {
                     max,
                     visibility,
-                    patient: true,
+                    is_long_poll: true,
                     attempt: attempt.as_deref(),
                 };
-                let _ = state.receive(&queue, asked, now);
+                let _ = state.receive(&queue, request, now);
             }
             Self::Delete { queue, receipts } => {
                 for receipt in receipts {
@@ -152,10 +152,10 @@ impl Record {
                 destination,
                 rate,
             } => {
-                let _ = state.start_transfer(id, &source, destination.as_deref(), rate, now);
+                let _ = state.start_move_task(id, &source, destination.as_deref(), rate, now);
             }
             Self::CancelTransfer { id } => {
-                let _ = state.cancel_transfer(id, now);
+                let _ = state.cancel_move_task(id, now);
             }
         }
     }
@@ -164,7 +164,7 @@ impl Record {
 #[derive(Serialize, Deserialize)]
 struct Snapshot<S> {
     version: u32,
-    at: Moment,
+    at: Timestamp,
     state: S,
 }
 
@@ -177,11 +177,11 @@ pub(crate) struct Journal {
     _lock: File,
     line: Vec<u8>,
     /// The number of bytes appended since the snapshot.
-    grown: u64,
+    appended_len: u64,
     /// The size of the snapshot in bytes.
-    base: u64,
+    snapshot_len: u64,
     /// Whether a write failed, so that the file no longer matches the state in memory.
-    broken: bool,
+    has_failed: bool,
 }
 
 /// A failure to open a journal.
@@ -200,8 +200,8 @@ impl Journal {
     /// `config`, and the time of the last record.
     pub(crate) fn open(
         directory: &Path,
-        terms: Terms,
-    ) -> Result<(Self, QueueStore, Moment), JournalError> {
+        config: ServerConfig,
+    ) -> Result<(Self, QueueStore, Timestamp), JournalError> {
         fs::create_dir_all(directory)?;
         let lock = File::create(directory.join(LOCK))?;
         lock.try_lock().map_err(|error| match error {
@@ -212,18 +212,18 @@ impl Journal {
         let (mut state, last) = if path.exists() {
             read(&path)?
         } else {
-            (QueueStore::new(terms.clone()), Moment::default())
+            (QueueStore::new(config.clone()), Timestamp::default())
         };
-        state.agree(terms);
-        let (file, base) = write_snapshot(directory, &state, last)?;
+        state.set_config(config);
+        let (file, snapshot_len) = write_snapshot(directory, &state, last)?;
         let journal = Self {
             directory: directory.to_owned(),
             file,
             _lock: lock,
             line: Vec::new(),
-            grown: 0,
-            base,
-            broken: false,
+            appended_len: 0,
+            snapshot_len,
+            has_failed: false,
         };
         Ok((journal, state, last))
     }
@@ -233,31 +233,36 @@ impl Journal {
         &mut self,
         record: &Record,
         state: &QueueStore,
-        now: Moment,
+        now: Timestamp,
     ) -> io::Result<()> {
-        if self.broken {
+        if self.has_failed {
             return Err(io::Error::other("an earlier write to the journal failed"));
         }
         let result = self.try_append(record, state, now);
-        self.broken = result.is_err();
+        self.has_failed = result.is_err();
         result
     }
 
-    fn try_append(&mut self, record: &Record, state: &QueueStore, now: Moment) -> io::Result<()> {
+    fn try_append(
+        &mut self,
+        record: &Record,
+        state: &QueueStore,
+        now: Timestamp,
+    ) -> io::Result<()> {
         self.line.clear();
         serde_json::to_writer(&mut self.line, &(now, record))?;
         self.line.push(b'\n');
         self.file.write_all(&self.line)?;
-        self.grown += self.line.len() as u64;
-        if self.grown > SMALL.max(4 * self.base) {
-            (self.file, self.base) = write_snapshot(&self.directory, state, now)?;
-            self.grown = 0;
+        self.appended_len += self.line.len() as u64;
+        if self.appended_len > MIN_COMPACTION_LEN.max(4 * self.snapshot_len) {
+            (self.file, self.snapshot_len) = write_snapshot(&self.directory, state, now)?;
+            self.appended_len = 0;
         }
         Ok(())
     }
 }
 
-fn write_snapshot(directory: &Path, state: &QueueStore, at: Moment) -> io::Result<(File, u64)> {
+fn write_snapshot(directory: &Path, state: &QueueStore, at: Timestamp) -> io::Result<(File, u64)> {
     let path = directory.join(FILE);
     let new = path.with_extension("new");
     let mut line = serde_json::to_vec(&Snapshot {
@@ -276,7 +281,7 @@ fn write_snapshot(directory: &Path, state: &QueueStore, at: Moment) -> io::Resul
     Ok((file, line.len() as u64))
 }
 
-fn read(path: &Path) -> Result<(QueueStore, Moment), JournalError> {
+fn read(path: &Path) -> Result<(QueueStore, Timestamp), JournalError> {
     let damaged = |line: usize, reason: String| JournalError::Damaged { line, reason };
     let mut reader = BufReader::new(File::open(path)?);
     let mut line = Vec::new();
@@ -301,7 +306,7 @@ fn read(path: &Path) -> Result<(QueueStore, Moment), JournalError> {
         if line.pop() != Some(b'\n') {
             break;
         }
-        let (now, record): (Moment, Record) =
+        let (now, record): (Timestamp, Record) =
             serde_json::from_slice(&line).map_err(|error| damaged(number, error.to_string()))?;
         record.replay(&mut state, now);
         last = now;

@@ -20,6 +20,7 @@
 
 mod action;
 pub mod admin;
+mod api_error;
 mod broker;
 mod callers;
 mod content;
@@ -28,13 +29,12 @@ mod error;
 mod http;
 mod journal;
 mod json;
-mod moment;
 mod query;
 mod receipt;
-mod refusal;
 mod server;
 mod settings;
 mod state;
+mod time;
 
 pub use callers::OWN_APPLICATION;
 pub use error::QueueError;

@@ -18,11 +18,11 @@ pub(crate) struct Receipt {
     pub(crate) receive: u32,
 }
 
-const BYTES: usize = 28;
+const ENCODED_LEN: usize = 28;
 
 impl Receipt {
-    fn bytes(self) -> [u8; BYTES] {
-        let mut bytes = [0; BYTES];
+    fn bytes(self) -> [u8; ENCODED_LEN] {
+        let mut bytes = [0; ENCODED_LEN];
         bytes[..8].copy_from_slice(&self.queue.to_be_bytes());
         bytes[8..16].copy_from_slice(&self.message.to_be_bytes());
         bytes[16..20].copy_from_slice(&self.receive.to_be_bytes());
@@ -33,7 +33,7 @@ impl Receipt {
 
     /// Parses a handle that this server issued.
     pub(crate) fn parse(handle: &str) -> Option<Self> {
-        let bytes: [u8; BYTES] = URL_SAFE_NO_PAD.decode(handle).ok()?.try_into().ok()?;
+        let bytes: [u8; ENCODED_LEN] = URL_SAFE_NO_PAD.decode(handle).ok()?.try_into().ok()?;
         let receipt = Self {
             queue: u64::from_be_bytes(bytes[..8].try_into().ok()?),
             message: u64::from_be_bytes(bytes[8..16].try_into().ok()?),
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_handle_survives_writing_and_reading() {
+    fn handle_round_trips() {
         let receipt = Receipt {
             queue: 7,
             message: u64::MAX,
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_or_made_up_handle_is_refused() {
+    fn rejects_invalid_handles() {
         let handle = Receipt {
             queue: 1,
             message: 2,

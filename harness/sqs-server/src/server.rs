@@ -18,8 +18,8 @@ use crate::context::{Shared, with_probe};
 use crate::error::QueueError;
 use crate::http;
 use crate::journal::{Journal, JournalError};
-use crate::moment::Moment;
-use crate::state::{QueueStore, Terms};
+use crate::state::{QueueStore, ServerConfig};
+use crate::time::Timestamp;
 
 /// The options for starting a queue server.
 #[derive(Clone, Debug)]
@@ -86,7 +86,7 @@ impl QueueServer {
         if options.account.len() != 12 || !options.account.bytes().all(|b| b.is_ascii_digit()) {
             return Err(QueueError::Account(options.account));
         }
-        let terms = Terms {
+        let config = ServerConfig {
             account: options.account,
             region: options.region,
             stale_handle_deletes: options.stale_handle_deletes,
@@ -103,17 +103,17 @@ impl QueueServer {
         let address = listener.local_addr().map_err(cannot_listen)?;
         let mut callers = Callers::default();
         let (state, journal, last) = match options.data {
-            None => (QueueStore::new(terms.clone()), None, Moment::default()),
+            None => (QueueStore::new(config.clone()), None, Timestamp::default()),
             Some(directory) => {
-                let opened = open(directory.clone(), terms.clone())?;
-                callers = Callers::kept(&directory)
+                let opened = open(directory.clone(), config.clone())?;
+                callers = Callers::open(&directory)
                     .map_err(|reason| QueueError::Journal { directory, reason })?;
                 opened
             }
         };
         let shared = Arc::new(Shared {
             broker: Arc::new(Broker::new(state, journal, last)),
-            terms,
+            config,
             address,
             callers,
         });
@@ -153,9 +153,9 @@ impl Drop for QueueServer {
 
 fn open(
     directory: PathBuf,
-    terms: Terms,
-) -> Result<(QueueStore, Option<Journal>, Moment), QueueError> {
-    match Journal::open(&directory, terms) {
+    config: ServerConfig,
+) -> Result<(QueueStore, Option<Journal>, Timestamp), QueueError> {
+    match Journal::open(&directory, config) {
         Ok((journal, state, last)) => Ok((state, Some(journal), last)),
         Err(JournalError::InUse) => Err(QueueError::InUse { directory }),
         Err(JournalError::Io(reason)) => Err(QueueError::Journal { directory, reason }),
@@ -168,7 +168,7 @@ fn open(
 
 async fn serve(listener: TcpListener, shared: Arc<Shared>, mut stopped: oneshot::Receiver<()>) {
     let mut tasks = JoinSet::new();
-    tasks.spawn(Arc::clone(&shared.broker).keep_time());
+    tasks.spawn(Arc::clone(&shared.broker).run_timer());
     loop {
         tokio::select! {
             _ = &mut stopped => break,
@@ -195,7 +195,7 @@ async fn connection(stream: TcpStream, shared: Arc<Shared>) {
     let service = service_fn(move |request| {
         let shared = Arc::clone(&shared);
         let probe = Arc::clone(&probe);
-        async move { http::answer(&shared, &probe, request).await }
+        async move { http::handle(&shared, &probe, request).await }
     });
     // With half-close disabled, a client's EOF ends a pending long poll and closes the connection.
     // The harness waits for that close after it kills a process.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::refusal::{Code, Refusal};
+use super::api_error::{ApiError, ErrorCode};
 
 /// The configurable attributes of a queue. Durations are in seconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,7 +83,7 @@ pub(crate) enum Permission {
 }
 
 /// The attribute names that `GetQueueAttributes` supports for every queue.
-pub(crate) const NAMES: [&str; 17] = [
+pub(crate) const ATTRIBUTE_NAMES: [&str; 17] = [
     "ApproximateNumberOfMessages",
     "ApproximateNumberOfMessagesDelayed",
     "ApproximateNumberOfMessagesNotVisible",
@@ -104,7 +104,7 @@ pub(crate) const NAMES: [&str; 17] = [
 ];
 
 /// The attribute names that only FIFO queues have.
-pub(crate) const FIFO_NAMES: [&str; 4] = [
+pub(crate) const FIFO_ATTRIBUTE_NAMES: [&str; 4] = [
     "ContentBasedDeduplication",
     "DeduplicationScope",
     "FifoQueue",
@@ -113,7 +113,7 @@ pub(crate) const FIFO_NAMES: [&str; 4] = [
 
 impl Settings {
     /// Returns the default settings for a standard or FIFO queue.
-    pub(crate) fn of_type(fifo: bool) -> Self {
+    pub(crate) fn defaults(fifo: bool) -> Self {
         Self {
             fifo: fifo.then(FifoSettings::default),
             ..Self::default()
@@ -126,7 +126,7 @@ impl Settings {
     }
 
     /// Returns a copy with the given attributes applied, or an error if any of them is invalid.
-    pub(crate) fn with(&self, attributes: &BTreeMap<String, String>) -> Result<Self, Refusal> {
+    pub(crate) fn with(&self, attributes: &BTreeMap<String, String>) -> Result<Self, ApiError> {
         let mut settings = self.clone();
         for (name, value) in attributes {
             settings.set(name, value)?;
@@ -135,16 +135,16 @@ impl Settings {
             .fifo
             .is_some_and(|fifo| fifo.limit_is_per_group && !fifo.scope_is_group)
         {
-            return Err(Refusal::new(
-                Code::InvalidAttributeValue,
+            return Err(ApiError::new(
+                ErrorCode::InvalidAttributeValue,
                 "The FifoThroughputLimit attribute can be set to perMessageGroupId only when the DeduplicationScope attribute is set to messageGroup.",
             ));
         }
         Ok(settings)
     }
 
-    fn set(&mut self, name: &str, value: &str) -> Result<(), Refusal> {
-        if let (Some(fifo), true) = (&mut self.fifo, FIFO_NAMES.contains(&name)) {
+    fn set(&mut self, name: &str, value: &str) -> Result<(), ApiError> {
+        if let (Some(fifo), true) = (&mut self.fifo, FIFO_ATTRIBUTE_NAMES.contains(&name)) {
             return fifo.set(name, value);
         }
         match name {
@@ -166,8 +166,8 @@ impl Settings {
             "RedrivePolicy" => self.redrive = redrive(value)?,
             "RedriveAllowPolicy" => self.redrive_allow = redrive_allow(value)?,
             _ => {
-                return Err(Refusal::new(
-                    Code::InvalidAttributeName,
+                return Err(ApiError::new(
+                    ErrorCode::InvalidAttributeName,
                     format!("Unknown Attribute {name}."),
                 ));
             }
@@ -178,7 +178,7 @@ impl Settings {
     /// Returns the value of an attribute, if it is set.
     pub(crate) fn get(&self, name: &str) -> Option<String> {
         let json = |value: Result<String, _>| value.ok();
-        if FIFO_NAMES.contains(&name) {
+        if FIFO_ATTRIBUTE_NAMES.contains(&name) {
             return self.fifo.map(|fifo| fifo.get(name));
         }
         match name {
@@ -212,7 +212,7 @@ fn non_empty(value: &str) -> Option<String> {
     (!value.is_empty()).then(|| value.to_owned())
 }
 
-fn number(name: &str, value: &str, range: RangeInclusive<u32>) -> Result<u32, Refusal> {
+fn number(name: &str, value: &str, range: RangeInclusive<u32>) -> Result<u32, ApiError> {
     value
         .parse()
         .ok()
@@ -229,14 +229,14 @@ fn number(name: &str, value: &str, range: RangeInclusive<u32>) -> Result<u32, Re
         })
 }
 
-fn invalid(name: &str, reason: &str) -> Refusal {
-    Refusal::new(
-        Code::InvalidAttributeValue,
+fn invalid(name: &str, reason: &str) -> ApiError {
+    ApiError::new(
+        ErrorCode::InvalidAttributeValue,
         format!("Invalid value for the parameter {name}: {reason}."),
     )
 }
 
-fn flag(name: &str, value: &str) -> Result<bool, Refusal> {
+fn flag(name: &str, value: &str) -> Result<bool, ApiError> {
     match value.to_ascii_lowercase().as_str() {
         "true" => Ok(true),
         "false" => Ok(false),
@@ -245,7 +245,7 @@ fn flag(name: &str, value: &str) -> Result<bool, Refusal> {
 }
 
 impl FifoSettings {
-    fn set(&mut self, name: &str, value: &str) -> Result<(), Refusal> {
+    fn set(&mut self, name: &str, value: &str) -> Result<(), ApiError> {
         match (name, value) {
             ("ContentBasedDeduplication", _) => self.content_based = flag(name, value)?,
             ("DeduplicationScope", "queue") => self.scope_is_group = false,
@@ -266,7 +266,7 @@ impl FifoSettings {
     }
 
     fn get(self, name: &str) -> String {
-        let word = match name {
+        let value = match name {
             "ContentBasedDeduplication" if !self.content_based => "false",
             "DeduplicationScope" if self.scope_is_group => "messageGroup",
             "DeduplicationScope" => "queue",
@@ -274,11 +274,11 @@ impl FifoSettings {
             "FifoThroughputLimit" => "perQueue",
             _ => "true",
         };
-        word.to_owned()
+        value.to_owned()
     }
 }
 
-fn redrive(value: &str) -> Result<Option<Redrive>, Refusal> {
+fn redrive(value: &str) -> Result<Option<Redrive>, ApiError> {
     /// The receive count. Clients send it as either a number or a string.
     #[derive(Deserialize)]
     #[serde(untagged)]
@@ -288,22 +288,22 @@ fn redrive(value: &str) -> Result<Option<Redrive>, Refusal> {
     }
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
-    struct Given {
+    struct RawPolicy {
         dead_letter_target_arn: Option<String>,
         max_receive_count: Option<Count>,
     }
     if value.is_empty() {
         return Ok(None);
     }
-    let refuse = |reason: &str| Refusal::value(value, "RedrivePolicy", reason);
-    let given: Given = serde_json::from_str(value)
-        .map_err(|_| refuse("Redrive policy is not a valid JSON map."))?;
-    let dead_letter_target_arn = given.dead_letter_target_arn.ok_or_else(|| {
-        refuse("Redrive policy does not contain mandatory attribute: deadLetterTargetArn.")
+    let invalid_policy = |reason: &str| ApiError::invalid_value(value, "RedrivePolicy", reason);
+    let raw: RawPolicy = serde_json::from_str(value)
+        .map_err(|_| invalid_policy("Redrive policy is not a valid JSON map."))?;
+    let dead_letter_target_arn = raw.dead_letter_target_arn.ok_or_else(|| {
+        invalid_policy("Redrive policy does not contain mandatory attribute: deadLetterTargetArn.")
     })?;
-    let max_receive_count = match given.max_receive_count {
+    let max_receive_count = match raw.max_receive_count {
         None => {
-            return Err(refuse(
+            return Err(invalid_policy(
                 "Redrive policy does not contain mandatory attribute: maxReceiveCount.",
             ));
         }
@@ -312,7 +312,7 @@ fn redrive(value: &str) -> Result<Option<Redrive>, Refusal> {
     }
     .filter(|count| (1..=1_000).contains(count))
     .ok_or_else(|| {
-        refuse(
+        invalid_policy(
             "Invalid value for maxReceiveCount: valid values are from 1 to 1000, both inclusive.",
         )
     })?;
@@ -322,22 +322,23 @@ fn redrive(value: &str) -> Result<Option<Redrive>, Refusal> {
     }))
 }
 
-fn redrive_allow(value: &str) -> Result<Option<RedriveAllow>, Refusal> {
+fn redrive_allow(value: &str) -> Result<Option<RedriveAllow>, ApiError> {
     if value.is_empty() {
         return Ok(None);
     }
-    let refuse = |reason: &str| Refusal::value(value, "RedriveAllowPolicy", reason);
+    let invalid_policy =
+        |reason: &str| ApiError::invalid_value(value, "RedriveAllowPolicy", reason);
     let allow: RedriveAllow = serde_json::from_str(value).map_err(|_| {
-        refuse("It must be a JSON map with redrivePermission (allowAll, denyAll or byQueue) and, for byQueue, sourceQueueArns.")
+        invalid_policy("It must be a JSON map with redrivePermission (allowAll, denyAll or byQueue) and, for byQueue, sourceQueueArns.")
     })?;
     let listed = allow.source_queue_arns.len();
     match allow.redrive_permission {
         Permission::ByQueue if !(1..=10).contains(&listed) => {
-            Err(refuse("byQueue needs 1 to 10 sourceQueueArns."))
+            Err(invalid_policy("byQueue needs 1 to 10 sourceQueueArns."))
         }
-        Permission::AllowAll | Permission::DenyAll if listed > 0 => {
-            Err(refuse("sourceQueueArns is allowed with byQueue only."))
-        }
+        Permission::AllowAll | Permission::DenyAll if listed > 0 => Err(invalid_policy(
+            "sourceQueueArns is allowed with byQueue only.",
+        )),
         _ => Ok(Some(allow)),
     }
 }
@@ -346,12 +347,12 @@ fn redrive_allow(value: &str) -> Result<Option<RedriveAllow>, Refusal> {
 mod tests {
     use super::*;
 
-    fn set(name: &str, value: &str) -> Result<Settings, Refusal> {
+    fn set(name: &str, value: &str) -> Result<Settings, ApiError> {
         Settings::default().with(&BTreeMap::from([(name.to_owned(), value.to_owned())]))
     }
 
     #[test]
-    fn the_stated_ranges_hold_at_both_ends() {
+    fn enforces_attribute_ranges() {
         for (name, low, high) in [
             ("DelaySeconds", 0, 900),
             ("MaximumMessageSize", 1_024, 1_048_576),
@@ -363,14 +364,14 @@ mod tests {
             assert!(set(name, &i64::to_string(&low)).is_ok(), "{name} {low}");
             assert!(set(name, &i64::to_string(&high)).is_ok(), "{name} {high}");
             for bad in [(low - 1).to_string(), (high + 1).to_string(), "x".into()] {
-                let refusal = set(name, &bad).unwrap_err();
-                assert_eq!(refusal.code, Code::InvalidAttributeValue, "{name} {bad}");
+                let error = set(name, &bad).unwrap_err();
+                assert_eq!(error.code, ErrorCode::InvalidAttributeValue, "{name} {bad}");
             }
         }
     }
 
     #[test]
-    fn the_redrive_count_may_be_text_and_comes_back_as_a_number() {
+    fn normalizes_redrive_count_to_number() {
         let policy = r#"{"maxReceiveCount":"3","deadLetterTargetArn":"arn:x"}"#;
         assert_eq!(
             set("RedrivePolicy", policy).unwrap().get("RedrivePolicy"),
@@ -379,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incomplete_redrive_policy_is_refused() {
+    fn rejects_invalid_redrive_policy() {
         for bad in [
             "[]",
             "{}",
@@ -392,17 +393,20 @@ mod tests {
     }
 
     #[test]
-    fn what_a_standard_queue_does_not_have_is_refused_by_name() {
-        for name in FIFO_NAMES.into_iter().chain(["QueueArn", "Nonsense"]) {
+    fn standard_queue_rejects_unknown_attributes() {
+        for name in FIFO_ATTRIBUTE_NAMES
+            .into_iter()
+            .chain(["QueueArn", "Nonsense"])
+        {
             for value in ["true", "false"] {
-                let refusal = set(name, value).unwrap_err();
-                assert_eq!(refusal.code, Code::InvalidAttributeName, "{name}");
+                let error = set(name, value).unwrap_err();
+                assert_eq!(error.code, ErrorCode::InvalidAttributeName, "{name}");
             }
         }
     }
 
     #[test]
-    fn the_limit_of_a_fifo_queue_is_per_group_only_where_deduplication_is() {
+    fn per_group_limit_requires_group_scope() {
         let fifo = Settings {
             fifo: Some(FifoSettings::default()),
             ..Settings::default()
@@ -414,8 +418,8 @@ mod tests {
             fifo.with(&pairs.collect())
         };
         let per_group = ("FifoThroughputLimit", "perMessageGroupId");
-        let refusal = with(&[per_group]).unwrap_err();
-        assert_eq!(refusal.code, Code::InvalidAttributeValue);
+        let error = with(&[per_group]).unwrap_err();
+        assert_eq!(error.code, ErrorCode::InvalidAttributeValue);
         let high = with(&[("DeduplicationScope", "messageGroup"), per_group]).unwrap();
         assert_eq!(
             high.get("FifoThroughputLimit").unwrap(),
@@ -427,8 +431,8 @@ mod tests {
             ("FifoThroughputLimit", "none"),
             ("ContentBasedDeduplication", "yes"),
         ] {
-            let refusal = with(&[(name, value)]).unwrap_err();
-            assert_eq!(refusal.code, Code::InvalidAttributeValue, "{name}");
+            let error = with(&[(name, value)]).unwrap_err();
+            assert_eq!(error.code, ErrorCode::InvalidAttributeValue, "{name}");
         }
         assert!(with(&[("FifoQueue", "true")]).is_ok());
     }

@@ -20,23 +20,23 @@ use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
 use indexmap::IndexMap;
 use rehearsal_core::ids::DependencyName;
-use rehearsal_manifest::protocol::sqs::{FIFO_NAME, FIFO_QUEUE, Queue};
+use rehearsal_manifest::protocol::sqs::{FIFO_QUEUE, FIFO_SUFFIX, Queue};
 use rehearsal_proxy::dependency::Expiry;
 use rehearsal_proxy::dependency::ProtocolRuntime;
 use rehearsal_proxy::dependency::{
-    CopyTimer, Lease, ProvideError, QueueCounts, QueueFailure, Queues, RedriveStep, Server, Site,
-    Tenancy, Unlisted, Visitors,
+    ClientPorts, Lease, LeaseRequest, MessageTimer, ProvideError, QueueCounts, QueueFailure,
+    Queues, RedriveStep, Server, ServerContext, UndeclaredQueue,
 };
-use rehearsal_proxy::tap::{Tap, TapContext};
+use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 use rehearsal_sqs_server::{OWN_APPLICATION, admin};
 use reqwest::StatusCode;
 use serde_json::{Map, Value};
 
-use super::refused::why;
+use super::sdk_error::describe_error;
 use crate::proxy::{QueueNames, Signer, Undeclared, open_signing};
 
 /// The timeout for the harness's own requests. None of them is a long poll.
-const ANSWER: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The maximum number of messages per receive.
 const MAX_BATCH: i32 = 10;
@@ -49,20 +49,20 @@ pub(crate) struct QueueService {
     address: SocketAddr,
     client: aws_sdk_sqs::Client,
     /// The queues, by their names in the manifest.
-    queues: IndexMap<String, OwnQueue>,
+    queues: IndexMap<String, LeasedQueue>,
     /// The mapping between the system's queue names and the server's.
     names: Arc<QueueNames>,
     /// The signer, if the server requires signed requests.
     signer: Option<Arc<Signer>>,
     /// Whether this is the harness's own server, which has the [`admin`] API.
-    is_ours: bool,
+    has_admin_api: bool,
     /// Whether the server outlives the rehearsal.
     on_shared_server: bool,
 }
 
 /// A queue of this rehearsal, with its server-side name and URL.
 #[derive(Clone, Debug)]
-struct OwnQueue {
+struct LeasedQueue {
     name: String,
     url: String,
     /// The visibility timeout in seconds.
@@ -70,25 +70,27 @@ struct OwnQueue {
 }
 
 impl QueueService {
-    pub(crate) async fn make(
-        site: &Site<'_>,
-        tenancy: &Tenancy<'_>,
-        wanted: &IndexMap<String, Queue>,
-        is_ours: bool,
+    pub(crate) async fn create(
+        site: &ServerContext<'_>,
+        tenancy: &LeaseRequest<'_>,
+        definitions: &IndexMap<String, Queue>,
+        has_admin_api: bool,
     ) -> Result<Self, ProvideError> {
         let address = tenancy.server.address();
-        let dependency = &site.means.manifest.dependencies[site.name];
+        let dependency = &site.resources.manifest.dependencies[site.name];
         let mut service = Self {
             // The credentials were already checked at the start of the run.
-            signer: Signer::for_dependency(dependency, &site.means.registry).unwrap_or_default(),
+            signer: Signer::for_dependency(dependency, &site.resources.registry)
+                .unwrap_or_default(),
             address,
             client: queue_client(address),
             queues: IndexMap::new(),
-            names: Arc::new(QueueNames::beginning_with(&tenancy.tag)),
-            is_ours,
+            names: Arc::new(QueueNames::with_prefix(&tenancy.tag)),
+            has_admin_api,
             on_shared_server: tenancy.shared,
         };
-        let Err((queue, reason)) = service.make_all(wanted, tenancy.settings).await else {
+        let Err((queue, reason)) = service.create_queues(definitions, tenancy.settings).await
+        else {
             return Ok(service);
         };
         if !service.queues.is_empty() {
@@ -97,36 +99,36 @@ impl QueueService {
         Err(ProvideError::Queue {
             dependency: site.name.clone(),
             queue,
-            address: site.means.relays.behind(address),
+            address: site.resources.relays.server_address(address),
             reason,
         })
     }
 
     /// Creates and configures all queues. An error contains the queue name and the reason.
-    async fn make_all(
+    async fn create_queues(
         &mut self,
-        wanted: &IndexMap<String, Queue>,
+        definitions: &IndexMap<String, Queue>,
         settings: &BTreeMap<String, String>,
     ) -> Result<(), (String, String)> {
         // Create all queues before setting attributes, because a redrive policy needs the target's
         // ARN.
-        for (queue, definition) in wanted {
+        for (queue, definition) in definitions {
             let name = self.names.declare(&definition.name(queue));
-            let mut creating = self.client.create_queue().queue_name(&name);
+            let mut request = self.client.create_queue().queue_name(&name);
             if definition.is_fifo(queue) {
-                creating = creating.attributes(QueueAttributeName::FifoQueue, "true");
+                request = request.attributes(QueueAttributeName::FifoQueue, "true");
             }
-            let created = creating.send().await;
-            let created = created.map_err(|error| (queue.clone(), why(&error)))?;
+            let created = request.send().await;
+            let created = created.map_err(|error| (queue.clone(), describe_error(&error)))?;
             let url = created.queue_url().unwrap_or_default().to_owned();
-            let own = OwnQueue {
+            let leased = LeasedQueue {
                 name,
                 url,
                 visibility_timeout: visibility_timeout(definition, settings),
             };
-            self.queues.insert(queue.clone(), own);
+            self.queues.insert(queue.clone(), leased);
         }
-        for (queue, definition) in wanted {
+        for (queue, definition) in definitions {
             let set = self.set_attributes(queue, definition, settings).await;
             set.map_err(|reason| (queue.clone(), reason))?;
         }
@@ -160,27 +162,29 @@ impl QueueService {
         if attributes.is_empty() {
             return Ok(());
         }
-        let setting = self.client.set_queue_attributes();
-        let setting = setting.queue_url(&self.queues[queue].url);
-        let set = setting.set_attributes(Some(attributes)).send().await;
-        set.map(drop).map_err(|error| why(&error))
+        let request = self.client.set_queue_attributes();
+        let request = request.queue_url(&self.queues[queue].url);
+        let set = request.set_attributes(Some(attributes)).send().await;
+        set.map(drop).map_err(|error| describe_error(&error))
     }
 
     async fn attributes(
         &self,
         queue: &str,
-        which: QueueAttributeName,
+        names: QueueAttributeName,
     ) -> Result<HashMap<QueueAttributeName, String>, String> {
-        let asking = self.client.get_queue_attributes();
-        let asking = asking.queue_url(&self.queues[queue].url);
-        let answer = asking.attribute_names(which).send().await;
-        let answer = answer.map_err(|error| why(&error))?;
-        Ok(answer.attributes.unwrap_or_default())
+        let request = self.client.get_queue_attributes();
+        let request = request.queue_url(&self.queues[queue].url);
+        let response = request.attribute_names(names).send().await;
+        let response = response.map_err(|error| describe_error(&error))?;
+        Ok(response.attributes.unwrap_or_default())
     }
 
     /// Returns the queue with this server-side name.
-    fn named(&self, at_server: &str) -> Option<&OwnQueue> {
-        self.queues.values().find(|own| own.name == at_server)
+    fn by_server_name(&self, server_name: &str) -> Option<&LeasedQueue> {
+        self.queues
+            .values()
+            .find(|leased| leased.name == server_name)
     }
 
     /// Sends a message and returns its `MessageId`.
@@ -190,37 +194,37 @@ impl QueueService {
         body: &str,
         attributes: Option<HashMap<String, MessageAttributeValue>>,
     ) -> Result<String, QueueFailure> {
-        let own = &self.queues[queue];
-        let mut sending = self.client.send_message().queue_url(&own.url);
-        if own.name.ends_with(FIFO_NAME) {
+        let leased = &self.queues[queue];
+        let mut request = self.client.send_message().queue_url(&leased.url);
+        if leased.name.ends_with(FIFO_SUFFIX) {
             // With a unique ID, the message neither blocks a group nor counts as a duplicate.
-            let alone = uuid::Uuid::new_v4().to_string();
-            sending = sending
-                .message_group_id(&alone)
-                .message_deduplication_id(&alone);
+            let unique_id = uuid::Uuid::new_v4().to_string();
+            request = request
+                .message_group_id(&unique_id)
+                .message_deduplication_id(&unique_id);
         }
-        let sending = sending
+        let request = request
             .message_body(body)
             .set_message_attributes(attributes);
-        let sent = sending.send().await.map_err(|error| why(&error));
-        let sent = sent.map_err(QueueFailure::of("SendMessage"))?;
+        let sent = request.send().await.map_err(|error| describe_error(&error));
+        let sent = sent.map_err(QueueFailure::during("SendMessage"))?;
         Ok(sent.message_id.unwrap_or_default())
     }
 
     /// Receives a batch of messages with all their attributes.
     async fn receive(&self, queue: &str) -> Result<Vec<Message>, QueueFailure> {
-        let receiving = self
+        let request = self
             .client
             .receive_message()
             .queue_url(&self.queues[queue].url)
             .max_number_of_messages(MAX_BATCH)
             .message_system_attribute_names(MessageSystemAttributeName::All)
             .message_attribute_names("All");
-        let answer = receiving
+        let response = request
             .send()
             .await
             .map_err(sdk_failure("ReceiveMessage"))?;
-        Ok(answer.messages.unwrap_or_default())
+        Ok(response.messages.unwrap_or_default())
     }
 
     /// Moves a received message from a dead-letter queue to its source queue.
@@ -230,24 +234,28 @@ impl QueueService {
         message: Message,
         report: &(dyn Fn(RedriveStep<'_>) + Sync),
     ) -> Result<(), QueueFailure> {
-        let of = |name| message.attributes.as_ref()?.get(&name);
-        let source = of(MessageSystemAttributeName::DeadLetterQueueSourceArn);
-        let Some(source) = source.and_then(|arn| self.named(arn.rsplit(':').next()?)) else {
+        let attribute = |name| message.attributes.as_ref()?.get(&name);
+        let source = attribute(MessageSystemAttributeName::DeadLetterQueueSourceArn);
+        let Some(source) = source.and_then(|arn| self.by_server_name(arn.rsplit(':').next()?))
+        else {
             let reason = "a message has no source queue in the manifest; only messages that a redrive policy \
              moved here can be redriven";
-            return Err(QueueFailure::of("redrive")(reason));
+            return Err(QueueFailure::during("redrive")(reason));
         };
-        let sending = self
+        let send_request = self
             .client
             .send_message()
             .queue_url(&source.url)
             .set_message_body(message.body.clone())
             .set_message_attributes(message.message_attributes.clone())
-            .set_message_group_id(of(MessageSystemAttributeName::MessageGroupId).cloned())
+            .set_message_group_id(attribute(MessageSystemAttributeName::MessageGroupId).cloned())
             .set_message_deduplication_id(
-                of(MessageSystemAttributeName::MessageDeduplicationId).cloned(),
+                attribute(MessageSystemAttributeName::MessageDeduplicationId).cloned(),
             );
-        let sent = sending.send().await.map_err(sdk_failure("SendMessage"))?;
+        let sent = send_request
+            .send()
+            .await
+            .map_err(sdk_failure("SendMessage"))?;
         let from = &message.message_id.unwrap_or_default();
         let to = &sent.message_id.unwrap_or_default();
         let receipt = message.receipt_handle.unwrap_or_default();
@@ -256,11 +264,11 @@ impl QueueService {
             from,
             to,
         });
-        let deleting = self
+        let delete_request = self
             .client
             .delete_message()
             .queue_url(&self.queues[queue].url);
-        let deleted = deleting.receipt_handle(&receipt).send().await;
+        let deleted = delete_request.receipt_handle(&receipt).send().await;
         deleted.map_err(sdk_failure("DeleteMessage"))?;
         report(RedriveStep::Deleted { from, to, receipt });
         Ok(())
@@ -268,7 +276,7 @@ impl QueueService {
 
     /// Sends an admin request to the harness's own server. Returns `false` if the target was not
     /// found.
-    async fn administer(
+    async fn admin_request(
         &self,
         action: &str,
         body: impl serde::Serialize,
@@ -276,40 +284,44 @@ impl QueueService {
         let url = format!("http://{}{}{action}", self.address, admin::PREFIX);
         let client = reqwest::Client::builder().no_proxy().build();
         let request = client.map_err(admin_failure)?.post(url).json(&body);
-        let answer = request.send().await.map_err(admin_failure)?;
-        match answer.status() {
+        let response = request.send().await.map_err(admin_failure)?;
+        match response.status() {
             StatusCode::OK => Ok(true),
             StatusCode::NOT_FOUND => Ok(false),
-            _ => Err(admin_failure(answer.text().await.unwrap_or_default())),
+            _ => Err(admin_failure(response.text().await.unwrap_or_default())),
         }
     }
 
     /// Returns the client ports that called a queue on the harness's own server.
     async fn callers(&self, queue: &str) -> Result<BTreeSet<u16>, reqwest::Error> {
-        let place = format!(
+        let url = format!(
             "http://{}{}callers?queue={queue}",
             self.address,
             admin::PREFIX
         );
         let client = reqwest::Client::builder().no_proxy().build()?;
-        let answer = client.get(place).send().await?.error_for_status()?;
-        Ok(answer.json::<admin::Ports>().await?.ports)
+        let response = client.get(url).send().await?.error_for_status()?;
+        Ok(response.json::<admin::Ports>().await?.ports)
     }
 
     /// Deletes all queues of the rehearsal, including those that the system created.
     async fn delete_all(&self, dependency: &DependencyName) -> Vec<String> {
-        let failed =
-            |what: &str, reason: String| format!("cannot {what} on `{dependency}`: {reason}");
-        let listing = self.client.list_queues();
-        let listing = listing.queue_name_prefix(self.names.prefix());
-        let mut pages = listing.max_results(1000).into_paginator().send();
-        let mut urls: BTreeSet<String> = self.queues.values().map(|own| own.url.clone()).collect();
-        let mut troubles = Vec::new();
+        let describe =
+            |action: &str, reason: String| format!("cannot {action} on `{dependency}`: {reason}");
+        let request = self.client.list_queues();
+        let request = request.queue_name_prefix(self.names.prefix());
+        let mut pages = request.max_results(1000).into_paginator().send();
+        let mut urls: BTreeSet<String> = self
+            .queues
+            .values()
+            .map(|leased| leased.url.clone())
+            .collect();
+        let mut errors = Vec::new();
         while let Some(page) = pages.next().await {
             match page {
                 Ok(page) => urls.extend(page.queue_urls().iter().cloned()),
                 Err(error) => {
-                    troubles.push(failed("list the queues", why(&error)));
+                    errors.push(describe("list the queues", describe_error(&error)));
                     break;
                 }
             }
@@ -322,36 +334,36 @@ impl QueueService {
                 .as_service_error()
                 .is_some_and(DeleteQueueError::is_queue_does_not_exist);
             if !gone {
-                troubles.push(failed(&format!("delete {url}"), why(&error)));
+                errors.push(describe(&format!("delete {url}"), describe_error(&error)));
             }
         }
-        troubles
+        errors
     }
 }
 
 impl Lease for QueueService {
-    fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
+    fn placeholders(&self, at: SocketAddr) -> Vec<(String, String)> {
         let mut values = vec![("url".to_owned(), format!("http://{at}"))];
-        for (queue, own) in &self.queues {
-            let path = own.url.splitn(4, '/').nth(3).unwrap_or_default();
+        for (queue, leased) in &self.queues {
+            let path = leased.url.splitn(4, '/').nth(3).unwrap_or_default();
             let account = path.rsplit_once('/').map_or("", |(account, _)| account);
-            let known_as = self.names.of_system(&own.name);
-            let known_as = known_as.unwrap_or_else(|| own.name.clone());
-            let url = format!("http://{at}/{account}/{known_as}");
+            let system_name = self.names.system_name(&leased.name);
+            let system_name = system_name.unwrap_or_else(|| leased.name.clone());
+            let url = format!("http://{at}/{account}/{system_name}");
             values.push((format!("{queue}.url"), url));
-            values.push((format!("{queue}.name"), known_as));
+            values.push((format!("{queue}.name"), system_name));
         }
         values
     }
 
-    fn visitors<'a>(&'a self, _: &'a dyn Server) -> BoxFuture<'a, Visitors> {
+    fn client_ports<'a>(&'a self, _: &'a dyn Server) -> BoxFuture<'a, ClientPorts> {
         Box::pin(async {
-            if !self.is_ours {
+            if !self.has_admin_api {
                 return Ok(None);
             }
             let mut all = BTreeSet::new();
-            for own in self.queues.values() {
-                let callers = self.callers(&own.name).await;
+            for leased in self.queues.values() {
+                let callers = self.callers(&leased.name).await;
                 all.extend(callers.map_err(|error| error.to_string())?);
             }
             Ok(Some(all))
@@ -372,11 +384,11 @@ impl Lease for QueueService {
         })
     }
 
-    fn open_tap<'a>(
+    fn open_proxy<'a>(
         &'a self,
         _: &dyn ProtocolRuntime,
-        context: TapContext,
-    ) -> BoxFuture<'a, io::Result<Tap>> {
+        context: ProxyContext,
+    ) -> BoxFuture<'a, io::Result<Proxy>> {
         Box::pin(open_signing(
             context,
             Arc::clone(&self.names),
@@ -386,14 +398,14 @@ impl Lease for QueueService {
 }
 
 impl Queues for QueueService {
-    fn name_at_server(&self, queue: &str) -> String {
+    fn server_name(&self, queue: &str) -> String {
         self.queues[queue].name.clone()
     }
 
     fn counts<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<QueueCounts, QueueFailure>> {
         Box::pin(async {
             let all = self.attributes(queue, QueueAttributeName::All).await;
-            let all = all.map_err(QueueFailure::of("GetQueueAttributes"))?;
+            let all = all.map_err(QueueFailure::during("GetQueueAttributes"))?;
             let count = |name| all.get(&name).and_then(|it| it.parse().ok()).unwrap_or(0);
             Ok(QueueCounts {
                 visible: count(QueueAttributeName::ApproximateNumberOfMessages),
@@ -417,23 +429,28 @@ impl Queues for QueueService {
         receipt: &'a str,
     ) -> BoxFuture<'a, Result<Expiry, QueueFailure>> {
         // If the message is already visible or deleted, there is nothing to expire.
-        let is_over = |error: &ChangeMessageVisibilityError| {
+        let is_already_expired = |error: &ChangeMessageVisibilityError| {
             let code = error.meta().code().unwrap_or_default();
             error.is_message_not_inflight()
                 || error.is_receipt_handle_is_invalid()
                 || code.contains("InvalidParameterValue")
         };
         Box::pin(async move {
-            let Some(own) = self.named(queue) else {
+            let Some(leased) = self.by_server_name(queue) else {
                 return Ok(Expiry::Visible);
             };
-            let changing = self.client.change_message_visibility().queue_url(&own.url);
-            let changing = changing.receipt_handle(receipt).visibility_timeout(0);
-            match changing.send().await {
-                Err(error) if !error.as_service_error().is_some_and(is_over) => Err(QueueFailure {
-                    action: "ChangeMessageVisibility",
-                    reason: why(&error),
-                }),
+            let request = self
+                .client
+                .change_message_visibility()
+                .queue_url(&leased.url);
+            let request = request.receipt_handle(receipt).visibility_timeout(0);
+            match request.send().await {
+                Err(error) if !error.as_service_error().is_some_and(is_already_expired) => {
+                    Err(QueueFailure {
+                        action: "ChangeMessageVisibility",
+                        reason: describe_error(&error),
+                    })
+                }
                 _ => Ok(Expiry::Visible),
             }
         })
@@ -449,7 +466,7 @@ impl Queues for QueueService {
     }
 
     fn visibility_timeout(&self, name_at_server: &str) -> Option<u64> {
-        self.named(name_at_server)?.visibility_timeout
+        self.by_server_name(name_at_server)?.visibility_timeout
     }
 
     fn redrive<'a>(
@@ -475,44 +492,46 @@ impl Queues for QueueService {
     fn end_timer<'a>(
         &'a self,
         name_at_server: &'a str,
-        copy: &'a str,
-        timer: CopyTimer,
+        queue_message_id: &'a str,
+        timer: MessageTimer,
     ) -> BoxFuture<'a, Result<bool, QueueFailure>> {
         Box::pin(async move {
-            let (Some(_), Ok(message_id)) = (self.named(name_at_server), copy.parse()) else {
+            let (Some(_), Ok(message_id)) = (
+                self.by_server_name(name_at_server),
+                queue_message_id.parse(),
+            ) else {
                 return Ok(false);
             };
-            if !self.is_ours {
-                return Err(admin_failure(
-                    "this requires the embedded queue server",
-                ));
+            if !self.has_admin_api {
+                return Err(admin_failure("this requires the embedded queue server"));
             }
             let action = match timer {
-                CopyTimer::Delay => "due",
-                CopyTimer::Deduplication => "forget",
+                MessageTimer::Delay => "due",
+                MessageTimer::Deduplication => "forget",
             };
-            self.administer(action, admin::OneMessage { message_id })
+            self.admin_request(action, admin::MessageRequest { message_id })
                 .await
         })
     }
 
     fn release_polls<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<(), QueueFailure>> {
         Box::pin(async move {
-            if let Some(own) = self.queues.get(queue).filter(|_| self.is_ours) {
-                let queue = own.name.clone();
-                self.administer("release", admin::Release { queue }).await?;
+            if let Some(leased) = self.queues.get(queue).filter(|_| self.has_admin_api) {
+                let queue = leased.name.clone();
+                self.admin_request("release", admin::Release { queue })
+                    .await?;
             }
             Ok(())
         })
     }
 
-    fn unlisted(&self, dependency: &DependencyName) -> Vec<Unlisted> {
-        let unlisted = |(at_server, Undeclared { taken }): (String, _)| {
-            let queue = self.names.of_system(&at_server).unwrap_or(at_server);
+    fn undeclared_queues(&self, dependency: &DependencyName) -> Vec<UndeclaredQueue> {
+        let unlisted = |(server_name, Undeclared { received }): (String, _)| {
+            let queue = self.names.system_name(&server_name).unwrap_or(server_name);
             let help = format!("declare it under `queues` of `{dependency}`");
-            let told = if taken > 0 {
+            let message = if received > 0 {
                 format!(
-                    "the system received {taken} messages from queue `{queue}`, which is not in \
+                    "the system received {received} messages from queue `{queue}`, which is not in \
                      the manifest, so they were not checked; {help}"
                 )
             } else {
@@ -521,8 +540,11 @@ impl Queues for QueueService {
                      messages are not counted; {help}"
                 )
             };
-            let taken = taken > 0;
-            Unlisted { taken, told }
+            let was_consumed = received > 0;
+            UndeclaredQueue {
+                was_consumed,
+                message,
+            }
         };
         self.names.undeclared().into_iter().map(unlisted).collect()
     }
@@ -531,7 +553,7 @@ impl Queues for QueueService {
 fn queue_client(address: SocketAddr) -> aws_sdk_sqs::Client {
     let credentials =
         aws_credential_types::Credentials::new("rehearsal", "rehearsal", None, None, "rehearsal");
-    let own = aws_sdk_sqs::config::AppName::new(OWN_APPLICATION)
+    let app_name = aws_sdk_sqs::config::AppName::new(OWN_APPLICATION)
         .expect("the application name should be valid");
     let configuration = aws_sdk_sqs::Config::builder()
         .behavior_version_latest()
@@ -539,8 +561,12 @@ fn queue_client(address: SocketAddr) -> aws_sdk_sqs::Client {
         .credentials_provider(credentials)
         .endpoint_url(format!("http://{address}"))
         .http_client(aws_smithy_http_client::Builder::new().build_http())
-        .app_name(own)
-        .timeout_config(TimeoutConfig::builder().operation_timeout(ANSWER).build())
+        .app_name(app_name)
+        .timeout_config(
+            TimeoutConfig::builder()
+                .operation_timeout(REQUEST_TIMEOUT)
+                .build(),
+        )
         .build();
     aws_sdk_sqs::Client::from_conf(configuration)
 }
@@ -556,7 +582,7 @@ fn visibility_timeout(queue: &Queue, settings: &BTreeMap<String, String>) -> Opt
 
 /// Converts message attributes from their JSON form. Returns `None` if there are none.
 fn message_attributes(json: &Map<String, Value>) -> Option<HashMap<String, MessageAttributeValue>> {
-    let of = |(name, value): (&String, &Value)| {
+    let convert = |(name, value): (&String, &Value)| {
         let text = |member: &str| value.get(member)?.as_str().map(str::to_owned);
         let bytes = text("BinaryValue").and_then(|text| STANDARD.decode(text).ok());
         let built = MessageAttributeValue::builder()
@@ -566,14 +592,14 @@ fn message_attributes(json: &Map<String, Value>) -> Option<HashMap<String, Messa
             .build();
         Some((name.clone(), built.ok()?))
     };
-    let attributes: HashMap<_, _> = json.iter().filter_map(of).collect();
+    let attributes: HashMap<_, _> = json.iter().filter_map(convert).collect();
     (!attributes.is_empty()).then_some(attributes)
 }
 
 fn sdk_failure<E: std::error::Error>(action: &'static str) -> impl FnOnce(E) -> QueueFailure {
-    move |error| QueueFailure::of(action)(DisplayErrorContext(error))
+    move |error| QueueFailure::during(action)(DisplayErrorContext(error))
 }
 
 fn admin_failure(reason: impl Display) -> QueueFailure {
-    QueueFailure::of("ending a timer early")(reason)
+    QueueFailure::during("ending a timer early")(reason)
 }

@@ -3,5 +3,5 @@
 mod lease;
 pub mod provider;
 pub mod proxy;
-mod refused;
 pub mod runtime;
+mod sdk_error;

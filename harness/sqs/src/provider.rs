@@ -11,10 +11,11 @@ use indexmap::IndexMap;
 use nix::unistd::Pid;
 use rehearsal_manifest::Provide;
 use rehearsal_manifest::protocol::sqs::Queue;
-use rehearsal_process::{Child, Logs, Registry, Start, Variables, readiness};
-use rehearsal_proxy::dependency::server::living;
+use rehearsal_process::{Child, Logs, ProcessSpec, Registry, Variables, readiness};
+use rehearsal_proxy::dependency::server::running_pid;
 use rehearsal_proxy::dependency::{
-    ContainerSpec, Lease, ManagedServer, OwnImage, ProvideError, Provider, Server, Site, Tenancy,
+    BuiltinImage, ContainerSpec, Lease, LeaseRequest, ManagedServer, ProvideError, Provider,
+    Server, ServerContext,
 };
 
 use super::lease::QueueService;
@@ -24,33 +25,35 @@ use super::lease::QueueService;
 pub const QUEUE_SERVER_VARIABLE: &str = "REHEARSAL_QUEUE_SERVER";
 
 /// How long the server may take to start.
-const START: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(crate) struct QueueServices {
+pub(crate) struct SqsProvider {
     pub(crate) queues: IndexMap<String, Queue>,
 }
 
-impl Provider for QueueServices {
-    fn shares(&self, provide: &Provide) -> bool {
+impl Provider for SqsProvider {
+    fn is_shared(&self, provide: &Provide) -> bool {
         matches!(provide, Provide::Embedded | Provide::Container { .. })
     }
 
-    fn embedded<'a>(
+    fn start_embedded<'a>(
         &'a self,
-        site: &'a Site<'a>,
+        site: &'a ServerContext<'a>,
     ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
-        let own = site.rehearsal.map(|_| site.means.logs.join(site.label()));
+        let log_directory = site
+            .rehearsal
+            .map(|_| site.resources.logs.join(site.label()));
         let launcher = Launcher {
-            program: site.means.program.clone(),
+            program: site.resources.program.clone(),
             // The journal holds unmasked bodies, so it stays out of the reports.
-            journal: own.is_some().then(|| {
-                site.means
+            journal: log_directory.is_some().then(|| {
+                site.resources
                     .registry
                     .directory()
                     .join(format!("journal-{}", site.label()))
             }),
-            directory: own.unwrap_or_else(|| site.means.logs.clone()),
-            registry: site.means.registry.clone(),
+            directory: log_directory.unwrap_or_else(|| site.resources.logs.clone()),
+            registry: site.resources.registry.clone(),
         };
         Box::pin(async {
             let (child, address) = launcher.launch(0).await?;
@@ -63,12 +66,12 @@ impl Provider for QueueServices {
         })
     }
 
-    fn container(&self, site: &Site<'_>, _: &str) -> ContainerSpec {
+    fn container_spec(&self, site: &ServerContext<'_>, _: &str) -> ContainerSpec {
         if let Provide::Container { image: Some(_), .. } = site.provide() {
             return ContainerSpec::default();
         }
         ContainerSpec {
-            image: OwnImage::Queue(site.means.program.clone()),
+            image: BuiltinImage::Queue(site.resources.program.clone()),
             arguments: vec!["--data".to_owned(), "/data".to_owned()],
             variables: vec![(QUEUE_SERVER_VARIABLE.to_owned(), "1".to_owned())],
             ..ContainerSpec::default()
@@ -77,16 +80,16 @@ impl Provider for QueueServices {
 
     fn lease<'a>(
         &'a self,
-        site: &'a Site<'a>,
-        tenancy: Tenancy<'a>,
+        site: &'a ServerContext<'a>,
+        tenancy: LeaseRequest<'a>,
     ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>> {
-        let is_ours = match site.provide() {
+        let has_admin_api = match site.provide() {
             Provide::Container { image, .. } => image.is_none(),
             provide => *provide == Provide::Embedded || !tenancy.shared,
         };
         Box::pin(async move {
-            let made = QueueService::make(site, &tenancy, &self.queues, is_ours);
-            Ok(Box::new(made.await?) as _)
+            let service = QueueService::create(site, &tenancy, &self.queues, has_admin_api);
+            Ok(Box::new(service.await?) as _)
         })
     }
 }
@@ -115,13 +118,13 @@ impl Launcher {
         if let Some(journal) = &self.journal {
             arguments.extend(["--data".into(), journal.into()]);
         }
-        let start = Start {
+        let start = ProcessSpec {
             name: "queue server".to_owned(),
             program: self.program.clone(),
             arguments,
             environment: Variables::from([(QUEUE_SERVER_VARIABLE.into(), "1".into())]),
             directory: self.directory.clone(),
-            logs: Logs::together(self.directory.join("queue.log")),
+            logs: Logs::combined(self.directory.join("queue.log")),
             account: None,
             memory: None,
             namespace: false,
@@ -130,17 +133,23 @@ impl Launcher {
         let child = Child::start(start, &self.registry).await;
         let child = child.map_err(ProvideError::QueueServer)?;
         let output = readiness::output(&child, "http://127.0.0.1:");
-        let ready = readiness::ready(&child, START, readiness::at_most(START), output).await;
+        let ready = readiness::wait_until_ready(
+            &child,
+            START_TIMEOUT,
+            readiness::max_timeout(START_TIMEOUT),
+            output,
+        )
+        .await;
         ready.map_err(|error| ProvideError::QueueNotReady(Box::new(error)))?;
-        let said = child.logs().last_lines(10);
-        let address = said.iter().find_map(|line| {
+        let lines = child.logs().last_lines(10);
+        let address = lines.iter().find_map(|line| {
             let (_, rest) = line.split_once("http://")?;
             let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.' && c != ':');
             rest[..end.unwrap_or(rest.len())].parse().ok()
         });
         let address = address.ok_or_else(|| ProvideError::Address {
             dependency: "queue".into(),
-            url: said.join(" "),
+            url: lines.join(" "),
             reason: "the embedded server did not print its address".to_owned(),
         });
         Ok((child, address?))
@@ -167,16 +176,22 @@ impl Server for QueueProcess {
 }
 
 impl ManagedServer for QueueProcess {
-    fn title(&self) -> &'static str {
+    fn display_name(&self) -> &'static str {
         "the queue server"
     }
 
     fn processes(&self) -> Vec<Pid> {
-        living(&self.child()).into_iter().collect()
+        running_pid(&self.child()).into_iter().collect()
     }
 
     fn kill(&self) -> BoxFuture<'_, Result<String, String>> {
-        Box::pin(async { Ok(format!("{} {}", self.title(), self.child().kill().await)) })
+        Box::pin(async {
+            Ok(format!(
+                "{} {}",
+                self.display_name(),
+                self.child().kill().await
+            ))
+        })
     }
 
     fn restart(&self) -> BoxFuture<'_, Result<(), String>> {

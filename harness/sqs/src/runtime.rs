@@ -9,9 +9,9 @@ use rehearsal_manifest::protocol::sqs::{SQS, SqsConfig};
 use rehearsal_manifest::protocol::{Config, Protocol};
 use rehearsal_process::Registry;
 use rehearsal_proxy::dependency::{ProtocolRuntime, Provider};
-use rehearsal_proxy::tap::{Tap, TapContext};
+use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
-use crate::provider::QueueServices;
+use crate::provider::SqsProvider;
 use crate::proxy::{QueueNames, Signer, open_signing};
 
 /// The runtime for `protocol: sqs`.
@@ -23,11 +23,11 @@ impl ProtocolRuntime for Runtime {
     }
 
     fn provider(&self, config: &dyn Config) -> Box<dyn Provider> {
-        let SqsConfig { queues } = config.own::<SqsConfig>().clone();
-        Box::new(QueueServices { queues })
+        let SqsConfig { queues } = config.downcast::<SqsConfig>().clone();
+        Box::new(SqsProvider { queues })
     }
 
-    fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {
+    fn open(&self, context: ProxyContext) -> BoxFuture<'static, io::Result<Proxy>> {
         Box::pin(crate::proxy::open(context, Arc::default()))
     }
 
@@ -41,12 +41,12 @@ impl ProtocolRuntime for Runtime {
 
     fn open_relay(
         &self,
-        context: TapContext,
+        context: ProxyContext,
         dependency: &Dependency,
         registry: &Registry,
-    ) -> BoxFuture<'static, io::Result<Tap>> {
+    ) -> BoxFuture<'static, io::Result<Proxy>> {
         // Like the system's proxies, the relay can only reach the queues of this run.
-        let names = Arc::new(QueueNames::beginning_with(registry.run().as_str()));
+        let names = Arc::new(QueueNames::with_prefix(registry.run().as_str()));
         let signer = Signer::for_dependency(dependency, registry).unwrap_or_default();
         Box::pin(open_signing(context, names, signer))
     }

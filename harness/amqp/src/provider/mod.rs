@@ -19,55 +19,57 @@ use rehearsal_proxy::dependency::Expiry;
 use rehearsal_proxy::dependency::ProtocolRuntime;
 use rehearsal_proxy::dependency::server::read_log;
 use rehearsal_proxy::dependency::{
-    ContainerSpec, Lease, Login, ManagedServer, ProvideError, Provider, QueueCounts, QueueFailure,
-    Queues, Server, Site, Tenancy, Unlisted, VisitorLog, Visitors,
+    ClientPorts, ConnectionLog, ContainerSpec, Lease, LeaseRequest, Login, ManagedServer,
+    ProvideError, Provider, QueueCounts, QueueFailure, Queues, Server, ServerContext,
+    UndeclaredQueue,
 };
-use rehearsal_proxy::tap::{Tap, TapContext};
+use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
 use self::server::RabbitServer;
-use crate::proxy::{AmqpAccess, Broker, Management, open_before};
+use crate::proxy::{AmqpCredentials, Broker, Management, open_with_view};
 
-pub(crate) struct Brokers {
+pub(crate) struct AmqpProvider {
     pub(crate) queues: IndexMap<String, AmqpQueue>,
     /// The management API port of an external broker, if it is not the default.
     pub(crate) management_port: Option<u16>,
 }
 
-impl Brokers {
+impl AmqpProvider {
     /// Returns the management API address of a shared server.
-    fn management(&self, site: &Site<'_>, server: &dyn Server) -> SocketAddr {
+    fn management_address(&self, site: &ServerContext<'_>, server: &dyn Server) -> SocketAddr {
         let embedded = (server as &dyn Any).downcast_ref::<RabbitServer>();
         let port = self.management_port.unwrap_or(MANAGEMENT_PORT);
         embedded
-            .and_then(RabbitServer::management)
-            .or_else(|| site.means.relays.management.get(site.name).copied())
+            .and_then(RabbitServer::management_address)
+            .or_else(|| site.resources.relays.management.get(site.name).copied())
             .unwrap_or(SocketAddr::new(server.address().ip(), port))
     }
 }
 
-impl Provider for Brokers {
+impl Provider for AmqpProvider {
     /// Containers are never shared, because an image may lack the management API.
-    fn shares(&self, provide: &Provide) -> bool {
+    fn is_shared(&self, provide: &Provide) -> bool {
         *provide == Provide::Embedded
     }
 
-    fn embedded<'a>(
+    fn start_embedded<'a>(
         &'a self,
-        site: &'a Site<'a>,
+        site: &'a ServerContext<'a>,
     ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
         Box::pin(async {
-            (site.tell)("starting RabbitMQ");
-            let (path, registry) = (site.means.path(), &site.means.registry);
-            let access = AmqpAccess::own(&uuid::Uuid::new_v4().simple().to_string());
+            (site.progress)("starting RabbitMQ");
+            let (path, registry) = (site.resources.path(), &site.resources.registry);
+            let access = AmqpCredentials::generated(&uuid::Uuid::new_v4().simple().to_string());
             redactor().add_password(&access.password);
             let shared = site.rehearsal.is_none();
-            let started = RabbitServer::start(path, site.log("rabbitmq"), registry, access, shared);
-            Ok(Arc::new(started.await.map_err(|error| site.failed(error))?) as _)
+            let started =
+                RabbitServer::start(path, site.log_path("rabbitmq"), registry, access, shared);
+            Ok(Arc::new(started.await.map_err(|error| site.error(error))?) as _)
         })
     }
 
-    fn container(&self, _: &Site<'_>, password: &str) -> ContainerSpec {
-        let access = AmqpAccess::own(password);
+    fn container_spec(&self, _: &ServerContext<'_>, password: &str) -> ContainerSpec {
+        let access = AmqpCredentials::generated(password);
         ContainerSpec {
             variables: access.variables().into(),
             login: Login::new(&access.user, password),
@@ -77,44 +79,45 @@ impl Provider for Brokers {
 
     fn lease<'a>(
         &'a self,
-        site: &'a Site<'a>,
-        tenancy: Tenancy<'a>,
+        site: &'a ServerContext<'a>,
+        tenancy: LeaseRequest<'a>,
     ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>> {
         let login = tenancy.server.login();
-        let access = AmqpAccess {
+        let access = AmqpCredentials {
             user: login.user.unwrap_or_else(|| "guest".to_owned()),
             password: login.password.unwrap_or_else(|| "guest".to_owned()),
         };
         let vhost = tenancy.shared.then(|| {
             let management = Management {
-                address: self.management(site, tenancy.server),
-                access: access.clone(),
+                address: self.management_address(site, tenancy.server),
+                credentials: access.clone(),
             };
             (
                 management,
                 format!("rehearse-{}-{}", tenancy.tag, site.name),
             )
         });
-        let door = (tenancy.server.address(), access);
+        let endpoint = (tenancy.server.address(), access);
         Box::pin(async {
-            let opened = Broker::open(site.name.as_str(), door, vhost, self.queues.clone()).await;
-            Ok(Box::new(opened.map_err(|error| site.failed(error))?) as _)
+            let opened =
+                Broker::open(site.name.as_str(), endpoint, vhost, self.queues.clone()).await;
+            Ok(Box::new(opened.map_err(|error| site.error(error))?) as _)
         })
     }
 }
 
 impl Lease for Broker {
-    fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
+    fn placeholders(&self, at: SocketAddr) -> Vec<(String, String)> {
         self.values(at)
     }
 
-    fn visitors<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, Visitors> {
+    fn client_ports<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, ClientPorts> {
         Box::pin(async {
-            let VisitorLog::File(log) = server.visitor_log() else {
+            let ConnectionLog::File(log) = server.connection_log() else {
                 return Ok(None);
             };
-            let admitted = server::admitted(&read_log(&log)?, self.vhost());
-            Ok(Some(&admitted - &self.own_ports()))
+            let client_ports = server::client_ports(&read_log(&log)?, self.vhost());
+            Ok(Some(&client_ports - &self.own_ports()))
         })
     }
 
@@ -124,26 +127,28 @@ impl Lease for Broker {
 
     fn release<'a>(&'a self, dependency: &'a DependencyName) -> BoxFuture<'a, Vec<String>> {
         Box::pin(async move {
-            let told = |error| format!("cannot remove the virtual host of `{dependency}`: {error}");
-            self.close().await.err().map(told).into_iter().collect()
+            let describe =
+                |error| format!("cannot remove the virtual host of `{dependency}`: {error}");
+            self.close().await.err().map(describe).into_iter().collect()
         })
     }
 
-    fn open_tap<'a>(
+    fn open_proxy<'a>(
         &'a self,
         _: &dyn ProtocolRuntime,
-        context: TapContext,
-    ) -> BoxFuture<'a, io::Result<Tap>> {
-        Box::pin(open_before(context, Arc::clone(&self.view)))
+        context: ProxyContext,
+    ) -> BoxFuture<'a, io::Result<Proxy>> {
+        Box::pin(open_with_view(context, Arc::clone(&self.view)))
     }
 }
 
 impl Queues for Broker {
     fn counts<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<QueueCounts, QueueFailure>> {
         Box::pin(async {
-            let counted = self.counts(queue).await;
-            let (ready, held) = counted.map_err(QueueFailure::of("counting messages"))?;
-            Ok((figure(ready), figure(held), 0).into())
+            let result = self.counts(queue).await;
+            let (ready, unacknowledged) =
+                result.map_err(QueueFailure::during("counting messages"))?;
+            Ok((saturating_i64(ready), saturating_i64(unacknowledged), 0).into())
         })
     }
 
@@ -155,7 +160,7 @@ impl Queues for Broker {
         Box::pin(async {
             self.put(queue, body)
                 .await
-                .map_err(QueueFailure::of("publishing"))
+                .map_err(QueueFailure::during("publishing"))
         })
     }
 
@@ -170,14 +175,14 @@ impl Queues for Broker {
         })
     }
 
-    fn seen_waiting(&self, _: &str) -> i64 {
-        figure(self.coming())
+    fn observed_waiting(&self, _: &str) -> i64 {
+        saturating_i64(self.in_transit())
     }
 
-    fn unlisted(&self, dependency: &DependencyName) -> Vec<Unlisted> {
-        let unlisted = |(queue, taken)| Unlisted {
-            taken,
-            told: format!(
+    fn undeclared_queues(&self, dependency: &DependencyName) -> Vec<UndeclaredQueue> {
+        let unlisted = |(queue, was_consumed)| UndeclaredQueue {
+            was_consumed,
+            message: format!(
                 "the system uses queue `{queue}`, which is not in the manifest, so its messages \
                  were not checked; list it under `queues` of `{dependency}`"
             ),
@@ -186,6 +191,6 @@ impl Queues for Broker {
     }
 }
 
-fn figure(count: usize) -> i64 {
+fn saturating_i64(count: usize) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }

@@ -15,21 +15,23 @@ use std::{fs, io};
 use futures::future::BoxFuture;
 use nix::unistd::Pid;
 use rehearsal_process::readiness;
-use rehearsal_process::{Child, Logs, Registry, Start, Variables, free_port, procfs};
-use rehearsal_proxy::dependency::server::{Login, ManagedServer, Server, VisitorLog, living};
+use rehearsal_process::{Child, Logs, ProcessSpec, Registry, Variables, free_port, procfs};
+use rehearsal_proxy::dependency::server::{
+    ConnectionLog, Login, ManagedServer, Server, running_pid,
+};
 
-use crate::proxy::{AmqpAccess, BrokerError};
+use crate::proxy::{AmqpCredentials, BrokerError};
 
 /// The directory of the real start script. The wrapper that distributions install in `/usr/sbin`
 /// switches to another user.
-const PACKAGED: &str = "/usr/lib/rabbitmq/bin";
-const WRAPPERS: [&str; 4] = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"];
-const START: Duration = Duration::from_mins(2);
+const PACKAGE_DIRECTORY: &str = "/usr/lib/rabbitmq/bin";
+const WRAPPER_DIRECTORIES: [&str; 4] = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"];
+const START_TIMEOUT: Duration = Duration::from_mins(2);
 /// Erlang VM flags: two schedulers, no busy waiting, and distribution on loopback only.
-const ERLANG: &str = "+S 2:2 +sbwt none +sbwtdcpu none +sbwtdio none \
+const ERLANG_FLAGS: &str = "+S 2:2 +sbwt none +sbwtdcpu none +sbwtdio none \
     -kernel inet_dist_use_interface {127,0,0,1}";
 /// How long to wait for the helper processes of a killed node to exit.
-const HELPERS: Duration = Duration::from_secs(5);
+const HELPER_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct RabbitServer {
     setup: Setup,
@@ -43,14 +45,14 @@ struct Setup {
     home: PathBuf,
     log: PathBuf,
     registry: Registry,
-    access: AmqpAccess,
+    access: AmqpCredentials,
     port: u16,
     mapper_port: u16,
     distribution_port: u16,
     management_port: Option<u16>,
 }
 
-fn local(port: u16) -> SocketAddr {
+fn loopback(port: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, port).into()
 }
 
@@ -61,14 +63,17 @@ impl RabbitServer {
         path: Option<&OsStr>,
         log: PathBuf,
         registry: &Registry,
-        access: AmqpAccess,
+        access: AmqpCredentials,
         shared: bool,
     ) -> Result<Self, BrokerError> {
-        let (program, epmd) = (find(path, "rabbitmq-server")?, find(path, "epmd")?);
+        let (program, epmd) = (
+            find_program(path, "rabbitmq-server")?,
+            find_program(path, "epmd")?,
+        );
         let port = free_port()?;
         let setup = Setup {
             program,
-            home: registry.make_directory(registry.directory(), &format!("rabbitmq-{port}"))?,
+            home: registry.create_directory(registry.directory(), &format!("rabbitmq-{port}"))?,
             log,
             registry: registry.clone(),
             access,
@@ -100,22 +105,22 @@ impl RabbitServer {
     }
 
     /// Returns the address of the management API, if it is enabled.
-    pub(super) fn management(&self) -> Option<SocketAddr> {
-        self.setup.management_port.map(local)
+    pub(super) fn management_address(&self) -> Option<SocketAddr> {
+        self.setup.management_port.map(loopback)
     }
 }
 
 impl Server for RabbitServer {
     fn address(&self) -> SocketAddr {
-        local(self.setup.port)
+        loopback(self.setup.port)
     }
 
     fn login(&self) -> Login {
         Login::new(&self.setup.access.user, &self.setup.access.password)
     }
 
-    fn visitor_log(&self) -> VisitorLog {
-        VisitorLog::File(self.setup.log.clone())
+    fn connection_log(&self) -> ConnectionLog {
+        ConnectionLog::File(self.setup.log.clone())
     }
 
     fn stop(&self) -> BoxFuture<'_, Result<(), String>> {
@@ -129,12 +134,12 @@ impl Server for RabbitServer {
 }
 
 impl ManagedServer for RabbitServer {
-    fn title(&self) -> &'static str {
+    fn display_name(&self) -> &'static str {
         "the RabbitMQ server"
     }
 
     fn processes(&self) -> Vec<Pid> {
-        living(&self.node()).map_or_else(Vec::new, procfs::tree)
+        running_pid(&self.node()).map_or_else(Vec::new, procfs::tree)
     }
 
     fn kill(&self) -> BoxFuture<'_, Result<String, String>> {
@@ -145,7 +150,7 @@ impl ManagedServer for RabbitServer {
                 .filter_map(|pid| Some((pid, procfs::stat(pid)?.started)))
                 .collect();
             let outcome = self.node().kill().await;
-            let ended = async {
+            let all_exited = async {
                 while all
                     .iter()
                     .any(|(pid, started)| procfs::is_running(*pid, *started))
@@ -154,23 +159,23 @@ impl ManagedServer for RabbitServer {
                 }
             };
             // The cleanup at the end of the run kills and reports any process that remains.
-            let _ = tokio::time::timeout(HELPERS, ended).await;
-            Ok(format!("{} {outcome}", self.title()))
+            let _ = tokio::time::timeout(HELPER_EXIT_TIMEOUT, all_exited).await;
+            Ok(format!("{} {outcome}", self.display_name()))
         })
     }
 
     fn restart(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async {
-            let again = self.setup.launch_node().await;
-            let again = again.map_err(|error| error.to_string())?;
-            *self.node.lock().unwrap_or_else(PoisonError::into_inner) = again;
+            let restarted = self.setup.launch_node().await;
+            let restarted = restarted.map_err(|error| error.to_string())?;
+            *self.node.lock().unwrap_or_else(PoisonError::into_inner) = restarted;
             Ok(())
         })
     }
 }
 
 /// Returns the source ports of all connections to `vhost` in the server's log.
-pub(super) fn admitted(log: &str, vhost: &str) -> BTreeSet<u16> {
+pub(super) fn client_ports(log: &str, vhost: &str) -> BTreeSet<u16> {
     let granted = format!("granted access to vhost '{vhost}'");
     let lines = log.lines().filter(|line| line.contains(&granted));
     lines
@@ -178,22 +183,24 @@ pub(super) fn admitted(log: &str, vhost: &str) -> BTreeSet<u16> {
         .collect()
 }
 
-fn find(path: Option<&OsStr>, name: &'static str) -> Result<PathBuf, BrokerError> {
-    let wrappers = WRAPPERS.map(PathBuf::from);
-    let own = path
+fn find_program(path: Option<&OsStr>, name: &'static str) -> Result<PathBuf, BrokerError> {
+    let wrappers = WRAPPER_DIRECTORIES.map(PathBuf::from);
+    let from_path = path
         .into_iter()
         .flat_map(std::env::split_paths)
         .filter(|it| !wrappers.contains(it));
-    let directories = own.chain([PACKAGED.into()]).chain(wrappers.clone());
+    let directories = from_path
+        .chain([PACKAGE_DIRECTORY.into()])
+        .chain(wrappers.clone());
     let mut programs = directories.map(|directory| directory.join(name));
     programs
         .find(|program| program.is_file())
-        .ok_or(BrokerError::NoProgram(name))
+        .ok_or(BrokerError::ProgramNotFound(name))
 }
 
 impl Setup {
     fn configure(&self) -> io::Result<()> {
-        let AmqpAccess { user, password } = &self.access;
+        let AmqpCredentials { user, password } = &self.access;
         let (plugins, management) = match self.management_port {
             None => ("[].", String::new()),
             Some(port) => (
@@ -239,7 +246,7 @@ impl Setup {
             ("RABBITMQ_MNESIA_BASE", file("data")),
             ("RABBITMQ_LOG_BASE", file("log")),
             ("RABBITMQ_LOGS", "-".into()),
-            ("RABBITMQ_SERVER_ERL_ARGS", ERLANG.into()),
+            ("RABBITMQ_SERVER_ERL_ARGS", ERLANG_FLAGS.into()),
             // Makes the script `exec` the node instead of starting it as a child.
             ("RUNNING_UNDER_SYSTEMD", "true".into()),
         ];
@@ -252,21 +259,26 @@ impl Setup {
     }
 
     async fn launch(&self, name: &str, program: &Path, port: u16) -> Result<Child, BrokerError> {
-        let start = Start {
+        let start = ProcessSpec {
             name: name.to_owned(),
             program: program.to_owned(),
             arguments: Vec::new(),
             environment: self.environment(),
             directory: self.home.clone(),
-            logs: Logs::together(self.log.clone()),
+            logs: Logs::combined(self.log.clone()),
             account: None,
             memory: None,
             namespace: false,
         };
         let child = Child::start(start, &self.registry).await?;
-        let listens = readiness::listening(local(port));
-        if let Err(error) =
-            readiness::ready(&child, START, readiness::at_most(START), listens).await
+        let listening = readiness::listening(loopback(port));
+        if let Err(error) = readiness::wait_until_ready(
+            &child,
+            START_TIMEOUT,
+            readiness::max_timeout(START_TIMEOUT),
+            listening,
+        )
+        .await
         {
             child.kill().await;
             return Err(Box::new(error).into());
@@ -278,7 +290,7 @@ impl Setup {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_server_s_log_says_who_came_to_a_virtual_host() {
+    fn parses_client_ports_for_vhost() {
         let line = |port, vhost| {
             format!(
                 "12:00:00 [info] <0.1.0> connection <0.1.0> (127.0.0.1:{port} -> 127.0.0.1:5672): \
@@ -286,6 +298,6 @@ mod tests {
             )
         };
         let log = line(7, "run-1") + &line(8, "run-10");
-        assert_eq!(super::admitted(&log, "run-1"), [7].into());
+        assert_eq!(super::client_ports(&log, "run-1"), [7].into());
     }
 }

@@ -1,16 +1,16 @@
 //! AMQP requests and replies as the proxy records them.
 
 use bytes::Bytes;
-use rehearsal_core::boundary::Said;
+use rehearsal_core::call::Payload;
 use rehearsal_core::redact::Redactor;
-use rehearsal_proxy::call::{Answers, Asks, Item, QueueEffect};
-use rehearsal_proxy::tap::{Reply, Request};
+use rehearsal_proxy::call::{Item, ProtocolRequest, ProtocolResponse, QueueEffect};
+use rehearsal_proxy::intercept::{Reply, Request};
 
+use super::errors::is_error;
 use super::method::{self, CONSUME, PUBLISH};
-use super::refusal::is_error;
 
 /// The maximum number of payload bytes kept for display.
-const SHOWN: usize = 16 * 1024;
+const MAX_PAYLOAD_LEN: usize = 16 * 1024;
 
 /// One method, or a whole transaction at its `tx.commit`.
 #[derive(Clone, Debug, PartialEq)]
@@ -49,24 +49,26 @@ pub struct AmqpReply {
 impl AmqpRequest {
     /// Returns the first manifest queue that the request affects.
     pub(crate) fn queue(&self) -> Option<&String> {
-        self.operations.iter().find_map(|one| one.queues.first())
+        self.operations
+            .iter()
+            .find_map(|operation| operation.queues.first())
     }
 
     /// Returns the manifest queue that the request consumes or receives from.
-    pub(crate) fn asks_of(&self) -> Option<&String> {
-        let asks = self.method == CONSUME || method::is_receive(self.method);
-        self.queue().filter(|_| asks)
+    pub(crate) fn receive_queue(&self) -> Option<&String> {
+        let is_receive = self.method == CONSUME || method::is_receive(self.method);
+        self.queue().filter(|_| is_receive)
     }
 
     /// Returns the operations that match `method` and, if given, `queue`.
-    pub(super) fn meant<'r>(
+    pub(super) fn matching_operations<'r>(
         &'r self,
         method: &'r str,
         queue: Option<&'r str>,
     ) -> impl Iterator<Item = &'r Operation> {
-        self.operations.iter().filter(move |one| {
-            (one.method == method || self.method == method)
-                && queue.is_none_or(|queue| one.queues.iter().any(|own| own == queue))
+        self.operations.iter().filter(move |operation| {
+            (operation.method == method || self.method == method)
+                && queue.is_none_or(|queue| operation.queues.iter().any(|name| name == queue))
         })
     }
 }
@@ -89,7 +91,7 @@ impl AmqpReply {
     }
 }
 
-impl Asks for AmqpRequest {
+impl ProtocolRequest for AmqpRequest {
     fn describe(&self) -> String {
         match self.queue() {
             Some(queue) => format!("{} {queue}", self.method),
@@ -102,7 +104,10 @@ impl Asks for AmqpRequest {
     }
 
     fn register_sensitive(&self, redactor: &Redactor) {
-        let items = self.operations.iter().filter_map(|one| one.item.as_ref());
+        let items = self
+            .operations
+            .iter()
+            .filter_map(|operation| operation.item.as_ref());
         for (name, value) in items.flat_map(|item| &item.fields) {
             redactor.observe_header(
                 &String::from_utf8_lossy(name),
@@ -111,31 +116,33 @@ impl Asks for AmqpRequest {
         }
     }
 
-    fn said(&self) -> Said {
+    fn payload(&self) -> Payload {
         let published = self
-            .meant(PUBLISH, None)
-            .filter_map(|one| one.item.as_ref());
-        let bodies = published.flat_map(|item| item.text.iter().chain(b"\n"));
-        Said {
+            .matching_operations(PUBLISH, None)
+            .filter_map(|operation| operation.item.as_ref());
+        let bodies = published.flat_map(|item| item.body.iter().chain(b"\n"));
+        Payload {
             statements: None,
-            content: bodies.take(SHOWN).copied().collect(),
+            content: bodies.take(MAX_PAYLOAD_LEN).copied().collect(),
         }
     }
 
     fn receipts(&self) -> Vec<String> {
         self.operations
             .iter()
-            .filter_map(|one| one.receipt.clone())
+            .filter_map(|operation| operation.receipt.clone())
             .collect()
     }
 
-    fn is_only(&self, only: &str) -> bool {
+    fn matches_filter(&self, only: &str) -> bool {
         let mut words = only.split_whitespace();
         let method = words.next().unwrap_or_default();
-        self.meant(method, words.next()).next().is_some()
+        self.matching_operations(method, words.next())
+            .next()
+            .is_some()
     }
 
-    fn refusal(&self, code: &str) -> Result<Reply, String> {
+    fn error_reply(&self, code: &str) -> Result<Reply, String> {
         if !is_error(code) {
             return Err(format!("`{code}` is not an AMQP error name"));
         }
@@ -143,20 +150,26 @@ impl Asks for AmqpRequest {
     }
 
     /// Returns the bodies, headers and properties of the request's messages.
-    fn texts(&self) -> Vec<Bytes> {
-        let items = self.operations.iter().filter_map(|one| one.item.as_ref());
-        items.flat_map(super::subject::values).cloned().collect()
+    fn searchable_texts(&self) -> Vec<Bytes> {
+        let items = self
+            .operations
+            .iter()
+            .filter_map(|operation| operation.item.as_ref());
+        items
+            .flat_map(super::correlation::values)
+            .cloned()
+            .collect()
     }
 
-    fn pretended(&self) -> Result<Reply, String> {
-        if self.method == PUBLISH || method::settles(self.method) {
+    fn fake_success(&self) -> Result<Reply, String> {
+        if self.method == PUBLISH || method::is_settlement(self.method) {
             return Ok(Reply::new(AmqpReply::default()));
         }
         Err(format!("cannot fake a success reply to `{}`", self.method))
     }
 }
 
-impl Answers for AmqpReply {
+impl ProtocolResponse for AmqpReply {
     fn describe(&self) -> String {
         match &self.error {
             Some(error) => format!("error {error}"),
@@ -169,7 +182,7 @@ impl Answers for AmqpReply {
         self.error.is_none()
     }
 
-    fn took_place(&self) -> bool {
+    fn took_effect(&self) -> bool {
         self.is_success() && !self.empty
     }
 
@@ -177,8 +190,10 @@ impl Answers for AmqpReply {
         let Some(request) = request.get::<AmqpRequest>() else {
             return false;
         };
-        let moves = |one: &Operation| one.item.is_some() && !one.queues.is_empty();
-        self.took_place() && (!self.effects.is_empty() || request.operations.iter().any(moves))
+        let moves_message =
+            |operation: &Operation| operation.item.is_some() && !operation.queues.is_empty();
+        self.took_effect()
+            && (!self.effects.is_empty() || request.operations.iter().any(moves_message))
     }
 
     fn effects(&self) -> &[QueueEffect] {

@@ -7,27 +7,27 @@ use bytes::BytesMut;
 use futures::FutureExt;
 use rehearsal_process::readiness::NotReady;
 use rehearsal_process::{RegistryError, StartError};
-use rehearsal_proxy::tap::wire::BufferedSocket;
+use rehearsal_proxy::intercept::socket::BufferedSocket;
 use tokio::net::TcpStream;
 
+use super::errors::{NOT_FOUND, RESOURCE_LOCKED};
 use super::field::Writer;
-use super::frame::{self, AmqpCommand, AmqpCommands, GREETING};
+use super::frame::{self, AmqpCommand, CommandParser, PROTOCOL_HEADER};
 use super::message::AmqpMessage;
 use super::method::{self, Id, Method, id};
-use super::refusal::{NOT_FOUND, RESOURCE_LOCKED};
 
 const CHANNEL: u16 = 1;
 
 /// The credentials for a broker.
 #[derive(Clone)]
-pub(crate) struct AmqpAccess {
+pub(crate) struct AmqpCredentials {
     pub(crate) user: String,
     pub(crate) password: String,
 }
 
-impl AmqpAccess {
+impl AmqpCredentials {
     /// Returns the credentials for a broker that the harness starts.
-    pub(crate) fn own(password: &str) -> Self {
+    pub(crate) fn generated(password: &str) -> Self {
         Self {
             user: "rehearsal".to_owned(),
             password: password.to_owned(),
@@ -52,7 +52,7 @@ pub enum BrokerError {
         "cannot find `{0}`; install the Debian package `rabbitmq-server`, or set `provide: \
          container` or `provide: external`"
     )]
-    NoProgram(&'static str),
+    ProgramNotFound(&'static str),
     /// The server's directory could not be created.
     #[error(transparent)]
     Directory(#[from] RegistryError),
@@ -75,7 +75,7 @@ pub enum BrokerError {
         "queue `{0}` does not exist or is full; if no process has declared it yet, set \
          `declare: true` on the queue"
     )]
-    NotTaken(String),
+    NotAccepted(String),
     /// A request to the management API failed.
     #[error(
         "the management API at {0} {1}; rehearse needs it to create a virtual host for each \
@@ -86,47 +86,47 @@ pub enum BrokerError {
 }
 
 pub(super) struct AmqpClient {
-    side: BufferedSocket,
-    commands: AmqpCommands,
+    socket: BufferedSocket,
+    commands: CommandParser,
     /// Whether the channel is open. The broker closes it after an error.
-    open: bool,
+    is_channel_open: bool,
 }
 
 impl AmqpClient {
     pub(super) async fn log_in(
         stream: TcpStream,
-        access: &AmqpAccess,
+        credentials: &AmqpCredentials,
         vhost: &str,
     ) -> Result<Self, BrokerError> {
         stream.set_nodelay(true)?;
         let mut client = Self {
-            side: BufferedSocket::new(stream),
-            commands: AmqpCommands::default(),
-            open: false,
+            socket: BufferedSocket::new(stream),
+            commands: CommandParser::default(),
+            is_channel_open: false,
         };
-        client.write(GREETING).await?;
+        client.write(PROTOCOL_HEADER).await?;
         client.read(|id| id == id::START).await?;
-        let plain = format!("\0{}\0{}", access.user, access.password);
+        let plain = format!("\0{}\0{}", credentials.user, credentials.password);
         let login = |it: Writer| {
             it.table(&[])
                 .name("PLAIN")
                 .long(plain.as_bytes())
                 .name("en_US")
         };
-        let Method::Tune { frame_max, .. } = client.ask(0, id::START_OK, login).await? else {
+        let Method::Tune { frame_max, .. } = client.request(0, id::START_OK, login).await? else {
             return Err(io::Error::from(io::ErrorKind::InvalidData).into());
         };
         let tuned = frame::method(0, id::TUNE_OK, |it| it.u16(CHANNEL).u32(frame_max).u16(0));
         client.write(&[tuned, frame::open(vhost)].concat()).await?;
         client
-            .read(|id| method::answers(id::CONNECTION_OPEN, id))
+            .read(|id| method::is_reply_to(id::CONNECTION_OPEN, id))
             .await?;
         Ok(client)
     }
 
     /// Returns `true` if the connection is open and the broker has sent no unexpected data.
     pub(super) fn is_usable(&self) -> bool {
-        self.side
+        self.socket
             .stream
             .read(&mut BytesMut::new())
             .now_or_never()
@@ -134,14 +134,14 @@ impl AmqpClient {
     }
 
     async fn write(&self, bytes: &[u8]) -> io::Result<()> {
-        self.side.stream.write(bytes).await
+        self.socket.stream.write(bytes).await
     }
 
     async fn read(&mut self, wanted: impl Fn(Id) -> bool) -> Result<AmqpCommand, BrokerError> {
         loop {
             match self
                 .commands
-                .next(&mut self.side.buffer)
+                .next(&mut self.socket.buffer)
                 .map_err(io::Error::other)?
             {
                 Some(AmqpCommand {
@@ -150,13 +150,13 @@ impl AmqpClient {
                     id,
                     ..
                 }) => {
-                    self.open = false;
+                    self.is_channel_open = false;
                     self.write(&frame::method(channel, (id.0, id.1 + 1), |none| none))
                         .await?;
                     return Err(BrokerError::Closed(code, reason));
                 }
                 Some(command) if wanted(command.id) => return Ok(command),
-                None if self.side.fill().await? == 0 => {
+                None if self.socket.fill().await? == 0 => {
                     return Err(io::Error::other("the broker closed the connection").into());
                 }
                 _ => {}
@@ -164,21 +164,26 @@ impl AmqpClient {
         }
     }
 
-    async fn ask(
+    async fn request(
         &mut self,
         channel: u16,
         id: Id,
         fields: impl FnOnce(Writer) -> Writer,
     ) -> Result<Method, BrokerError> {
         self.write(&frame::method(channel, id, fields)).await?;
-        Ok(self.read(|reply| method::answers(id, reply)).await?.method)
+        Ok(self
+            .read(|reply| method::is_reply_to(id, reply))
+            .await?
+            .method)
     }
 
     async fn channel(&mut self) -> Result<u16, BrokerError> {
-        if !self.open {
-            self.ask(CHANNEL, id::CHANNEL_OPEN, |it| it.u8(0)).await?;
-            self.ask(CHANNEL, id::CONFIRM_SELECT, |it| it.u8(0)).await?;
-            self.open = true;
+        if !self.is_channel_open {
+            self.request(CHANNEL, id::CHANNEL_OPEN, |it| it.u8(0))
+                .await?;
+            self.request(CHANNEL, id::CONFIRM_SELECT, |it| it.u8(0))
+                .await?;
+            self.is_channel_open = true;
         }
         Ok(CHANNEL)
     }
@@ -190,17 +195,19 @@ impl AmqpClient {
     ) -> Result<(), BrokerError> {
         let channel = self.channel().await?;
         let durable = |it: Writer| it.u16(0).name(queue).u8(0b10).table(arguments);
-        self.ask(channel, id::QUEUE_DECLARE, durable)
+        self.request(channel, id::QUEUE_DECLARE, durable)
             .await
             .map(drop)
     }
 
     /// Returns the number of ready messages in a queue, or 0 if the queue is missing or exclusive.
-    pub(super) async fn ready(&mut self, queue: &str) -> Result<usize, BrokerError> {
+    pub(super) async fn ready_count(&mut self, queue: &str) -> Result<usize, BrokerError> {
         let channel = self.channel().await?;
         let passive = |it: Writer| it.u16(0).name(queue).u8(0b1).table(&[]);
-        match self.ask(channel, id::QUEUE_DECLARE, passive).await {
-            Ok(Method::Declared { ready, .. }) => Ok(ready as usize),
+        match self.request(channel, id::QUEUE_DECLARE, passive).await {
+            Ok(Method::Declared {
+                ready: ready_count, ..
+            }) => Ok(ready_count as usize),
             Ok(_) => Err(io::Error::from(io::ErrorKind::InvalidData).into()),
             Err(BrokerError::Closed(NOT_FOUND | RESOURCE_LOCKED, _)) => Ok(0),
             Err(error) => Err(error),
@@ -222,7 +229,7 @@ impl AmqpClient {
         let outcome = self.read(|id| [id::ACK, id::NACK, id::RETURN].contains(&id));
         match outcome.await?.id {
             id::ACK => Ok(()),
-            _ => Err(BrokerError::NotTaken(queue.to_owned())),
+            _ => Err(BrokerError::NotAccepted(queue.to_owned())),
         }
     }
 }

@@ -81,7 +81,7 @@ impl FieldReader {
     /// Reads a value as text. The type tags are those of `RabbitMQ`, which differ from the
     /// specification.
     fn value(&mut self, kind: u8) -> Option<Bytes> {
-        let written = match kind {
+        let formatted = match kind {
             b'S' | b'x' | b'F' | b'A' => return self.long(),
             b'D' => return self.take(5),
             b'V' => String::new(),
@@ -98,7 +98,7 @@ impl FieldReader {
             b'd' => f64::from_bits(self.u64()?).to_string(),
             _ => return None,
         };
-        Some(written.into())
+        Some(formatted.into())
     }
 }
 
@@ -135,7 +135,8 @@ impl Writer {
     }
 
     pub(super) fn long(self, bytes: &[u8]) -> Self {
-        let length = u32::try_from(bytes.len()).expect("a frame written by the harness should fit in a u32");
+        let length =
+            u32::try_from(bytes.len()).expect("a frame written by the harness should fit in a u32");
         self.u32(length).raw(bytes)
     }
 

@@ -12,19 +12,19 @@ use super::method::{Id, Method, id};
 
 /// The protocol header. A client sends it first, and a broker sends it back to reject another
 /// version.
-pub(super) const GREETING: &[u8] = b"AMQP\x00\x00\x09\x01";
-pub(super) const HEARTBEAT: &[u8] = &[8, 0, 0, 0, 0, 0, 0, END];
+pub(super) const PROTOCOL_HEADER: &[u8] = b"AMQP\x00\x00\x09\x01";
+pub(super) const HEARTBEAT: &[u8] = &[8, 0, 0, 0, 0, 0, 0, FRAME_END];
 
 const METHOD: u8 = 1;
 const HEADER: u8 = 2;
 const BODY: u8 = 3;
-const END: u8 = 0xCE;
+const FRAME_END: u8 = 0xCE;
 /// The length of a frame header: type, channel and size.
-const HEAD: usize = 7;
+const FRAME_HEADER_LEN: usize = 7;
 /// The largest message size that `RabbitMQ` can be configured to accept.
-const LARGEST: usize = 512 << 20;
+const MAX_MESSAGE_LEN: usize = 512 << 20;
 /// The maximum payload of a body frame. Every broker accepts frames of 4096 bytes.
-const BODY_FRAME: usize = 4096 - HEAD - 1;
+const MAX_BODY_FRAME_LEN: usize = 4096 - FRAME_HEADER_LEN - 1;
 
 /// An AMQP 0-9-1 framing error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -70,21 +70,22 @@ struct Content {
 }
 
 impl Content {
-    fn begin(method: &[u8], header: &Bytes) -> Result<Self, MalformedAmqp> {
+    fn new(method: &[u8], header: &Bytes) -> Result<Self, MalformedAmqp> {
         let mut payload = payload(header);
         let size = payload.take(4).and(payload.u64());
         let size = usize::try_from(size.ok_or(MalformedAmqp::Length)?).ok();
-        let size = size.filter(|size| *size <= LARGEST);
+        let size = size.filter(|size| *size <= MAX_MESSAGE_LEN);
         let size = size.ok_or(MalformedAmqp::TooLarge)?;
         // Do not allocate the declared size up front, because the peer may never send that much.
-        let room = size.min(BODY_FRAME);
-        let mut frames = Vec::with_capacity(method.len() + header.len() + HEAD + room + 1);
+        let capacity = size.min(MAX_BODY_FRAME_LEN);
+        let mut frames =
+            Vec::with_capacity(method.len() + header.len() + FRAME_HEADER_LEN + capacity + 1);
         frames.extend_from_slice(method);
         frames.extend_from_slice(header);
         Ok(Self {
             size,
             properties: payload.0,
-            body: Vec::with_capacity(room),
+            body: Vec::with_capacity(capacity),
             frames,
         })
     }
@@ -93,11 +94,11 @@ impl Content {
 /// Parses the commands in one direction of a connection. Frames of different channels may be
 /// interleaved.
 #[derive(Default)]
-pub(super) struct AmqpCommands {
+pub(super) struct CommandParser {
     partial: FxHashMap<u16, Partial>,
 }
 
-impl AmqpCommands {
+impl CommandParser {
     /// Removes the next complete command from the buffer and returns it.
     pub(super) fn next(
         &mut self,
@@ -125,15 +126,15 @@ impl AmqpCommands {
         }
         let mut open = match self.partial.entry(channel) {
             Entry::Occupied(open) => open,
-            Entry::Vacant(place) if frame[0] == METHOD => {
+            Entry::Vacant(vacant) if frame[0] == METHOD => {
                 let mut payload = payload(&frame);
                 let id = payload.u16().zip(payload.u16());
                 let id = id.ok_or(MalformedAmqp::Length)?;
-                let command = command(id, Method::read(id, payload), frame);
+                let command = command(id, Method::parse(id, payload), frame);
                 if ![id::PUBLISH, id::RETURN, id::DELIVER, id::GET_OK].contains(&id) {
                     return Ok(Some(command));
                 }
-                place.insert(Partial {
+                vacant.insert(Partial {
                     command,
                     content: None,
                 });
@@ -143,11 +144,11 @@ impl AmqpCommands {
         };
         let Partial { command, content } = open.get_mut();
         match (frame[0], content.as_mut()) {
-            (HEADER, None) => *content = Some(Content::begin(&command.bytes, &frame)?),
+            (HEADER, None) => *content = Some(Content::new(&command.bytes, &frame)?),
             (BODY, Some(content)) => {
                 content
                     .body
-                    .extend_from_slice(&frame[HEAD..frame.len() - 1]);
+                    .extend_from_slice(&frame[FRAME_HEADER_LEN..frame.len() - 1]);
                 content.frames.extend_from_slice(&frame);
             }
             _ => return Err(MalformedAmqp::Order),
@@ -167,30 +168,30 @@ impl AmqpCommands {
 }
 
 fn payload(frame: &Bytes) -> FieldReader {
-    FieldReader(frame.slice(HEAD..frame.len() - 1))
+    FieldReader(frame.slice(FRAME_HEADER_LEN..frame.len() - 1))
 }
 
 fn next_frame(buffer: &mut BytesMut) -> Result<Option<Bytes>, MalformedAmqp> {
-    let Some(&[kind, _, _, size @ ..]) = buffer.first_chunk::<HEAD>() else {
+    let Some(&[kind, _, _, size @ ..]) = buffer.first_chunk::<FRAME_HEADER_LEN>() else {
         return Ok(None);
     };
     if ![METHOD, HEADER, BODY, HEARTBEAT[0]].contains(&kind) {
         return Err(MalformedAmqp::Kind(kind));
     }
     let size = u32::from_be_bytes(size) as usize;
-    if size > LARGEST {
+    if size > MAX_MESSAGE_LEN {
         return Err(MalformedAmqp::TooLarge);
     }
-    match buffer.get(HEAD + size) {
+    match buffer.get(FRAME_HEADER_LEN + size) {
         None => Ok(None),
-        Some(&END) => Ok(Some(buffer.split_to(HEAD + size + 1).freeze())),
+        Some(&FRAME_END) => Ok(Some(buffer.split_to(FRAME_HEADER_LEN + size + 1).freeze())),
         Some(_) => Err(MalformedAmqp::Length),
     }
 }
 
 fn frame(kind: u8, channel: u16, payload: &[u8]) -> Vec<u8> {
-    let frame = Writer(Vec::with_capacity(HEAD + payload.len() + 1));
-    frame.u8(kind).u16(channel).long(payload).u8(END).0
+    let frame = Writer(Vec::with_capacity(FRAME_HEADER_LEN + payload.len() + 1));
+    frame.u8(kind).u16(channel).long(payload).u8(FRAME_END).0
 }
 
 /// Builds a method frame.
@@ -206,7 +207,7 @@ pub(super) fn content(channel: u16, message: &AmqpMessage) -> Bytes {
         .u64(message.body.len() as u64)
         .raw(&message.properties);
     let mut frames = frame(HEADER, channel, &header.0);
-    for part in message.body.chunks(BODY_FRAME) {
+    for part in message.body.chunks(MAX_BODY_FRAME_LEN) {
         frames.extend(frame(BODY, channel, part));
     }
     frames.into()

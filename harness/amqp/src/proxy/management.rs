@@ -8,27 +8,27 @@ use rehearsal_core::url::encode;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::client::{AmqpAccess, BrokerError};
+use super::client::{AmqpCredentials, BrokerError};
 
-const PATIENCE: Duration = Duration::from_mins(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(crate) struct Management {
     pub(crate) address: SocketAddr,
-    pub(crate) access: AmqpAccess,
+    pub(crate) credentials: AmqpCredentials,
 }
 
 impl Management {
     pub(super) async fn create(&self, vhost: &str) -> Result<(), BrokerError> {
-        let (vhost, user) = (encode(vhost), encode(&self.access.user));
-        self.ask(Method::PUT, format!("vhosts/{vhost}"), json!({}))
+        let (vhost, user) = (encode(vhost), encode(&self.credentials.user));
+        self.send(Method::PUT, format!("vhosts/{vhost}"), json!({}))
             .await?;
         let all = json!({ "configure": ".*", "write": ".*", "read": ".*" });
-        self.ask(Method::PUT, format!("permissions/{vhost}/{user}"), all)
+        self.send(Method::PUT, format!("permissions/{vhost}/{user}"), all)
             .await
     }
 
     pub(super) async fn remove(&self, vhost: &str) -> Result<(), BrokerError> {
-        self.ask(
+        self.send(
             Method::DELETE,
             format!("vhosts/{}", encode(vhost)),
             json!({}),
@@ -36,25 +36,25 @@ impl Management {
         .await
     }
 
-    async fn ask(&self, method: Method, path: String, body: Value) -> Result<(), BrokerError> {
-        let asked = async {
+    async fn send(&self, method: Method, path: String, body: Value) -> Result<(), BrokerError> {
+        let sent = async {
             let client = reqwest::Client::builder()
                 .no_proxy()
-                .timeout(PATIENCE)
+                .timeout(REQUEST_TIMEOUT)
                 .build()?;
             let request = client.request(
                 method.clone(),
                 format!("http://{}/api/{path}", self.address),
             );
             request
-                .basic_auth(&self.access.user, Some(&self.access.password))
+                .basic_auth(&self.credentials.user, Some(&self.credentials.password))
                 .json(&body)
                 .send()
                 .await
         };
-        let reason = match asked.await {
-            Ok(answer) if answer.status().is_success() => return Ok(()),
-            Ok(answer) => format!("returned {} for {method} /api/{path}", answer.status()),
+        let reason = match sent.await {
+            Ok(response) if response.status().is_success() => return Ok(()),
+            Ok(response) => format!("returned {} for {method} /api/{path}", response.status()),
             Err(error) => {
                 let causes = std::iter::successors(error.source(), |cause| (*cause).source());
                 format!("cannot be reached: {}", causes.last().unwrap_or(&error))

@@ -25,7 +25,7 @@ const PROPERTIES: [&str; 13] = [
 ];
 
 /// Fields that a broker may add or remove in transit, in addition to headers that start with `x-`.
-const UNSTABLE: [&str; 4] = ["expiration", "CC", "BCC", "timestamp_in_ms"];
+const UNSTABLE_FIELDS: [&str; 4] = ["expiration", "CC", "BCC", "timestamp_in_ms"];
 
 #[derive(Debug, PartialEq)]
 pub(super) struct AmqpMessage {
@@ -59,7 +59,7 @@ impl AmqpMessage {
     /// AMQP does not assign message IDs.
     pub(super) fn fingerprint(&self) -> u64 {
         let is_stable = |name: &Bytes| {
-            !name.starts_with(b"x-") && !UNSTABLE.iter().any(|unstable| name == unstable)
+            !name.starts_with(b"x-") && !UNSTABLE_FIELDS.iter().any(|unstable| name == unstable)
         };
         let mut stable: Vec<_> = self
             .fields
@@ -72,13 +72,13 @@ impl AmqpMessage {
         hasher.finish()
     }
 
-    pub(super) fn item(&self, queue: &str, copy: &str) -> Item {
+    pub(super) fn item(&self, queue: &str, message_id: &str) -> Item {
         Item {
             queue: queue.to_owned(),
-            copy: copy.to_owned(),
-            text: self.body.clone(),
+            message_id: message_id.to_owned(),
+            body: self.body.clone(),
             fields: self.fields.clone(),
-            entry: None,
+            entry_id: None,
         }
     }
 }
@@ -86,9 +86,9 @@ impl AmqpMessage {
 fn fields(mut reader: FieldReader) -> Option<Table> {
     let flags = reader.u16()?;
     let mut fields = Table::new();
-    for (place, name) in PROPERTIES.into_iter().enumerate() {
+    for (position, name) in PROPERTIES.into_iter().enumerate() {
         match name {
-            _ if flags & (0x8000 >> place) == 0 => {}
+            _ if flags & (0x8000 >> position) == 0 => {}
             "headers" => fields.extend(reader.table()?),
             "delivery_mode" | "priority" => _ = reader.u8()?,
             "timestamp" => _ = reader.u64()?,

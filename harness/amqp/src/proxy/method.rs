@@ -1,13 +1,13 @@
 //! Parses the arguments of the AMQP methods that the harness needs to understand.
 
 use super::field::{FieldReader, Table};
-use super::routing::{Binding, BindingTarget, Change};
+use super::routing::{Binding, BindingTarget, TopologyChange};
 pub(super) use rehearsal_manifest::protocol::amqp::method::{
-    CONSUME, DELIVER, GET, Id, PUBLISH, id, is_receive, name, settles,
+    CONSUME, DELIVER, GET, Id, PUBLISH, id, is_receive, is_settlement, name,
 };
 
 /// Returns `true` if `reply` is the broker's response to `request`.
-pub(super) fn answers(request: Id, reply: Id) -> bool {
+pub(super) fn is_reply_to(request: Id, reply: Id) -> bool {
     match request {
         id::PUBLISH => [id::ACK, id::NACK].contains(&reply),
         id::GET => [id::GET_OK, id::GET_EMPTY].contains(&reply),
@@ -19,8 +19,8 @@ pub(super) fn answers(request: Id, reply: Id) -> bool {
 
 /// The way a consumer settles a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
-    Done,
+pub(super) enum Settlement {
+    Acknowledged,
     Requeued,
     Rejected,
 }
@@ -49,7 +49,7 @@ pub(super) enum Method {
         reason: String,
     },
     Topology {
-        change: Change,
+        change: TopologyChange,
         no_wait: bool,
     },
     Declared {
@@ -79,7 +79,7 @@ pub(super) enum Method {
     Settle {
         tag: u64,
         multiple: bool,
-        fate: Fate,
+        settlement: Settlement,
     },
     Other {
         no_wait: bool,
@@ -87,9 +87,9 @@ pub(super) enum Method {
 }
 
 impl Method {
-    /// Parses a method. Malformed arguments yield `Other`, which leaves it to the broker to close
+    /// Parses a method. Malformed arguments yield `OtherJob`, which leaves it to the broker to close
     /// the connection.
-    pub(super) fn read(id: Id, mut fields: FieldReader) -> Self {
+    pub(super) fn parse(id: Id, mut fields: FieldReader) -> Self {
         arguments(id, &mut fields).unwrap_or(Self::Other { no_wait: false })
     }
 
@@ -104,11 +104,11 @@ impl Method {
 }
 
 fn arguments(id: Id, fields: &mut FieldReader) -> Option<Method> {
-    let given_back = |requeue| {
+    let nack_settlement = |requeue| {
         if requeue {
-            Fate::Requeued
+            Settlement::Requeued
         } else {
-            Fate::Rejected
+            Settlement::Rejected
         }
     };
     Some(match id {
@@ -159,21 +159,21 @@ fn arguments(id: Id, fields: &mut FieldReader) -> Option<Method> {
         },
         id::ACK | id::NACK | id::REJECT => {
             let (tag, [first, second, ..]) = (fields.u64()?, fields.bits()?);
-            let (multiple, fate) = match id {
-                id::ACK => (first, Fate::Done),
-                id::NACK => (first, given_back(second)),
-                _ => (false, given_back(first)),
+            let (multiple, settlement) = match id {
+                id::ACK => (first, Settlement::Acknowledged),
+                id::NACK => (first, nack_settlement(second)),
+                _ => (false, nack_settlement(first)),
             };
             Method::Settle {
                 tag,
                 multiple,
-                fate,
+                settlement,
             }
         }
         id::RECOVER | id::RECOVER_ASYNC => Method::Settle {
             tag: 0,
             multiple: true,
-            fate: Fate::Requeued,
+            settlement: Settlement::Requeued,
         },
         _ => {
             let (change, no_wait) = change(id, fields)?;
@@ -188,14 +188,14 @@ fn first_name(fields: &mut FieldReader) -> Option<String> {
 }
 
 /// Parses a topology method. Returns the change and the `no-wait` flag.
-fn change(id: Id, fields: &mut FieldReader) -> Option<(Change, bool)> {
+fn change(id: Id, fields: &mut FieldReader) -> Option<(TopologyChange, bool)> {
     let name = first_name(fields)?;
     Some(match id {
         id::EXCHANGE_DECLARE => {
             let (kind, [passive, _, _, _, no_wait, ..]) = (fields.name()?, fields.bits()?);
             let kind = (!passive).then_some(kind);
             (
-                Change::Exchange {
+                TopologyChange::Exchange {
                     name,
                     kind,
                     arguments: fields.table()?,
@@ -204,7 +204,7 @@ fn change(id: Id, fields: &mut FieldReader) -> Option<(Change, bool)> {
             )
         }
         id::EXCHANGE_DELETE => (
-            Change::Delete(BindingTarget::Exchange(name)),
+            TopologyChange::Delete(BindingTarget::Exchange(name)),
             fields.bits()?[1],
         ),
         id::QUEUE_DECLARE => {
@@ -216,7 +216,7 @@ fn change(id: Id, fields: &mut FieldReader) -> Option<(Change, bool)> {
             };
             let temporary = exclusive || auto_delete;
             (
-                Change::Queue {
+                TopologyChange::Queue {
                     name,
                     passive,
                     temporary,
@@ -225,9 +225,9 @@ fn change(id: Id, fields: &mut FieldReader) -> Option<(Change, bool)> {
                 no_wait,
             )
         }
-        id::QUEUE_PURGE => (Change::Purge(name), fields.bits()?[0]),
+        id::QUEUE_PURGE => (TopologyChange::Purge(name), fields.bits()?[0]),
         id::QUEUE_DELETE => (
-            Change::Delete(BindingTarget::Queue(name)),
+            TopologyChange::Delete(BindingTarget::Queue(name)),
             fields.bits()?[2],
         ),
         id::QUEUE_BIND | id::QUEUE_UNBIND | id::EXCHANGE_BIND | id::EXCHANGE_UNBIND => {
@@ -246,8 +246,8 @@ fn change(id: Id, fields: &mut FieldReader) -> Option<(Change, bool)> {
                 target,
             };
             match id {
-                id::QUEUE_BIND | id::EXCHANGE_BIND => (Change::Bind(binding), no_wait),
-                _ => (Change::Unbind(binding), no_wait),
+                id::QUEUE_BIND | id::EXCHANGE_BIND => (TopologyChange::Bind(binding), no_wait),
+                _ => (TopologyChange::Unbind(binding), no_wait),
             }
         }
         _ => return None,

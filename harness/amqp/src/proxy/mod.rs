@@ -20,6 +20,7 @@
 mod call;
 mod client;
 mod connection;
+mod correlation;
 mod field;
 mod frame;
 mod management;
@@ -28,7 +29,6 @@ mod method;
 mod routing;
 mod service;
 mod session;
-mod subject;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -36,12 +36,12 @@ mod view;
 use std::io;
 use std::sync::Arc;
 
-use rehearsal_manifest::protocol::amqp::refusal;
+use rehearsal_manifest::protocol::amqp::errors;
 pub use rehearsal_manifest::protocol::amqp::{AMQP, AmqpConfig, AmqpQueue};
-use rehearsal_proxy::tap::{Tap, TapContext};
+use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
 pub use self::call::{AmqpReply, AmqpRequest, Operation};
-pub(crate) use self::client::AmqpAccess;
+pub(crate) use self::client::AmqpCredentials;
 pub use self::client::BrokerError;
 pub(crate) use self::management::Management;
 pub(crate) use self::service::Broker;
@@ -51,13 +51,16 @@ pub(crate) use self::view::BrokerView;
 ///
 /// # Errors
 /// Fails if no port can be bound.
-pub async fn open(context: TapContext) -> io::Result<Tap> {
-    open_before(context, Arc::default()).await
+pub async fn open(context: ProxyContext) -> io::Result<Proxy> {
+    open_with_view(context, Arc::default()).await
 }
 
 /// Opens a proxy that tracks queue messages in `view`.
-pub(crate) async fn open_before(context: TapContext, view: Arc<BrokerView>) -> io::Result<Tap> {
-    Tap::open(context, move |client, connection| {
+pub(crate) async fn open_with_view(
+    context: ProxyContext,
+    view: Arc<BrokerView>,
+) -> io::Result<Proxy> {
+    Proxy::open(context, move |client, connection| {
         connection::serve(client, connection, Arc::clone(&view))
     })
     .await

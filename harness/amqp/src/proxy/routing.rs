@@ -26,7 +26,7 @@ pub(super) struct Binding {
 
 /// A change to the topology.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Change {
+pub(super) enum TopologyChange {
     /// An exchange declaration. `kind` is `None` for a passive one, which only checks for
     /// existence.
     Exchange {
@@ -46,7 +46,7 @@ pub(super) enum Change {
     Delete(BindingTarget),
 }
 
-impl Change {
+impl TopologyChange {
     pub(super) fn queue_mut(&mut self) -> Option<&mut String> {
         let target = match self {
             Self::Exchange { .. } => return None,
@@ -71,7 +71,7 @@ pub(super) struct DeclaredQueue {
 
 /// The destinations of a message.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Routing {
+pub(super) struct Route {
     pub(super) queues: BTreeSet<String>,
     /// An exchange on the route that cannot be modeled, because a plugin defines its type or its
     /// declaration was not observed.
@@ -88,10 +88,10 @@ pub(super) struct Topology {
 
 impl Topology {
     /// Applies a change that the broker has accepted.
-    pub(super) fn apply(&mut self, change: Change) {
+    pub(super) fn apply(&mut self, change: TopologyChange) {
         match change {
-            Change::Exchange { kind: None, .. } | Change::Purge(_) => {}
-            Change::Exchange {
+            TopologyChange::Exchange { kind: None, .. } | TopologyChange::Purge(_) => {}
+            TopologyChange::Exchange {
                 name,
                 kind: Some(kind),
                 arguments,
@@ -99,7 +99,7 @@ impl Topology {
                 let alternate = get(&arguments, "alternate-exchange");
                 self.exchanges.insert(name, (kind, alternate));
             }
-            Change::Queue {
+            TopologyChange::Queue {
                 name,
                 passive,
                 temporary,
@@ -113,9 +113,9 @@ impl Topology {
                     };
                 }
             }
-            Change::Bind(binding) => _ = self.bindings.insert(binding),
-            Change::Unbind(binding) => _ = self.bindings.remove(&binding),
-            Change::Delete(target) => {
+            TopologyChange::Bind(binding) => _ = self.bindings.insert(binding),
+            TopologyChange::Unbind(binding) => _ = self.bindings.remove(&binding),
+            TopologyChange::Delete(target) => {
                 self.bindings.retain(|binding| binding.target != target);
                 match target {
                     BindingTarget::Queue(name) => _ = self.queues.remove(&name),
@@ -132,32 +132,32 @@ impl Topology {
         get(&self.queues.get(queue)?.arguments, name)
     }
 
-    pub(super) fn route(&self, exchange: &str, key: &str, headers: &Table) -> Routing {
-        let copies = headers
+    pub(super) fn route(&self, exchange: &str, key: &str, headers: &Table) -> Route {
+        let cc_keys = headers
             .iter()
             .filter(|(name, _)| name == "CC" || name == "BCC");
-        let copies: Vec<String> = copies.map(|(_, key)| text(key)).collect();
-        let keys = || copies.iter().map(String::as_str).chain([key]);
-        let mut route = Routing::default();
-        let (mut first, mut ahead, mut passed) = (Some(exchange), Vec::new(), BTreeSet::new());
-        while let Some(exchange) = first.take().or_else(|| ahead.pop()) {
+        let cc_keys: Vec<String> = cc_keys.map(|(_, key)| text(key)).collect();
+        let keys = || cc_keys.iter().map(String::as_str).chain([key]);
+        let mut route = Route::default();
+        let (mut first, mut pending, mut visited) = (Some(exchange), Vec::new(), BTreeSet::new());
+        while let Some(exchange) = first.take().or_else(|| pending.pop()) {
             if exchange.is_empty() {
                 let named = keys().filter(|key| self.queues.contains_key(*key));
                 route.queues.extend(named.map(str::to_owned));
                 continue;
             }
-            if !passed.insert(exchange) {
+            if !visited.insert(exchange) {
                 continue;
             }
             let (kind, mut alternate) = match self.exchanges.get(exchange) {
                 Some((kind, alternate)) => (kind.as_str(), alternate.as_deref()),
                 None => (exchange.strip_prefix("amq.").unwrap_or_default(), None),
             };
-            let fits: &dyn Fn(&Binding) -> bool = match kind {
+            let is_match: &dyn Fn(&Binding) -> bool = match kind {
                 "fanout" => &|_| true,
                 "direct" => &|binding| keys().any(|key| key == binding.key),
-                "topic" => &|binding| keys().any(|key| topic_fits(&binding.key, key)),
-                "headers" | "match" => &|binding| headers_fit(&binding.arguments, headers),
+                "topic" => &|binding| keys().any(|key| topic_matches(&binding.key, key)),
+                "headers" | "match" => &|binding| headers_match(&binding.arguments, headers),
                 _ => {
                     route.unknown = Some(exchange.to_owned());
                     continue;
@@ -166,26 +166,26 @@ impl Topology {
             for binding in self
                 .bindings
                 .iter()
-                .filter(|it| it.exchange == exchange && fits(it))
+                .filter(|it| it.exchange == exchange && is_match(it))
             {
                 alternate = None;
                 match &binding.target {
                     BindingTarget::Queue(name) => _ = route.queues.insert(name.clone()),
-                    BindingTarget::Exchange(name) => ahead.push(name.as_str()),
+                    BindingTarget::Exchange(name) => pending.push(name.as_str()),
                 }
             }
-            ahead.extend(alternate);
+            pending.extend(alternate);
         }
         route
     }
 
     /// Returns the route of a message that is rejected from `queue`.
-    pub(super) fn dead_letter(&self, queue: &str, key: &str, headers: &Table) -> Routing {
+    pub(super) fn dead_letter(&self, queue: &str, key: &str, headers: &Table) -> Route {
         let Some(exchange) = self.argument(queue, DEAD_LETTER_EXCHANGE) else {
-            return Routing::default();
+            return Route::default();
         };
-        let instead = self.argument(queue, DEAD_LETTER_KEY);
-        let mut route = self.route(&exchange, instead.as_deref().unwrap_or(key), headers);
+        let override_key = self.argument(queue, DEAD_LETTER_KEY);
+        let mut route = self.route(&exchange, override_key.as_deref().unwrap_or(key), headers);
         // The broker silently drops dead letters if their exchange does not exist.
         route
             .unknown
@@ -195,40 +195,40 @@ impl Topology {
 }
 
 /// Matches a topic pattern, in which `*` matches one word and `#` matches zero or more.
-fn topic_fits(pattern: &str, key: &str) -> bool {
+fn topic_matches(pattern: &str, key: &str) -> bool {
     fn words(text: &str) -> impl Iterator<Item = &str> {
         text.split('.').filter(move |_| !text.is_empty())
     }
     let key: Vec<&str> = words(key).collect();
     // The possible numbers of key words that the pattern has matched so far.
-    let mut taken = vec![0];
+    let mut matched = vec![0];
     for word in words(pattern) {
-        let fits = |at: &&usize| {
+        let is_match = |at: &&usize| {
             key.get(**at)
                 .is_some_and(|next| word == "*" || word == *next)
         };
-        taken = match (word, taken.first()) {
-            ("#", Some(least)) => (*least..=key.len()).collect(),
-            _ => taken.iter().filter(fits).map(|at| at + 1).collect(),
+        matched = match (word, matched.first()) {
+            ("#", Some(shortest)) => (*shortest..=key.len()).collect(),
+            _ => matched.iter().filter(is_match).map(|at| at + 1).collect(),
         };
     }
-    taken.contains(&key.len())
+    matched.contains(&key.len())
 }
 
-fn headers_fit(arguments: &Table, headers: &Table) -> bool {
+fn headers_match(arguments: &Table, headers: &Table) -> bool {
     let mode = get(arguments, "x-match").unwrap_or_default();
     let mut found = arguments
         .iter()
         .filter(|(name, _)| name != "x-match")
         .filter(|(name, _)| mode.ends_with("-with-x") || !name.starts_with(b"x-"))
-        .map(|(name, wanted)| {
+        .map(|(name, expected)| {
             headers
                 .iter()
-                .any(|(key, value)| key == name && (wanted.is_empty() || value == wanted))
+                .any(|(key, value)| key == name && (expected.is_empty() || value == expected))
         });
     if mode.starts_with("any") {
-        found.any(|is| is)
+        found.any(|matched| matched)
     } else {
-        found.all(|is| is)
+        found.all(|matched| matched)
     }
 }

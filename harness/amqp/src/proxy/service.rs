@@ -11,35 +11,35 @@ use rehearsal_core::url::encode;
 use rehearsal_manifest::protocol::amqp::AmqpQueue;
 use tokio::net::TcpStream;
 
-use super::client::{AmqpAccess, AmqpClient, BrokerError};
+use super::client::{AmqpClient, AmqpCredentials, BrokerError};
 use super::management::Management;
 use super::message::AmqpMessage;
-use super::routing::{Change, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY};
+use super::routing::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, TopologyChange};
 use super::view::BrokerView;
 
 /// How long to wait for a message that is in transit between queues or to a consumer.
 ///
 /// The broker does not count such messages. One that is missing for this long while nothing else
 /// changes is considered lost.
-const ON_ITS_WAY: Duration = Duration::from_secs(3);
+const TRANSIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause between two attempts to count.
-const TICK: Duration = Duration::from_millis(10);
-const LOGIN: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The broker of one rehearsal.
 pub(crate) struct Broker {
     address: SocketAddr,
     pub(crate) view: Arc<BrokerView>,
     pub(crate) queues: IndexMap<String, AmqpQueue>,
-    access: AmqpAccess,
+    credentials: AmqpCredentials,
     vhost: String,
     /// The management API, if the virtual host was created for this rehearsal.
     management: Option<Management>,
-    known: Mutex<Known>,
+    state: Mutex<BrokerState>,
 }
 
 #[derive(Default)]
-struct Known {
+struct BrokerState {
     /// An idle connection for reuse. A connection that fails or is interrupted is discarded.
     client: Option<AmqpClient>,
     /// The local ports of the harness's own connections.
@@ -47,14 +47,14 @@ struct Known {
     /// The number of messages that disappeared without being consumed.
     vanished: usize,
     /// The number of messages in transit or in delay queues at the last count.
-    coming: usize,
+    in_transit: usize,
 }
 
 impl Broker {
     /// Creates a virtual host if the broker is shared, and otherwise uses the default one.
     pub(crate) async fn open(
         dependency: &str,
-        (address, access): (SocketAddr, AmqpAccess),
+        (address, credentials): (SocketAddr, AmqpCredentials),
         shared: Option<(Management, String)>,
         queues: IndexMap<String, AmqpQueue>,
     ) -> Result<Self, BrokerError> {
@@ -64,10 +64,10 @@ impl Broker {
             address,
             view: Arc::new(BrokerView::new(dependency, &vhost, queues.clone())),
             queues,
-            access,
+            credentials,
             vhost,
             management,
-            known: Mutex::default(),
+            state: Mutex::default(),
         };
         if let Err(error) = broker.prepare().await {
             let _ = broker.close().await;
@@ -82,70 +82,73 @@ impl Broker {
         }
         let mut client = self.client().await?;
         for queue in self.queues.values().filter(|queue| queue.declare) {
-            let dead = queue
+            let dead_letter = queue
                 .dead_letter
                 .iter()
-                .map(|dead| self.queues[dead].name.as_str());
-            let arguments: Vec<_> = dead
-                .flat_map(|dead| [(DEAD_LETTER_EXCHANGE, ""), (DEAD_LETTER_KEY, dead)])
+                .map(|dead_letter| self.queues[dead_letter].name.as_str());
+            let arguments: Vec<_> = dead_letter
+                .flat_map(|dead_letter| {
+                    [(DEAD_LETTER_EXCHANGE, ""), (DEAD_LETTER_KEY, dead_letter)]
+                })
                 .collect();
             client.declare(&queue.name, &arguments).await?;
             let owned =
                 |(name, value): (&'static str, &str)| (name.into(), value.to_owned().into());
-            self.view.queues().topology.apply(Change::Queue {
+            self.view.queues().topology.apply(TopologyChange::Queue {
                 name: queue.name.clone(),
                 passive: false,
                 temporary: false,
                 arguments: arguments.into_iter().map(owned).collect(),
             });
         }
-        self.known().client = Some(client);
+        self.state().client = Some(client);
         Ok(())
     }
 
     /// Removes the virtual host, if one was created.
     pub(crate) async fn close(&self) -> Result<(), BrokerError> {
-        self.known().client = None;
+        self.state().client = None;
         match &self.management {
             Some(management) => management.remove(&self.vhost).await,
             None => Ok(()),
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, BrokerState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn client(&self) -> Result<AmqpClient, BrokerError> {
-        if let Some(client) = self.known().client.take().filter(AmqpClient::is_usable) {
+        if let Some(client) = self.state().client.take().filter(AmqpClient::is_usable) {
             return Ok(client);
         }
         let login = async {
             let stream = TcpStream::connect(self.address).await?;
-            self.known().ports.insert(stream.local_addr()?.port());
-            AmqpClient::log_in(stream, &self.access, &self.vhost).await
+            self.state().ports.insert(stream.local_addr()?.port());
+            AmqpClient::log_in(stream, &self.credentials, &self.vhost).await
         };
-        let client = tokio::time::timeout(LOGIN, login).await;
-        let client = client.unwrap_or_else(|late| Err(io::Error::from(late).into()));
+        let client = tokio::time::timeout(LOGIN_TIMEOUT, login).await;
+        let client = client.unwrap_or_else(|elapsed| Err(io::Error::from(elapsed).into()));
         client.map_err(|error| BrokerError::Login(self.address, error.to_string()))
     }
 
     /// Returns the placeholder values, except host and port, for a client that connects to `at`.
     pub(crate) fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
-        let AmqpAccess { user, password } = &self.access;
+        let AmqpCredentials { user, password } = &self.credentials;
         let url = format!(
             "amqp://{}:{}@{at}/{}",
             encode(user),
             encode(password),
             encode(&self.vhost)
         );
-        let own = [
+        let values = [
             ("url", &url),
             ("user", user),
             ("password", password),
             ("vhost", &self.vhost),
         ];
-        own.map(|(part, value)| (part.to_owned(), value.clone()))
+        values
+            .map(|(part, value)| (part.to_owned(), value.clone()))
             .into()
     }
 
@@ -155,7 +158,7 @@ impl Broker {
 
     /// Returns the local ports of the harness's own connections.
     pub(crate) fn own_ports(&self) -> BTreeSet<u16> {
-        self.known().ports.clone()
+        self.state().ports.clone()
     }
 
     /// Returns the non-temporary queues that received messages but are not in the manifest. The
@@ -167,10 +170,10 @@ impl Broker {
     /// Requeues a delivery by closing its connection, as a broker does with an unresponsive
     /// consumer.
     pub(crate) async fn expire(&self, receipt: &str) {
-        let link = self.view.queues().link(receipt);
-        if let Some(link) = link {
-            link.revoked.cancel();
-            link.over.cancelled().await;
+        let disconnector = self.view.queues().disconnector(receipt);
+        if let Some(disconnector) = disconnector {
+            disconnector.revoked.cancel();
+            disconnector.closed.cancelled().await;
         }
     }
 
@@ -178,44 +181,47 @@ impl Broker {
     /// before, the original headers and properties are reused.
     pub(crate) async fn put(&self, queue: &str, body: &str) -> Result<String, BrokerError> {
         let mut client = self.client().await?;
-        let seen = self.view.queues().with_body(body);
-        let message = seen.unwrap_or_else(|| Arc::new(AmqpMessage::json(body)));
-        let copy = self.view.queues().add(queue.to_owned(), &message);
+        let previous = self.view.queues().find_by_body(body);
+        let message = previous.unwrap_or_else(|| Arc::new(AmqpMessage::json(body)));
+        let index = self.view.queues().add(queue.to_owned(), &message);
         let published = client.publish(&self.queues[queue].name, &message).await;
-        published.inspect_err(|_| self.view.queues().withdraw(copy))?;
-        self.known().client = Some(client);
-        Ok(self.view.queues().item(copy).copy)
+        published.inspect_err(|_| self.view.queues().withdraw(index))?;
+        self.state().client = Some(client);
+        Ok(self.view.queues().item(index).message_id)
     }
 
     /// Returns the numbers of ready and unacknowledged messages in a queue.
     pub(crate) async fn counts(&self, queue: &str) -> Result<(usize, usize), BrokerError> {
         let mut client = self.client().await?;
-        let (begun, first) = (Instant::now(), self.view.queues().version);
+        let (started, initial_version) = (Instant::now(), self.view.queues().version);
         loop {
-            let (is_late, version) = (begun.elapsed() >= ON_ITS_WAY, self.view.queues().version);
+            let (timed_out, version) = (
+                started.elapsed() >= TRANSIT_TIMEOUT,
+                self.view.queues().version,
+            );
             let mut ready = BTreeMap::new();
             for (name, listed) in &self.queues {
-                ready.insert(name.as_str(), client.ready(&listed.name).await?);
+                ready.insert(name.as_str(), client.ready_count(&listed.name).await?);
             }
             {
-                let (seen, mut known) = (self.view.queues(), self.known());
-                let missing = seen.ready().saturating_sub(ready.values().sum());
-                let is_exact = (seen.version == version && missing <= known.vanished)
-                    || (seen.version == first && is_late);
+                let (tracked, mut state) = (self.view.queues(), self.state());
+                let missing = tracked.ready().saturating_sub(ready.values().sum());
+                let is_exact = (tracked.version == version && missing <= state.vanished)
+                    || (tracked.version == initial_version && timed_out);
                 if is_exact {
-                    known.vanished = missing;
+                    state.vanished = missing;
                 }
-                if is_exact || is_late {
+                if is_exact || timed_out {
                     let delayed = ready
                         .iter()
-                        .filter(|(name, _)| self.is_live(name) && seen.delays(name));
-                    known.coming =
+                        .filter(|(name, _)| self.is_live(name) && tracked.is_delay_queue(name));
+                    state.in_transit =
                         delayed.map(|(_, count)| count).sum::<usize>() + usize::from(!is_exact);
-                    known.client = Some(client);
-                    return Ok((ready[queue], seen.unacknowledged(queue)));
+                    state.client = Some(client);
+                    return Ok((ready[queue], tracked.unacknowledged(queue)));
                 }
             }
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -227,7 +233,7 @@ impl Broker {
     }
 
     /// Returns the number of messages that the broker will move by itself, as of the last count.
-    pub(crate) fn coming(&self) -> usize {
-        self.known().coming + Arc::strong_count(&self.view.moving) - 1
+    pub(crate) fn in_transit(&self) -> usize {
+        self.state().in_transit + Arc::strong_count(&self.view.in_transit) - 1
     }
 }

@@ -7,7 +7,7 @@ use rehearsal_proxy::call::QueueEffect;
 use super::call::Operation;
 use super::frame::AmqpCommand;
 use super::method::{self, Method, Source, id};
-use super::view::Queues;
+use super::view::QueueTracker;
 
 /// An open channel.
 #[derive(Default)]
@@ -25,18 +25,18 @@ pub(super) struct Channel {
 
 /// The queue effects of a forwarded command.
 #[derive(Default)]
-pub(super) struct Moved {
+pub(super) struct ForwardedEffects {
     /// Effects that apply immediately.
     pub(super) effects: Vec<QueueEffect>,
     /// Indexes of queue messages that count as sent once the broker confirms them.
     pub(super) unconfirmed: Vec<usize>,
     /// Ambiguous observations to record if the broker accepts the command.
-    pub(super) doubts: Vec<QueueEffect>,
+    pub(super) ambiguous: Vec<QueueEffect>,
 }
 
 impl Channel {
     /// Returns `true` if the broker replies to `command`.
-    pub(super) fn is_answered(&self, command: &AmqpCommand) -> bool {
+    pub(super) fn expects_reply(&self, command: &AmqpCommand) -> bool {
         match &command.method {
             Method::Publish { .. } => self.published.is_some(),
             Method::Settle { .. } => command.id == id::RECOVER,
@@ -65,7 +65,11 @@ impl Channel {
     }
 
     /// Returns the operations that a command would perform, one per message.
-    pub(super) fn operations(&self, command: &AmqpCommand, queues: &Queues) -> Vec<Operation> {
+    pub(super) fn operations(
+        &self,
+        command: &AmqpCommand,
+        queues: &QueueTracker,
+    ) -> Vec<Operation> {
         let method = method::name(command.id).unwrap_or_default();
         match (&command.method, &command.message) {
             (Method::Publish { exchange, key }, Some(message)) => {
@@ -75,7 +79,7 @@ impl Channel {
                     queues: route
                         .queues
                         .iter()
-                        .filter_map(|it| queues.listed_as(it))
+                        .filter_map(|it| queues.manifest_name(it))
                         .collect(),
                     item: Some(message.item("", "")),
                     receipt: None,
@@ -83,17 +87,22 @@ impl Channel {
             }
             (Method::Settle { tag, multiple, .. }, _) => {
                 let tags = self.tags(*tag, *multiple, 0).into_iter();
-                tags.filter_map(|tag| self.settling(command, tag, queues))
+                tags.filter_map(|tag| self.settle_operation(command, tag, queues))
                     .collect()
             }
-            _ if command.id == id::TX_COMMIT => self.committing(queues),
+            _ if command.id == id::TX_COMMIT => self.commit_operations(queues),
             _ => Vec::new(),
         }
     }
 
-    fn settling(&self, command: &AmqpCommand, tag: u64, queues: &Queues) -> Option<Operation> {
+    fn settle_operation(
+        &self,
+        command: &AmqpCommand,
+        tag: u64,
+        queues: &QueueTracker,
+    ) -> Option<Operation> {
         let receipt = self.unacknowledged[&tag].clone()?;
-        let item = queues.held(&receipt)?;
+        let item = queues.in_flight_item(&receipt)?;
         Some(Operation {
             method: method::name(command.id).unwrap_or_default(),
             queues: vec![item.queue.clone()],
@@ -102,21 +111,21 @@ impl Channel {
         })
     }
 
-    fn committing(&self, queues: &Queues) -> Vec<Operation> {
+    fn commit_operations(&self, queues: &QueueTracker) -> Vec<Operation> {
         let mut all = Vec::new();
         // An ack with `multiple` also covers deliveries that the transaction has already settled.
-        let (mut ended, mut all_up_to) = (HashSet::new(), 0);
+        let (mut settled, mut settled_up_to) = (HashSet::new(), 0);
         for command in self.transaction.iter().flatten() {
             let Method::Settle { tag, multiple, .. } = command.method else {
                 all.extend(self.operations(command, queues));
                 continue;
             };
-            for tag in self.tags(tag, multiple, all_up_to) {
+            for tag in self.tags(tag, multiple, settled_up_to) {
                 if multiple {
-                    all_up_to = all_up_to.max(tag);
+                    settled_up_to = settled_up_to.max(tag);
                 }
-                if ended.insert(tag) {
-                    all.extend(self.settling(command, tag, queues));
+                if settled.insert(tag) {
+                    all.extend(self.settle_operation(command, tag, queues));
                 }
             }
         }
@@ -124,39 +133,39 @@ impl Channel {
     }
 
     /// Updates the channel and the queues after a command was forwarded to the broker.
-    pub(super) fn forwarded(
+    pub(super) fn on_forwarded(
         &mut self,
         command: &AmqpCommand,
-        queues: &mut Queues,
-        moved: &mut Moved,
+        queues: &mut QueueTracker,
+        outcome: &mut ForwardedEffects,
     ) {
         match (&command.method, &command.message) {
             (Method::Publish { exchange, key }, Some(message)) => {
                 let route = queues.topology.route(exchange, key, &message.fields);
-                moved.doubts.extend(queues.doubt(&route));
-                let copies = queues.publish(&route, message).into_iter();
+                outcome.ambiguous.extend(queues.ambiguous_effect(&route));
+                let indexes = queues.publish(&route, message).into_iter();
                 if self.published.is_some() {
-                    for copy in copies {
-                        queues.awaits_confirm(copy, true);
-                        moved.unconfirmed.push(copy);
+                    for index in indexes {
+                        queues.set_unconfirmed(index, true);
+                        outcome.unconfirmed.push(index);
                     }
                 } else {
-                    moved
+                    outcome
                         .effects
-                        .extend(copies.map(|copy| QueueEffect::Sent(queues.item(copy))));
+                        .extend(indexes.map(|index| QueueEffect::Sent(queues.item(index))));
                 }
             }
             (
                 Method::Settle {
                     tag,
                     multiple,
-                    fate,
+                    settlement,
                 },
                 _,
             ) => {
                 for tag in self.tags(*tag, *multiple, 0) {
                     if let Some(receipt) = self.unacknowledged.remove(&tag).flatten() {
-                        moved.effects.extend(queues.settle(&receipt, *fate));
+                        outcome.effects.extend(queues.settle(&receipt, *settlement));
                     }
                 }
             }
@@ -179,7 +188,7 @@ impl Channel {
             id::TX_COMMIT => {
                 let waiting = self.transaction.as_mut().map(std::mem::take);
                 for command in waiting.iter().flatten() {
-                    self.forwarded(command, queues, moved);
+                    self.on_forwarded(command, queues, outcome);
                 }
             }
             _ => {}

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 /// Longer payloads are stored in a separate file.
-const INLINE: usize = 512;
+const MAX_INLINE_LEN: usize = 512;
 
 /// A payload that a history entry refers to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ pub struct Blob {
 }
 
 impl Blob {
-    pub fn of(content: &[u8]) -> Self {
+    pub fn new(content: &[u8]) -> Self {
         Self {
             sha256: hex(&Sha256::digest(content)),
             ..Self::inline(content)
@@ -34,11 +34,11 @@ impl Blob {
     }
 
     fn inline(content: &[u8]) -> Self {
-        let short = content.len() <= INLINE;
-        let text = short
+        let is_short = content.len() <= MAX_INLINE_LEN;
+        let text = is_short
             .then(|| std::str::from_utf8(content).ok().map(str::to_owned))
             .flatten();
-        let base64 = (short && text.is_none())
+        let base64 = (is_short && text.is_none())
             .then(|| base64::engine::general_purpose::STANDARD.encode(content));
         Self {
             sha256: String::new(),
@@ -50,7 +50,7 @@ impl Blob {
 
     /// Creates the blob for a call's payload, or returns `None` if the payload is empty. Inline
     /// payloads are not hashed.
-    pub(crate) fn of_call(content: &[u8]) -> Option<Box<Self>> {
+    pub(crate) fn for_call(content: &[u8]) -> Option<Box<Self>> {
         if content.is_empty() {
             return None;
         }
@@ -71,16 +71,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn short_text_is_inline_and_long_content_is_not() {
-        assert_eq!(Blob::of(b"abc").text.as_deref(), Some("abc"));
-        assert_eq!(Blob::of(&[0xff]).base64.as_deref(), Some("/w=="));
-        assert!(!Blob::of(&[b'a'; INLINE + 1]).is_inline());
+    fn inlines_only_short_content() {
+        assert_eq!(Blob::new(b"abc").text.as_deref(), Some("abc"));
+        assert_eq!(Blob::new(&[0xff]).base64.as_deref(), Some("/w=="));
+        assert!(!Blob::new(&[b'a'; MAX_INLINE_LEN + 1]).is_inline());
     }
 
     #[test]
-    fn the_hash_is_sha256_in_hex() {
+    fn hash_is_hex_sha256() {
         assert_eq!(
-            Blob::of(b"abc").sha256,
+            Blob::new(b"abc").sha256,
             "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
         );
     }

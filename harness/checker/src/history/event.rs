@@ -4,20 +4,20 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
-use rehearsal_core::boundary::{Extent, Side};
+use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::ids::{
-    Author, CallId, ConnectionId, DependencyName, FaultId, Incarnation, MessageName, RoleName,
+    CallId, Caller, ConnectionId, DependencyName, FaultId, Incarnation, MessageName, RoleName,
     StageName,
 };
-use rehearsal_core::shape::Shape;
+use rehearsal_core::normalized::NormalizedCall;
 use rustc_hash::FxHashSet;
 use serde::{Deserialize, Serialize};
 
 use super::values::{
-    Attribution, Captured, Conclusion, Content, CountSource, DeathCause, Handling, Other, is_true,
-    default_true,
+    Attribution, Captured, Conclusion, Content, CountSource, ExitCause, Handling, OtherJob,
+    default_true, is_true,
 };
-use super::{Blob, List, Shared, Text, Transaction, Words};
+use super::{Blob, List, Shared, StringList, Text, Transaction};
 
 /// The version of the history format. Increase it for any change that an older reader would
 /// misinterpret.
@@ -52,7 +52,7 @@ pub enum Event {
         system: String,
         run: Text,
         scenario: Text,
-        place: Text,
+        location: Text,
         seed: u64,
         versions: BTreeMap<String, String>,
     },
@@ -64,7 +64,7 @@ pub enum Event {
     /// A process became ready.
     Ready { incarnation: Incarnation },
     /// The harness is about to send a signal.
-    Signalled {
+    Signaled {
         incarnation: Incarnation,
         /// The signal's name, such as `SIGKILL`.
         signal: String,
@@ -76,13 +76,13 @@ pub enum Event {
         incarnation: Incarnation,
         code: Option<i32>,
         signal: Option<String>,
-        cause: DeathCause,
-        in_hand: Vec<MessageName>,
+        cause: ExitCause,
+        in_flight: Vec<MessageName>,
     },
     /// A fault killed a child of a process, and the child's exit was confirmed.
     ChildKilled { incarnation: Incarnation, pid: i32 },
     /// The last lines of output of a process that exited unexpectedly.
-    LastWords {
+    OutputTail {
         incarnation: Incarnation,
         lines: Vec<String>,
         log: String,
@@ -93,7 +93,7 @@ pub enum Event {
     /// A proxy accepted a connection.
     Connected {
         connection: ConnectionId,
-        author: Author,
+        caller: Caller,
         dependency: DependencyName,
     },
     /// A connection was closed on both sides.
@@ -106,8 +106,8 @@ pub enum Event {
         kind: NonZeroU32,
         summary: Text,
         #[serde(default, skip_serializing_if = "<[String]>::is_empty")]
-        actions: Words,
-        shape: Shared<Shape>,
+        actions: StringList,
+        normalized: Shared<NormalizedCall>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         statements: Option<Text>,
     },
@@ -116,7 +116,7 @@ pub enum Event {
     Called {
         call: CallId,
         connection: ConnectionId,
-        author: Author,
+        caller: Caller,
         dependency: DependencyName,
         /// The [`Event::Kind`] that holds the shared fields, or `None` if the call has no
         /// normalized form.
@@ -128,15 +128,15 @@ pub enum Event {
         /// The queue action, the HTTP method, or the first three words of each statement in lower
         /// case. Older histories have only the first word.
         #[serde(default, skip_serializing_if = "<[String]>::is_empty")]
-        actions: Words,
+        actions: StringList,
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        shape: Option<Shared<Shape>>,
+        normalized: Option<Shared<NormalizedCall>>,
         #[serde(default, skip_serializing_if = "<[_]>::is_empty")]
         messages: List<MessageName>,
         #[serde(default, skip_serializing_if = "Attribution::is_none")]
         attribution: Attribution,
         #[serde(default, skip_serializing_if = "<[_]>::is_empty")]
-        receipts: Words,
+        receipts: StringList,
         /// The body or the parameters. Includes the statements if they differ from those of the
         /// call's kind.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -168,7 +168,7 @@ pub enum Event {
     },
     /// A database delivered a `NOTIFY` payload to a listening session.
     Notified {
-        author: Author,
+        caller: Caller,
         dependency: DependencyName,
         channel: String,
         payload: String,
@@ -182,13 +182,13 @@ pub enum Event {
         len: u64,
         /// The SHA-256 of the streamed bytes, in hex.
         sha256: String,
-        whole: bool,
+        complete: bool,
     },
     /// The harness answered a call itself, dropped the call, or dropped or replaced the reply.
     Injected {
         call: CallId,
         side: Side,
-        what: String,
+        description: String,
         handling: Handling,
         fault: Option<FaultId>,
     },
@@ -206,7 +206,7 @@ pub enum Event {
         ids: Vec<String>,
     },
     /// A FIFO queue assigned a message its position in a group.
-    Placed {
+    Sequenced {
         call: CallId,
         queue: Text,
         message_id: String,
@@ -219,7 +219,7 @@ pub enum Event {
         call: CallId,
         /// The connection and the dependency that the message came from.
         via: (ConnectionId, DependencyName),
-        author: Author,
+        caller: Caller,
         queue: Text,
         message_id: Text,
         receipt: Text,
@@ -232,7 +232,7 @@ pub enum Event {
     /// A queue answered a delete request with success.
     Deleted {
         call: CallId,
-        author: Author,
+        caller: Caller,
         receipt: Text,
         message_id: Option<Text>,
         message: Option<MessageName>,
@@ -250,7 +250,7 @@ pub enum Event {
         seconds: i64,
     },
     /// A fault overrode the visibility timeout that a call requested.
-    Lengthened { call: CallId, seconds: u64 },
+    VisibilityExtended { call: CallId, seconds: u64 },
     /// A live process lost these deliveries, because the reply was dropped or its child was killed.
     Orphaned { receipts: Vec<String> },
     /// The scenario ended the visibility timeout of deliveries that may still be in flight.
@@ -280,7 +280,7 @@ pub enum Event {
         message: Option<MessageName>,
         job: Option<Text>,
         #[serde(default, skip_serializing_if = "<[_]>::is_empty")]
-        others: List<Other>,
+        others: List<OtherJob>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         group: Option<String>,
         /// Whether the request has no room for an ID: no body, no query, no custom header and no
@@ -306,7 +306,7 @@ pub enum Event {
 
     /// A process reached a stage, possibly for a message whose ID is not known yet. It counts as a
     /// stage hit only after an [`Event::Attributed`] names the message.
-    Unclear {
+    UnattributedStage {
         stage: StageName,
         incarnation: Incarnation,
         call: CallId,
@@ -314,7 +314,7 @@ pub enum Event {
         captured: Captured,
     },
     /// An earlier entry turned out to belong to `message`. Readers must apply this to that entry.
-    Named { entry: u64, message: MessageName },
+    Attributed { entry: u64, message: MessageName },
 
     /// The scenario declared a message.
     Declared {
@@ -325,7 +325,7 @@ pub enum Event {
         content: Shared<Blob>,
     },
     /// The system created a message itself, for example by splitting a job into parts.
-    Made {
+    Created {
         message: MessageName,
         parent: Option<MessageName>,
         job: Text,
@@ -343,7 +343,7 @@ pub enum Event {
     /// The client received the job ID.
     Accepted { message: MessageName, job: Text },
     /// The submission was rejected, or the client gave up.
-    Refused {
+    Rejected {
         message: MessageName,
         reason: String,
     },
@@ -367,9 +367,9 @@ pub enum Event {
         message: Option<MessageName>,
     },
     /// The harness observed the effect of a fault.
-    Landed { fault: FaultId, evidence: String },
+    Confirmed { fault: FaultId, evidence: String },
     /// A fault was triggered, but its effect could not be observed.
-    Missed { fault: FaultId, reason: String },
+    Unconfirmed { fault: FaultId, reason: String },
     /// A fault was disarmed.
     Disarmed { fault: FaultId },
 
@@ -385,10 +385,10 @@ pub enum Event {
     Receiving {
         call: CallId,
         incarnation: Incarnation,
-        at_most: u32,
+        max_messages: u32,
         /// The visibility timeout in seconds, if the call sets one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        hides: Option<u64>,
+        visibility_timeout: Option<u64>,
     },
     /// The consumption mode that the system reported when it was idle.
     Consumption {
@@ -399,7 +399,7 @@ pub enum Event {
     /// The scenario expects consumption to stop.
     StopExpected,
     /// The scenario expects a process to exit on its own.
-    DeathExpected {
+    ExitExpected {
         role: RoleName,
         /// The instance number, or `None` for any instance of the role.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -407,11 +407,11 @@ pub enum Event {
     },
     /// A process was suspended permanently. The harness no longer waits for it, and its in-flight
     /// messages are orphaned.
-    LeftStanding { incarnation: Incarnation },
+    LeftSuspended { incarnation: Incarnation },
     /// A process was partitioned from the network.
-    CutOff { incarnation: Incarnation },
+    Partitioned { incarnation: Incarnation },
     /// The partition of a process healed.
-    Reached { role: RoleName, instance: u32 },
+    PartitionHealed { role: RoleName, instance: u32 },
     /// The harness moved a message from a dead-letter queue back to its source queue.
     Redriven {
         from: String,
@@ -425,9 +425,9 @@ pub enum Event {
         reasons: Vec<String>,
     },
     /// The system is idle.
-    Quiet,
+    Idle,
     /// All totals were counted, and the observation period started.
-    Lingers,
+    Observing,
     /// The last entry. The system was shut down and its resources were removed.
     Ended {
         /// The SHA-256 of all earlier lines including their newlines, in hex.
@@ -453,20 +453,20 @@ pub enum Event {
     /// The state that the system reports for a finished message, read when the system was idle.
     Observed {
         message: MessageName,
-        end: String,
+        terminal: String,
         observation: String,
         value: Option<String>,
     },
     /// The harness observed something that it cannot interpret without guessing, such as a call
     /// that it cannot attribute while a trigger is waiting.
-    Doubt { reason: String },
+    Ambiguous { reason: String },
     /// The harness failed to do something.
-    Trouble { reason: String },
+    HarnessError { reason: String },
 }
 
 impl Event {
     /// Drops the payload, which is kept only in the history file.
-    pub(super) fn forget_content(&mut self) {
+    pub(super) fn drop_content(&mut self) {
         match self {
             Self::Called { content, .. }
             | Self::Replied { content, .. }
@@ -477,7 +477,7 @@ impl Event {
 
     /// Replaces IDs and names with the equal strings in `known`, to save memory. Compaction never
     /// drops these events, so `known` does not keep unused strings alive.
-    pub(super) fn share_texts(&mut self, known: &mut FxHashSet<Text>) {
+    pub(super) fn intern_strings(&mut self, known: &mut FxHashSet<Text>) {
         let texts = match self {
             Self::Sent {
                 queue, message_id, ..
@@ -519,7 +519,7 @@ mod tests {
     /// A run with 10,000 messages keeps 370,000 entries in memory. Box any field that would make an
     /// event larger.
     #[test]
-    fn an_entry_stays_small() {
+    fn entry_stays_small() {
         assert!(size_of::<super::Entry>() <= 112);
     }
 }

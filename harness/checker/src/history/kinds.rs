@@ -4,31 +4,31 @@
 use std::collections::HashMap;
 use std::num::NonZeroU32;
 
-use rehearsal_core::shape::Shape;
+use rehearsal_core::normalized::NormalizedCall;
 use rustc_hash::FxHashMap;
 
-use super::{Event, Shared, Text, Words};
+use super::{Event, Shared, StringList, Text};
 
 /// The fields that all calls of one kind share.
 #[derive(Debug)]
 struct CallKind {
     number: NonZeroU32,
-    shape: Shared<Shape>,
-    actions: Words,
+    normalized: Shared<NormalizedCall>,
+    actions: StringList,
     summary: Text,
     statements: Option<Text>,
 }
 
 /// The call kinds that a history writer has seen.
 #[derive(Debug, Default)]
-pub(super) struct Kinds {
+pub(super) struct KindWriter {
     /// Actions can contain keys, so one normalized call can have thousands of kinds.
-    known: FxHashMap<Shared<Shape>, FxHashMap<Words, CallKind>>,
+    known: FxHashMap<Shared<NormalizedCall>, FxHashMap<StringList, CallKind>>,
     count: u32,
 }
 
 /// The result of comparing a call with its kind.
-pub(super) struct Common {
+pub(super) struct KindMatch {
     /// The entry that defines the kind, if the kind is new. It must be written before the call.
     pub(super) new: Option<Event>,
     /// Whether the call has the same statements as its kind.
@@ -37,57 +37,61 @@ pub(super) struct Common {
     pub(super) summary: bool,
 }
 
-impl Kinds {
+impl KindWriter {
     /// Assigns the call its kind and makes it share the kind's allocations. Returns `None` if the
     /// call has no normalized form.
-    pub(super) fn share(&mut self, call: &mut Event, statements: Option<&str>) -> Option<Common> {
+    pub(super) fn intern(
+        &mut self,
+        call: &mut Event,
+        statements: Option<&str>,
+    ) -> Option<KindMatch> {
         let Event::Called {
             summary,
             actions,
-            shape: Some(shape),
+            normalized: Some(normalized),
             kind,
             ..
         } = call
         else {
             return None;
         };
-        let of_shape = self.known.entry(shape.clone()).or_default();
+        let by_actions = self.known.entry(normalized.clone()).or_default();
         let mut new = None;
-        let known = of_shape.entry(actions.clone()).or_insert_with(|| {
+        let known = by_actions.entry(actions.clone()).or_insert_with(|| {
             let number = NonZeroU32::MIN.saturating_add(self.count);
             self.count = number.get();
             let known = CallKind {
                 number,
-                shape: shape.clone(),
+                normalized: normalized.clone(),
                 actions: actions.clone(),
                 summary: summary.clone(),
                 statements: statements.map(Text::from),
             };
-            new = Some(known.entry());
+            new = Some(known.to_event());
             known
         });
         *kind = Some(known.number);
-        *shape = known.shape.clone();
+        *normalized = known.normalized.clone();
         *actions = known.actions.clone();
-        let is_alike = *summary == known.summary;
-        if is_alike {
+        let same_summary = *summary == known.summary;
+        if same_summary {
             *summary = known.summary.clone();
         }
-        Some(Common {
+        Some(KindMatch {
             new,
             statements: known.statements.as_deref() == statements,
-            summary: is_alike,
+            summary: same_summary,
         })
     }
 }
 
 impl CallKind {
-    fn entry(&self) -> Event {
+    fn to_event(&self) -> Event {
         Event::Kind {
             kind: self.number,
             summary: self.summary.clone(),
             actions: self.actions.clone(),
-            shape: self.shape.clone(),
+            normalized: self.normalized.clone(),
             statements: self.statements.clone(),
         }
     }
@@ -95,9 +99,9 @@ impl CallKind {
 
 /// The call kinds that a history reader has seen, by number.
 #[derive(Debug, Default)]
-pub(super) struct Told(HashMap<NonZeroU32, (Text, Words, Shared<Shape>)>);
+pub(super) struct KindReader(HashMap<NonZeroU32, (Text, StringList, Shared<NormalizedCall>)>);
 
-impl Told {
+impl KindReader {
     /// Records a kind, or restores the shared fields of a call. Returns `false` if the call refers
     /// to an unknown kind.
     pub(super) fn restore(&mut self, event: &mut Event) -> bool {
@@ -106,10 +110,10 @@ impl Told {
                 kind,
                 summary,
                 actions,
-                shape,
+                normalized,
                 ..
             } => {
-                let common = (summary.clone(), actions.clone(), shape.clone());
+                let common = (summary.clone(), actions.clone(), normalized.clone());
                 self.0.insert(*kind, common);
                 true
             }
@@ -117,17 +121,17 @@ impl Told {
                 kind: Some(kind),
                 summary,
                 actions,
-                shape,
+                normalized,
                 ..
             } => {
-                let Some((of_kind, words, common)) = self.0.get(kind) else {
+                let Some((kind_summary, kind_actions, common)) = self.0.get(kind) else {
                     return false;
                 };
                 if summary.is_empty() {
-                    *summary = of_kind.clone();
+                    *summary = kind_summary.clone();
                 }
-                *actions = words.clone();
-                *shape = Some(common.clone());
+                *actions = kind_actions.clone();
+                *normalized = Some(common.clone());
                 true
             }
             _ => true,

@@ -4,31 +4,31 @@
 //! are forwarded.
 
 mod blob;
-mod contest;
+mod blob_store;
+mod compaction;
 mod event;
 mod kinds;
-mod naming;
+mod late_attribution;
 mod reader;
-mod shelf;
+mod retention;
 mod small_map;
 mod tally;
 mod text;
-mod thin;
-mod times;
+mod timestamps;
 mod values;
 mod writer;
 
 pub use blob::Blob;
-pub use event::{Entry, Event, SCHEMA};
-pub use reader::{UnreadableHistory, read, read_as_far};
-pub use small_map::SmallMap;
-pub use tally::{Made, Tally};
-pub use text::{List, Shared, Text, Words};
 #[cfg(test)]
-pub(crate) use thin::Thinning;
-pub use times::Times;
+pub(crate) use compaction::Compactor;
+pub use event::{Entry, Event, SCHEMA};
+pub use reader::{ReadHistoryError, read, read_partial};
+pub use small_map::SmallMap;
+pub use tally::{CallGroup, Tally};
+pub use text::{List, Shared, StringList, Text};
+pub use timestamps::Timestamps;
 pub use values::{
-    Attribution, Captured, Conclusion, Content, CountSource, DeathCause, Handling, Other,
+    Attribution, Captured, Conclusion, Content, CountSource, ExitCause, Handling, OtherJob,
     Transaction,
 };
 pub use writer::{History, HistoryError};

@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use rehearsal_core::text::hex;
 use sha2::{Digest as _, Sha256};
 
-use super::kinds::Told;
-use super::{Entry, Event, SCHEMA, naming};
+use super::kinds::KindReader;
+use super::{Entry, Event, SCHEMA, late_attribution};
 
 /// The reason why a file is not a valid history.
 #[derive(Debug, thiserror::Error)]
-pub enum UnreadableHistory {
+pub enum ReadHistoryError {
     #[error(
         "cannot read {path}: {source}; pass a scenario's `history.jsonl` from the reports directory"
     )]
@@ -33,18 +33,13 @@ pub enum UnreadableHistory {
     },
     /// The file does not start with a `began` entry.
     #[error("{path} is not a history: its first line must be a `began` entry")]
-    Beginning {
-        path: PathBuf,
-    },
+    MissingHeader { path: PathBuf },
     /// The file has an unsupported schema version.
     #[error(
         "{path} has schema version {found}, but this version of rehearse supports only \
          {SCHEMA}; use the version that wrote the file"
     )]
-    Schema {
-        path: PathBuf,
-        found: u32,
-    },
+    Schema { path: PathBuf, found: u32 },
     /// A call refers to a kind that no earlier entry defines.
     #[error(
         "{path}:{line}: the call refers to an undefined kind; the history was modified and \
@@ -83,10 +78,10 @@ pub enum UnreadableHistory {
 ///
 /// # Errors
 /// Fails if the file is not a complete history in a supported format.
-pub fn read(path: &Path) -> Result<Vec<Entry>, UnreadableHistory> {
-    match read_as_far(path)? {
+pub fn read(path: &Path) -> Result<Vec<Entry>, ReadHistoryError> {
+    match read_partial(path)? {
         (entries, None) => Ok(entries),
-        (_, Some(break_off)) => Err(break_off),
+        (_, Some(error)) => Err(error),
     }
 }
 
@@ -95,29 +90,29 @@ pub fn read(path: &Path) -> Result<Vec<Entry>, UnreadableHistory> {
 ///
 /// # Errors
 /// Fails if no entry can be read.
-pub fn read_as_far(
+pub fn read_partial(
     path: &Path,
-) -> Result<(Vec<Entry>, Option<UnreadableHistory>), UnreadableHistory> {
-    let unreadable = |source| UnreadableHistory::File {
+) -> Result<(Vec<Entry>, Option<ReadHistoryError>), ReadHistoryError> {
+    let unreadable = |source| ReadHistoryError::File {
         path: path.to_owned(),
         source,
     };
-    let mut trouble = None;
+    let mut io_error = None;
     let mut lines = open(path)
         .map_err(unreadable)?
         .lines()
-        .map_while(|line| line.map_err(|error| trouble = Some(error)).ok())
+        .map_while(|line| line.map_err(|error| io_error = Some(error)).ok())
         .fuse();
     let mut entries: Vec<Entry> = Vec::new();
-    let ended = append(path, &mut lines, &mut entries).err();
+    let parse_error = parse_lines(path, &mut lines, &mut entries).err();
     // A corrupt gzip file may fail only at its end, and that error explains an invalid line.
     lines.for_each(drop);
-    if let Some(source) = trouble {
+    if let Some(source) = io_error {
         return Err(unreadable(source));
     }
-    match ended {
+    match parse_error {
         Some(error) if entries.is_empty() => Err(error),
-        ended => Ok((entries, ended)),
+        parse_error => Ok((entries, parse_error)),
     }
 }
 
@@ -137,71 +132,71 @@ fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {
     Ok(Box::new(BufReader::new(flate2::read::GzDecoder::new(file))))
 }
 
-fn append(
+fn parse_lines(
     path: &Path,
     lines: impl Iterator<Item = String>,
     entries: &mut Vec<Entry>,
-) -> Result<(), UnreadableHistory> {
-    let mut told = Told::default();
-    let mut kills = naming::Kills::default();
+) -> Result<(), ReadHistoryError> {
+    let mut kinds = KindReader::default();
+    let mut kills = late_attribution::CrashedRoles::default();
     let mut digest = Sha256::new();
     for (line, content) in (1..).zip(lines) {
         let content = content.as_str();
         let mut entry: Entry =
             serde_json::from_str(content).map_err(|source| match schema_of(content) {
-                Some(found) if line == 1 && found != SCHEMA => UnreadableHistory::Schema {
+                Some(found) if line == 1 && found != SCHEMA => ReadHistoryError::Schema {
                     path: path.to_owned(),
                     found,
                 },
-                _ => UnreadableHistory::Line {
+                _ => ReadHistoryError::Line {
                     path: path.to_owned(),
                     line,
                     source,
                 },
             })?;
         if entry.seq != line as u64 {
-            return Err(UnreadableHistory::Order {
+            return Err(ReadHistoryError::Order {
                 path: path.to_owned(),
                 line,
                 found: entry.seq,
             });
         }
         if line == 1 {
-            begins(path, &entry)?;
+            check_header(path, &entry)?;
         }
-        if !told.restore(&mut entry.event) {
-            return Err(UnreadableHistory::Kind {
+        if !kinds.restore(&mut entry.event) {
+            return Err(ReadHistoryError::Kind {
                 path: path.to_owned(),
                 line,
             });
         }
-        if let Event::Ended { digest: own } = &entry.event
-            && *own != hex(&digest.clone().finalize())
+        if let Event::Ended { digest: recorded } = &entry.event
+            && *recorded != hex(&digest.clone().finalize())
         {
             let path = path.to_owned();
-            return Err(UnreadableHistory::Digest { path, line });
+            return Err(ReadHistoryError::Digest { path, line });
         }
         digest.update(content);
         digest.update(b"\n");
-        naming::heed(entries, &entry, &mut kills);
+        late_attribution::apply(entries, &entry, &mut kills);
         entries.push(entry);
     }
     if entries.is_empty() {
-        return Err(UnreadableHistory::Beginning {
+        return Err(ReadHistoryError::MissingHeader {
             path: path.to_owned(),
         });
     }
     Ok(())
 }
 
-fn begins(path: &Path, entry: &Entry) -> Result<(), UnreadableHistory> {
+fn check_header(path: &Path, entry: &Entry) -> Result<(), ReadHistoryError> {
     match &entry.event {
         Event::Began { schema: SCHEMA, .. } => Ok(()),
-        Event::Began { schema, .. } => Err(UnreadableHistory::Schema {
+        Event::Began { schema, .. } => Err(ReadHistoryError::Schema {
             path: path.to_owned(),
             found: *schema,
         }),
-        _ => Err(UnreadableHistory::Beginning {
+        _ => Err(ReadHistoryError::MissingHeader {
             path: path.to_owned(),
         }),
     }
@@ -218,9 +213,9 @@ mod tests {
     use super::*;
 
     const BEGAN: &str = r#"{"seq":1,"at_us":1,"event":"began","schema":3,"system":"s","run":"r","scenario":"s","location":"p","seed":1,"versions":{}}"#;
-    const QUIET: &str = r#"{"seq":2,"at_us":2,"event":"idle"}"#;
+    const IDLE: &str = r#"{"seq":2,"at_us":2,"event":"idle"}"#;
 
-    fn read_text(text: &str) -> Result<Vec<Entry>, UnreadableHistory> {
+    fn read_text(text: &str) -> Result<Vec<Entry>, ReadHistoryError> {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("history.jsonl");
         fs::write(&path, text).unwrap();
@@ -228,17 +223,17 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_history_is_read() {
-        assert_eq!(read_text(&format!("{BEGAN}\n{QUIET}\n")).unwrap().len(), 2);
+    fn reads_complete_history() {
+        assert_eq!(read_text(&format!("{BEGAN}\n{IDLE}\n")).unwrap().len(), 2);
     }
 
     #[test]
-    fn a_gap_in_the_numbers_is_refused() {
-        let gap = QUIET.replace("\"seq\":2", "\"seq\":3");
+    fn rejects_sequence_gap() {
+        let gap = IDLE.replace("\"seq\":2", "\"seq\":3");
         let read = read_text(&format!("{BEGAN}\n{gap}\n"));
         assert!(matches!(
             read,
-            Err(UnreadableHistory::Order {
+            Err(ReadHistoryError::Order {
                 line: 2,
                 found: 3,
                 ..
@@ -247,13 +242,13 @@ mod tests {
     }
 
     #[test]
-    fn a_history_from_which_entries_were_taken_out_is_refused_though_it_was_numbered_anew() {
+    fn rejects_renumbered_history() {
         let directory = tempfile::tempdir().unwrap();
-        let history = crate::history::History::begin(directory.path()).unwrap();
+        let history = crate::history::History::create(directory.path()).unwrap();
         history.append(serde_json::from_str::<Entry>(BEGAN).unwrap().event);
-        history.append(Event::Quiet);
-        history.append(Event::Lingers);
-        history.end();
+        history.append(Event::Idle);
+        history.append(Event::Observing);
+        history.finish();
         let text = fs::read_to_string(history.path()).unwrap();
         assert_eq!(read_text(&text).unwrap().len(), 4);
         let lines: Vec<&str> = text.lines().collect();
@@ -263,18 +258,18 @@ mod tests {
             lines[3].replace("\"seq\":4", "\"seq\":3"),
         ];
         let read = read_text(&format!("{}\n", renumbered.join("\n")));
-        let refused = matches!(read, Err(UnreadableHistory::Digest { line: 3, .. }));
-        assert!(refused, "{read:?}");
+        let is_rejected = matches!(read, Err(ReadHistoryError::Digest { line: 3, .. }));
+        assert!(is_rejected, "{read:?}");
     }
 
     #[test]
-    fn a_line_that_is_cut_off_is_refused() {
-        let read = read_text(&format!("{BEGAN}\n{}", &QUIET[..20]));
-        assert!(matches!(read, Err(UnreadableHistory::Line { line: 2, .. })));
+    fn rejects_truncated_line() {
+        let read = read_text(&format!("{BEGAN}\n{}", &IDLE[..20]));
+        assert!(matches!(read, Err(ReadHistoryError::Line { line: 2, .. })));
     }
 
     #[test]
-    fn another_schema_is_refused_by_its_number() {
+    fn rejects_unknown_schema() {
         for began in [
             BEGAN.replace("\"schema\":3", "\"schema\":9"),
             r#"{"schema":9,"new":"format"}"#.to_owned(),
@@ -282,18 +277,18 @@ mod tests {
             let read = read_text(&began);
             assert!(matches!(
                 read,
-                Err(UnreadableHistory::Schema { found: 9, .. })
+                Err(ReadHistoryError::Schema { found: 9, .. })
             ));
         }
     }
 
     #[test]
-    fn what_does_not_begin_is_no_history() {
-        let first = QUIET.replace("\"seq\":2", "\"seq\":1");
+    fn rejects_missing_header() {
+        let first = IDLE.replace("\"seq\":2", "\"seq\":1");
         for text in ["", &first] {
             assert!(matches!(
                 read_text(text),
-                Err(UnreadableHistory::Beginning { .. })
+                Err(ReadHistoryError::MissingHeader { .. })
             ));
         }
     }

@@ -18,28 +18,28 @@ impl<V> Default for SmallMap<V> {
 }
 
 impl<V> SmallMap<V> {
-    fn place(&self, key: &str) -> Result<usize, usize> {
+    fn search(&self, key: &str) -> Result<usize, usize> {
         self.0
             .binary_search_by(|(known, _)| known.as_str().cmp(key))
     }
 
     pub fn get<K: Borrow<str> + ?Sized>(&self, key: &K) -> Option<&V> {
-        self.place(key.borrow()).ok().map(|place| &self.0[place].1)
+        self.search(key.borrow()).ok().map(|index| &self.0[index].1)
     }
 
     pub fn insert(&mut self, key: &Text, value: V) {
-        match self.place(key) {
-            Ok(place) => self.0[place].1 = value,
-            Err(place) => {
+        match self.search(key) {
+            Ok(index) => self.0[index].1 = value,
+            Err(index) => {
                 self.0.reserve_exact(1);
-                self.0.insert(place, (key.clone(), value));
+                self.0.insert(index, (key.clone(), value));
             }
         }
     }
 
     pub fn remove(&mut self, key: &str) {
-        if let Ok(place) = self.place(key) {
-            self.0.remove(place);
+        if let Ok(index) = self.search(key) {
+            self.0.remove(index);
         }
     }
 
@@ -92,7 +92,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_a_sorted_map(
+        fn behaves_like_btree_map(
             steps in prop::collection::vec(("[a-d]{0,2}", any::<Option<u8>>()), 0..30),
         ) {
             let (mut small, mut model) = (SmallMap::default(), BTreeMap::new());
@@ -106,9 +106,9 @@ mod tests {
                     model.remove(&key);
                 }
             }
-            let written = serde_json::to_string(&model).unwrap();
-            prop_assert_eq!(&serde_json::to_string(&small).unwrap(), &written);
-            prop_assert_eq!(serde_json::from_str::<SmallMap<u8>>(&written).unwrap(), small);
+            let json = serde_json::to_string(&model).unwrap();
+            prop_assert_eq!(&serde_json::to_string(&small).unwrap(), &json);
+            prop_assert_eq!(serde_json::from_str::<SmallMap<u8>>(&json).unwrap(), small);
         }
     }
 }

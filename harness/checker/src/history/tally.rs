@@ -5,44 +5,44 @@ use std::num::NonZeroU32;
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::{Incarnation, MessageName, RoleName, StageName};
-use rehearsal_core::shape::Shape;
+use rehearsal_core::normalized::NormalizedCall;
 
-use super::naming::{Kills, place};
-use super::{Entry, Event, Shared, Text, Times};
+use super::late_attribution::{CrashedRoles, index_of};
+use super::{Entry, Event, Shared, Text, Timestamps};
 
 /// Counts over all entries of a history so far.
 #[derive(Debug, Default)]
 pub struct Tally {
     /// The sequence number of the latest hit of each stage.
     stages: IndexMap<StageName, u64>,
-    passed: HashMap<MessageName, Vec<Passed>>,
+    stage_hits: HashMap<MessageName, Vec<StageHits>>,
     extensions: HashMap<MessageName, usize>,
     calls: HashMap<RoleName, usize>,
     /// The calls of each process, by kind.
-    made: IndexMap<Incarnation, IndexMap<NonZeroU32, OfKind>>,
+    call_groups: IndexMap<Incarnation, IndexMap<NonZeroU32, KindCalls>>,
     jobs: HashMap<MessageName, Text>,
     aliases: HashMap<MessageName, Text>,
     /// Needed to reclassify an exit when its message is attributed late.
-    pub(super) kills: Kills,
+    pub(super) kills: CrashedRoles,
 }
 
 /// All calls of one kind by one process.
 #[derive(Clone, Copy, Debug)]
-pub struct Made<'t> {
+pub struct CallGroup<'t> {
     /// The time of each call, in microseconds since the rehearsal started.
-    pub at_us: &'t Times,
-    pub by: &'t Incarnation,
-    pub shape: &'t Shape,
+    pub at_us: &'t Timestamps,
+    pub caller: &'t Incarnation,
+    pub normalized: &'t NormalizedCall,
 }
 
 #[derive(Debug)]
-struct OfKind {
-    shape: Shared<Shape>,
-    at_us: Times,
+struct KindCalls {
+    normalized: Shared<NormalizedCall>,
+    at_us: Timestamps,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Passed {
+struct StageHits {
     /// An index into `stages`.
     stage: u32,
     times: u32,
@@ -51,20 +51,20 @@ struct Passed {
 
 impl Tally {
     #[cfg(test)]
-    pub(super) fn of(entries: &[Entry]) -> Self {
+    pub(super) fn from_entries(entries: &[Entry]) -> Self {
         let mut tally = Self::default();
         for entry in entries {
-            tally.feed(entry);
+            tally.apply(entry);
         }
         tally
     }
 
     /// Moves an entry's counts from the message `before` to the message that the entry names now.
-    pub(super) fn rename(&mut self, entries: &[Entry], seq: u64, before: &MessageName) {
-        let (earlier, rest) = entries.split_at(place(entries, seq));
+    pub(super) fn reattribute(&mut self, entries: &[Entry], seq: u64, before: &MessageName) {
+        let (earlier, rest) = entries.split_at(index_of(entries, seq));
         let Some(entry) = rest.first() else { return };
         match &entry.event {
-            Event::Stage { stage, .. } => self.take_back(earlier, seq, stage, before),
+            Event::Stage { stage, .. } => self.remove_hit(earlier, seq, stage, before),
             Event::VisibilityChanged { seconds, .. } if *seconds > 0 => {
                 if let Some(extensions) = self.extensions.get_mut(before) {
                     *extensions = extensions.saturating_sub(1);
@@ -72,52 +72,60 @@ impl Tally {
             }
             _ => return,
         }
-        self.feed(entry);
+        self.apply(entry);
     }
 
     /// Removes a stage hit that was attributed to the wrong message.
-    fn take_back(&mut self, earlier: &[Entry], seq: u64, at: &StageName, of: &MessageName) {
-        let place = self.stages.get_index_of(at);
-        let mut all = self.passed.get_mut(of).into_iter().flatten();
-        let Some(passed) = all.find(|passed| Some(passed.stage as usize) == place) else {
+    fn remove_hit(
+        &mut self,
+        earlier: &[Entry],
+        seq: u64,
+        hit_stage: &StageName,
+        owner: &MessageName,
+    ) {
+        let index = self.stages.get_index_of(hit_stage);
+        let mut all = self.stage_hits.get_mut(owner).into_iter().flatten();
+        let Some(hits) = all.find(|hits| Some(hits.stage as usize) == index) else {
             return;
         };
-        passed.times = passed.times.saturating_sub(1);
-        if passed.times == 0 {
-            passed.last = 0;
-        } else if passed.last == seq {
+        hits.times = hits.times.saturating_sub(1);
+        if hits.times == 0 {
+            hits.last = 0;
+        } else if hits.last == seq {
             let last = earlier.iter().rfind(|entry| {
                 matches!(&entry.event, Event::Stage { stage, message: Some(message), .. }
-                    if stage == at && message == of)
+                    if stage == hit_stage && message == owner)
             });
-            passed.last = last.map_or(0, |entry| entry.seq);
+            hits.last = last.map_or(0, |entry| entry.seq);
         }
     }
 
     /// Counts an entry. Entries arrive in order, except for those that are attributed late.
-    pub(super) fn feed(&mut self, entry: &Entry) {
+    pub(super) fn apply(&mut self, entry: &Entry) {
         match &entry.event {
-            Event::Stage { stage, message, .. } => self.pass(entry.seq, stage, message.as_ref()),
+            Event::Stage { stage, message, .. } => {
+                self.record_hit(entry.seq, stage, message.as_ref())
+            }
             Event::VisibilityChanged {
                 message: Some(message),
                 seconds,
                 ..
             } if *seconds > 0 => *self.extensions.entry(message.clone()).or_default() += 1,
             Event::Called {
-                author,
+                caller,
                 kind,
-                shape,
+                normalized,
                 ..
             } => {
-                if let Some(by) = author.incarnation() {
-                    *self.calls.entry(by.role.clone()).or_default() += 1;
-                    if let (Some(kind), Some(shape)) = (kind, shape) {
-                        let kinds = self.made.entry(by.clone()).or_default();
-                        let of_kind = kinds.entry(*kind).or_insert_with(|| OfKind {
-                            shape: shape.clone(),
-                            at_us: Times::default(),
+                if let Some(process) = caller.incarnation() {
+                    *self.calls.entry(process.role.clone()).or_default() += 1;
+                    if let (Some(kind), Some(normalized)) = (kind, normalized) {
+                        let kinds = self.call_groups.entry(process.clone()).or_default();
+                        let calls_of_kind = kinds.entry(*kind).or_insert_with(|| KindCalls {
+                            normalized: normalized.clone(),
+                            at_us: Timestamps::default(),
                         });
-                        of_kind.at_us.push(entry.at_us);
+                        calls_of_kind.at_us.push(entry.at_us);
                     }
                 }
             }
@@ -132,19 +140,19 @@ impl Tally {
         }
     }
 
-    fn pass(&mut self, seq: u64, stage: &StageName, message: Option<&MessageName>) {
-        let of_stage = self.stages.entry(stage.clone());
-        let stage = u32::try_from(of_stage.index()).expect("the number of stages fits in a u32");
-        let last = of_stage.or_default();
+    fn record_hit(&mut self, seq: u64, stage: &StageName, message: Option<&MessageName>) {
+        let slot = self.stages.entry(stage.clone());
+        let stage = u32::try_from(slot.index()).expect("the number of stages fits in a u32");
+        let last = slot.or_default();
         *last = seq.max(*last);
         let Some(message) = message else { return };
-        let all = self.passed.entry(message.clone()).or_default();
-        if let Some(passed) = all.iter_mut().find(|passed| passed.stage == stage) {
-            passed.times = passed.times.saturating_add(1);
-            passed.last = passed.last.max(seq);
+        let all = self.stage_hits.entry(message.clone()).or_default();
+        if let Some(hits) = all.iter_mut().find(|hits| hits.stage == stage) {
+            hits.times = hits.times.saturating_add(1);
+            hits.last = hits.last.max(seq);
         } else {
             all.reserve_exact(1);
-            all.push(Passed {
+            all.push(StageHits {
                 stage,
                 times: 1,
                 last: seq,
@@ -153,28 +161,28 @@ impl Tally {
     }
 
     /// Returns the calls of all processes, grouped by process and kind.
-    pub fn made(&self) -> impl Iterator<Item = Made<'_>> {
-        self.made.iter().flat_map(|(by, kinds)| {
-            kinds.values().map(move |of_kind| Made {
-                at_us: &of_kind.at_us,
-                by,
-                shape: &of_kind.shape,
+    pub fn call_groups(&self) -> impl Iterator<Item = CallGroup<'_>> {
+        self.call_groups.iter().flat_map(|(caller, kinds)| {
+            kinds.values().map(move |calls_of_kind| CallGroup {
+                at_us: &calls_of_kind.at_us,
+                caller,
+                normalized: &calls_of_kind.normalized,
             })
         })
     }
 
     pub fn has_called(&self, incarnation: &Incarnation) -> bool {
-        self.made.contains_key(incarnation)
+        self.call_groups.contains_key(incarnation)
     }
 
     /// Returns how often a message has reached a stage.
-    pub fn passages(&self, message: &MessageName, stage: &StageName) -> usize {
-        self.passed(message, stage).times as usize
+    pub fn hit_count(&self, message: &MessageName, stage: &StageName) -> usize {
+        self.stage_hits(message, stage).times as usize
     }
 
     /// Returns the sequence number of a message's latest hit of a stage, or 0 if there is none.
-    pub fn last_passage(&self, message: &MessageName, stage: &StageName) -> u64 {
-        self.passed(message, stage).last
+    pub fn last_hit(&self, message: &MessageName, stage: &StageName) -> u64 {
+        self.stage_hits(message, stage).last
     }
 
     /// Returns the stages that were reached.
@@ -182,16 +190,16 @@ impl Tally {
         self.stages.keys()
     }
 
-    fn passed(&self, message: &MessageName, stage: &StageName) -> Passed {
-        let place = self.stages.get_index_of(stage);
-        let mut all = self.passed.get(message).into_iter().flatten();
-        let passed = all.find(|passed| Some(passed.stage as usize) == place);
-        passed.copied().unwrap_or_default()
+    fn stage_hits(&self, message: &MessageName, stage: &StageName) -> StageHits {
+        let index = self.stages.get_index_of(stage);
+        let mut all = self.stage_hits.get(message).into_iter().flatten();
+        let hits = all.find(|hits| Some(hits.stage as usize) == index);
+        hits.copied().unwrap_or_default()
     }
 
     /// Returns the sequence number of the latest hit of a stage by any message, or 0 if there is
     /// none.
-    pub fn last_passage_of_any(&self, stage: &StageName) -> u64 {
+    pub fn last_hit_by_any(&self, stage: &StageName) -> u64 {
         self.stages.get(stage).copied().unwrap_or_default()
     }
 
@@ -215,57 +223,61 @@ impl Tally {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::judge::story::Story;
+    use crate::check::story::Story;
 
-    fn tallied(story: &Story) -> Tally {
-        Tally::of(&story.entries())
+    fn tally_of(story: &Story) -> Tally {
+        Tally::from_entries(&story.entries())
     }
 
     #[test]
-    fn passages_are_counted_for_each_message_and_stage() {
+    fn counts_hits_per_message_and_stage() {
         let story = Story::new()
             .accepted("M1")
-            .passed("tried", "M1")
-            .passed("tried", "M1")
-            .passed("shipped", "M2")
-            .passed_by_nobody("shipped");
-        let tally = tallied(&story);
+            .reached("tried", "M1")
+            .reached("tried", "M1")
+            .reached("shipped", "M2")
+            .reached_unattributed("shipped");
+        let tally = tally_of(&story);
         let at = |message: &str, stage: &str| {
             let (message, stage) = (message.into(), stage.into());
-            let last = tally.last_passage(&message, &stage);
-            (tally.passages(&message, &stage), last)
+            let last = tally.last_hit(&message, &stage);
+            (tally.hit_count(&message, &stage), last)
         };
         assert_eq!(at("M1", "tried"), (2, 6));
         assert_eq!(at("M2", "shipped"), (1, 7));
         assert_eq!(at("M2", "tried"), (0, 0));
-        assert_eq!(tally.last_passage_of_any(&"shipped".into()), 8);
-        assert_eq!(tally.last_passage_of_any(&"removed".into()), 0);
+        assert_eq!(tally.last_hit_by_any(&"shipped".into()), 8);
+        assert_eq!(tally.last_hit_by_any(&"removed".into()), 0);
     }
 
     #[test]
-    fn what_the_client_was_told_goes_before_what_was_seen() {
+    fn accepted_job_id_overrides_aliases() {
         let alias = |id: &str| Event::Alias {
             id: id.into(),
             message: "M1".into(),
         };
         let seen = Story::new().then(alias("first")).then(alias("second"));
-        let job = |story: &Story| tallied(story).job(&"M1".into()).cloned();
+        let job = |story: &Story| tally_of(story).job(&"M1".into()).cloned();
         assert_eq!(job(&seen).as_deref(), Some("first"));
         assert_eq!(job(&seen.accepted("M1")).as_deref(), Some("job-of-M1"));
         assert_eq!(job(&Story::new()), None);
     }
 
     #[test]
-    fn a_passage_that_is_named_anew_counts_for_the_other_message_alone() {
+    fn reattributed_hit_moves_to_new_message() {
         let (one, other, stage) = ("M1".into(), "M2".into(), "tried".into());
-        let story = |first, second| Story::new().passed("tried", first).passed("tried", second);
-        let of = |tally: &Tally| {
-            [&one, &other].map(|it| (tally.passages(it, &stage), tally.last_passage(it, &stage)))
+        let story = |first, second| {
+            Story::new()
+                .reached("tried", first)
+                .reached("tried", second)
         };
-        let mut tally = tallied(&story("M1", "M1"));
+        let counts = |tally: &Tally| {
+            [&one, &other].map(|it| (tally.hit_count(it, &stage), tally.last_hit(it, &stage)))
+        };
+        let mut tally = tally_of(&story("M1", "M1"));
         for (renamed, seq) in [(story("M1", "M2"), 3), (story("M2", "M2"), 2)] {
-            tally.rename(&renamed.entries(), seq, &one);
-            assert_eq!(of(&tally), of(&tallied(&renamed)));
+            tally.reattribute(&renamed.entries(), seq, &one);
+            assert_eq!(counts(&tally), counts(&tally_of(&renamed)));
         }
     }
 }

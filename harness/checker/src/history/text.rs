@@ -91,7 +91,7 @@ impl<'de> Deserialize<'de> for Text {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct List<T>(Option<Arc<Box<[T]>>>);
 
-pub type Words = List<String>;
+pub type StringList = List<String>;
 
 impl<T> Default for List<T> {
     fn default() -> Self {

@@ -10,9 +10,9 @@ use super::{Blob, SmallMap, Text};
 #[serde(rename_all = "kebab-case")]
 pub enum CountSource {
     /// The harness counted the value from the history.
-    Witness,
+    Observed,
     /// The system reported the value.
-    Claim,
+    Reported,
 }
 
 /// The result of a scenario's steps.
@@ -28,7 +28,7 @@ pub enum Conclusion {
     /// The harness or its environment failed.
     Error,
     /// A step was inconclusive.
-    Unproven,
+    Inconclusive,
     /// The run was interrupted.
     Interrupted,
 }
@@ -41,7 +41,7 @@ impl std::fmt::Display for Conclusion {
 
 /// An additional job in a request that covers several.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Other {
+pub struct OtherJob {
     /// The job ID or message name as it appeared in the request.
     pub job: Text,
     /// The message, if known.
@@ -83,7 +83,7 @@ pub enum Attribution {
     /// The call contains an ID of the message.
     Id,
     /// The caller had exactly one message in flight.
-    InHand,
+    InFlight,
     /// The call was not correlated.
     #[default]
     None,
@@ -92,11 +92,11 @@ pub enum Attribution {
 /// The reason why a process exited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum DeathCause {
+pub enum ExitCause {
     /// A fault or a scenario step caused the exit.
-    Ordered,
+    Requested,
     /// The scenario expected the exit, for example because an in-flight message crashes this role.
-    Announced,
+    Expected,
     /// The harness shut the system down at the end of the rehearsal.
     Shutdown,
     /// Nothing in the scenario explains the exit.
@@ -112,7 +112,7 @@ pub enum Transaction {
     /// The transaction has uncommitted writes.
     Writing,
     /// No transaction is open.
-    Over,
+    Closed,
 }
 
 /// The effect of an injected fault on the caller.

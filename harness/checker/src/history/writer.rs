@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use rehearsal_core::boundary::Said;
+use rehearsal_core::call::Payload;
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_core::redact::redactor;
 use rehearsal_core::text::hex;
@@ -17,21 +17,21 @@ use rustc_hash::FxHashSet;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
-use super::kinds::Kinds;
-use super::shelf::Shelf;
-use super::thin::Thinning;
-use super::{Blob, Content, Entry, Event, Tally, Text, Words, naming};
+use super::blob_store::BlobStore;
+use super::compaction::Compactor;
+use super::kinds::KindWriter;
+use super::{Blob, Content, Entry, Event, StringList, Tally, Text, late_attribution};
 
 /// The number of entries in memory that triggers the first compaction.
-const LOOK: usize = 100_000;
+const FIRST_COMPACTION: usize = 100_000;
 /// The number of new entries between later compactions.
-const LOOK_AGAIN: usize = 10_000;
+const COMPACTION_INTERVAL: usize = 10_000;
 /// Compaction keeps calls that completed within this many entries, because later entries may still
 /// refer to them.
-const RECENT: u64 = 5_000;
+const RECENT_ENTRIES: u64 = 5_000;
 
 /// The initial size of a line buffer in bytes. Most lines fit.
-const LINE: usize = 512;
+const LINE_CAPACITY: usize = 512;
 
 /// The fields of an entry that the checker compares. They are never replaced with digests, so that
 /// a history file gets the same verdict as its run.
@@ -72,9 +72,9 @@ pub struct HistoryError {
 
 /// The history of one rehearsal.
 pub struct History {
-    began: Instant,
+    started_at: Instant,
     path: PathBuf,
-    shelf: Shelf,
+    blob_store: BlobStore,
     inner: Mutex<Inner>,
     last: watch::Sender<u64>,
 }
@@ -88,27 +88,27 @@ struct Inner {
     digest: Sha256,
     entries: Vec<Entry>,
     /// The number of entries in memory that triggers the next compaction.
-    look: usize,
-    thinning: Thinning,
-    kinds: Kinds,
+    compact_at: usize,
+    compactor: Compactor,
+    kinds: KindWriter,
     texts: FxHashSet<Text>,
     tally: Tally,
     observers: Vec<Observer>,
     /// The hashes of the payloads in the blob store.
-    shelved: HashSet<String>,
-    trouble: Option<io::Error>,
+    stored_blobs: HashSet<String>,
+    write_error: Option<io::Error>,
 }
 
 impl Inner {
     /// Compacts the entries and reserves room for those that arrive before the next compaction.
-    fn thin(&mut self) {
-        let until = self.count.saturating_sub(RECENT);
-        self.thinning.thin(&mut self.entries, until);
+    fn compact(&mut self) {
+        let until = self.count.saturating_sub(RECENT_ENTRIES);
+        self.compactor.compact(&mut self.entries, until);
         let kept = self.entries.len();
-        self.look = LOOK.max(kept + LOOK_AGAIN);
+        self.compact_at = FIRST_COMPACTION.max(kept + COMPACTION_INTERVAL);
         // Reallocating briefly doubles the memory use, whereas untouched capacity costs nothing, so
         // grow in large steps. If the reservation fails, the vector doubles as usual.
-        if self.entries.capacity() < self.look {
+        if self.entries.capacity() < self.compact_at {
             let _ = self.entries.try_reserve(7 * kept);
         }
     }
@@ -119,31 +119,35 @@ impl History {
     ///
     /// # Errors
     /// Fails if the directory or the file cannot be created.
-    pub fn begin(directory: &Path) -> Result<Self, HistoryError> {
+    pub fn create(directory: &Path) -> Result<Self, HistoryError> {
         let path = directory.join("history.jsonl");
-        let begun = create_output_dir(directory)
-            .and_then(|()| Ok((File::create(&path)?, Shelf::new(&directory.join("blobs"))?)));
-        let (file, shelf) = begun.map_err(|source| HistoryError {
+        let created = create_output_dir(directory).and_then(|()| {
+            Ok((
+                File::create(&path)?,
+                BlobStore::new(&directory.join("blobs"))?,
+            ))
+        });
+        let (file, blob_store) = created.map_err(|source| HistoryError {
             path: path.clone(),
             source,
         })?;
         Ok(Self {
-            began: Instant::now(),
+            started_at: Instant::now(),
             path,
-            shelf,
+            blob_store,
             inner: Mutex::new(Inner {
                 file,
                 count: 0,
                 digest: Sha256::new(),
                 entries: Vec::new(),
-                look: LOOK,
-                thinning: Thinning::default(),
-                kinds: Kinds::default(),
+                compact_at: FIRST_COMPACTION,
+                compactor: Compactor::default(),
+                kinds: KindWriter::default(),
                 texts: FxHashSet::default(),
                 tally: Tally::default(),
                 observers: Vec::new(),
-                shelved: HashSet::new(),
-                trouble: None,
+                stored_blobs: HashSet::new(),
+                write_error: None,
             }),
             last: watch::Sender::new(0),
         })
@@ -160,7 +164,7 @@ impl History {
     /// Appends an event and returns its sequence number.
     pub fn append(&self, event: Event) -> u64 {
         let mut inner = self.inner();
-        let seq = self.write(&mut inner, event, Hidden::default());
+        let seq = self.write(&mut inner, event, OmittedFields::default());
         drop(inner);
         self.last.send_replace(seq);
         seq
@@ -168,55 +172,59 @@ impl History {
 
     /// Appends the last line. It holds a digest of all earlier lines, so that readers can detect
     /// changes.
-    pub fn end(&self) {
+    pub fn finish(&self) {
         let mut inner = self.inner();
         let digest = hex(&inner.digest.clone().finalize());
-        let seq = self.write(&mut inner, Event::Ended { digest }, Hidden::default());
+        let seq = self.write(
+            &mut inner,
+            Event::Ended { digest },
+            OmittedFields::default(),
+        );
         drop(inner);
         self.last.send_replace(seq);
     }
 
     /// Appends a call with its payload and returns its sequence number.
-    pub fn append_call(&self, mut call: Event, said: Said) -> u64 {
+    pub fn append_call(&self, mut call: Event, payload: Payload) -> u64 {
         let mut inner = self.inner();
-        let common = inner.kinds.share(&mut call, said.statements.as_deref());
-        let (mut hidden, mut statements) = (Hidden::default(), false);
-        if let Some(common) = common {
-            if let Some(kind) = common.new {
-                self.write(&mut inner, kind, Hidden::default());
+        let kind_match = inner.kinds.intern(&mut call, payload.statements.as_deref());
+        let (mut omitted, mut statements) = (OmittedFields::default(), false);
+        if let Some(kind_match) = kind_match {
+            if let Some(kind) = kind_match.new {
+                self.write(&mut inner, kind, OmittedFields::default());
             }
-            statements = common.statements;
-            hidden = Hidden {
+            statements = kind_match.statements;
+            omitted = OmittedFields {
                 kind: true,
-                summary: common.summary,
+                summary: kind_match.summary,
             };
         }
         let content = if statements {
-            said.content
+            payload.content
         } else {
-            said.whole()
+            payload.into_bytes()
         };
         let content = redactor().content(&content);
-        if let Event::Called { content: own, .. } = &mut call {
-            *own = self.shelve(&mut inner, Blob::of_call(&content), &content);
+        if let Event::Called { content: value, .. } = &mut call {
+            *value = self.store_blob(&mut inner, Blob::for_call(&content), &content);
         }
-        let seq = self.write(&mut inner, call, hidden);
+        let seq = self.write(&mut inner, call, omitted);
         drop(inner);
         self.last.send_replace(seq);
         seq
     }
 
     /// Writes an entry to the file and keeps it in memory.
-    fn write(&self, inner: &mut Inner, event: Event, hidden: Hidden) -> u64 {
+    fn write(&self, inner: &mut Inner, event: Event, omitted: OmittedFields) -> u64 {
         inner.count += 1;
-        let at_us = u64::try_from(self.began.elapsed().as_micros()).unwrap_or(u64::MAX);
+        let at_us = u64::try_from(self.started_at.elapsed().as_micros()).unwrap_or(u64::MAX);
         let mut entry = Entry {
             seq: inner.count,
             at_us,
             event,
         };
-        let taken = hidden.take(&mut entry.event);
-        let mut line = Vec::with_capacity(LINE);
+        let taken = omitted.take(&mut entry.event);
+        let mut line = Vec::with_capacity(LINE_CAPACITY);
         serde_json::to_writer(&mut line, &entry).expect("an event can always be serialized");
         let line = String::from_utf8(line).expect("JSON is valid UTF-8");
         let mut line = match redactor().json_except(&line, IDENTIFIERS) {
@@ -226,27 +234,31 @@ impl History {
         line.push('\n');
         inner.digest.update(line.as_bytes());
         if let Err(error) = inner.file.write_all(line.as_bytes()) {
-            inner.trouble.get_or_insert(error);
+            inner.write_error.get_or_insert(error);
         }
-        taken.give_back(&mut entry.event);
-        entry.event.forget_content();
-        entry.event.share_texts(&mut inner.texts);
+        taken.restore(&mut entry.event);
+        entry.event.drop_content();
+        entry.event.intern_strings(&mut inner.texts);
         for observer in &inner.observers {
             observer(&entry);
         }
         let Inner { tally, entries, .. } = inner;
-        match naming::heed(entries, &entry, &mut tally.kills) {
-            naming::Heeded::Nothing => {}
-            naming::Heeded::Named(seq) => tally.feed(&entries[naming::place(entries, seq)]),
-            naming::Heeded::Renamed(seq, before) => tally.rename(entries, seq, &before),
+        match late_attribution::apply(entries, &entry, &mut tally.kills) {
+            late_attribution::Change::Nothing => {}
+            late_attribution::Change::Attributed(seq) => {
+                tally.apply(&entries[late_attribution::index_of(entries, seq)])
+            }
+            late_attribution::Change::Reattributed(seq, before) => {
+                tally.reattribute(entries, seq, &before)
+            }
         }
-        tally.feed(&entry);
+        tally.apply(&entry);
         // In memory, each call already has the fields of its kind.
         if !matches!(entry.event, Event::Kind { .. }) {
             entries.push(entry);
         }
-        if inner.entries.len() >= inner.look {
-            inner.thin();
+        if inner.entries.len() >= inner.compact_at {
+            inner.compact();
         }
         inner.count
     }
@@ -254,7 +266,7 @@ impl History {
     /// Creates a blob for an entry. A payload that is too long to inline goes to the blob store.
     pub fn blob(&self, content: &[u8]) -> Blob {
         let redacted = redactor().content(content);
-        let mut blob = Blob::of(&redacted);
+        let mut blob = Blob::new(&redacted);
         // The checker compares length and hash, so they must describe the real content. A plain
         // hash would let a reader guess a short secret inside it.
         blob.len = content.len() as u64;
@@ -264,7 +276,7 @@ impl History {
             blob.sha256 = hex(&Sha256::digest(content));
         }
         if !blob.is_inline() {
-            self.shelve(&mut self.inner(), Some(Box::new(blob.clone())), &redacted);
+            self.store_blob(&mut self.inner(), Some(Box::new(blob.clone())), &redacted);
         }
         blob
     }
@@ -272,19 +284,19 @@ impl History {
     /// Like [`History::blob`], but for the payload of a call or reply.
     pub fn content(&self, content: &[u8]) -> Content {
         let content = &*redactor().content(content);
-        let blob = Blob::of_call(content)?;
+        let blob = Blob::for_call(content)?;
         if blob.is_inline() {
             return Some(blob);
         }
-        self.shelve(&mut self.inner(), Some(blob), content)
+        self.store_blob(&mut self.inner(), Some(blob), content)
     }
 
-    fn shelve(&self, inner: &mut Inner, blob: Content, content: &[u8]) -> Content {
+    fn store_blob(&self, inner: &mut Inner, blob: Content, content: &[u8]) -> Content {
         let long = blob.as_ref().filter(|blob| !blob.is_inline());
         if let Some(long) = long
-            && inner.shelved.insert(long.sha256.clone())
+            && inner.stored_blobs.insert(long.sha256.clone())
         {
-            self.shelf.put(long.sha256.clone(), content.to_vec());
+            self.blob_store.put(long.sha256.clone(), content.to_vec());
         }
         blob
     }
@@ -302,7 +314,7 @@ impl History {
 
     /// Wakes all subscribers without appending anything. Call it when state that is derived from
     /// the history has caught up.
-    pub fn nudge(&self) {
+    pub fn wake_watchers(&self) {
         self.last.send_modify(|_| {});
     }
 
@@ -318,28 +330,28 @@ impl History {
 
     /// Calls the closure with the entries in memory. They have no call payloads, and a long history
     /// lacks the entries that compaction dropped. Appending from the closure deadlocks.
-    pub fn read<T>(&self, look: impl FnOnce(&[Entry]) -> T) -> T {
-        look(&self.inner().entries)
+    pub fn read<T>(&self, f: impl FnOnce(&[Entry]) -> T) -> T {
+        f(&self.inner().entries)
     }
 
     /// Calls the closure with the running counts. Appending from the closure deadlocks.
-    pub fn tally<T>(&self, look: impl FnOnce(&Tally) -> T) -> T {
-        look(&self.inner().tally)
+    pub fn tally<T>(&self, f: impl FnOnce(&Tally) -> T) -> T {
+        f(&self.inner().tally)
     }
 
     /// Returns the first write error, if any. After a write error, the history cannot be trusted.
-    pub fn trouble(&self) -> Option<String> {
-        let of_shelf = self.shelf.trouble();
-        let of_file = self.inner().trouble.as_ref().map(ToString::to_string);
-        of_file
-            .or(of_shelf)
+    pub fn write_error(&self) -> Option<String> {
+        let blob_error = self.blob_store.first_error();
+        let file_error = self.inner().write_error.as_ref().map(ToString::to_string);
+        file_error
+            .or(blob_error)
             .map(|error| format!("{}: {error}", self.path.display()))
-            .or_else(|| self.disk_is_full())
+            .or_else(|| self.probe_disk())
     }
 
     /// Tests for a full disk, which also makes the processes under test fail. A history line may
     /// still fit when their output does not, so this writes a larger file.
-    fn disk_is_full(&self) -> Option<String> {
+    fn probe_disk(&self) -> Option<String> {
         let probe = self.path.with_extension("probe");
         let written = fs::write(&probe, vec![0; 64 * 1024]);
         let _ = fs::remove_file(&probe);
@@ -353,50 +365,55 @@ impl History {
 
 /// The fields of a call that are omitted from its line because its kind has them.
 #[derive(Clone, Copy, Default)]
-struct Hidden {
+struct OmittedFields {
     kind: bool,
     summary: bool,
 }
 
 /// The fields that are removed from a call while it is serialized.
 #[derive(Default)]
-struct Taken {
-    kind: Option<(super::Shared<rehearsal_core::shape::Shape>, Words)>,
+struct TakenFields {
+    kind: Option<(
+        super::Shared<rehearsal_core::normalized::NormalizedCall>,
+        StringList,
+    )>,
     summary: Option<Text>,
 }
 
-impl Hidden {
-    fn take(self, event: &mut Event) -> Taken {
-        let mut taken = Taken::default();
+impl OmittedFields {
+    fn take(self, event: &mut Event) -> TakenFields {
+        let mut taken = TakenFields::default();
         if let Event::Called {
-            shape,
+            normalized,
             actions,
             summary,
             ..
         } = event
             && self.kind
         {
-            let words = std::mem::take(actions);
-            taken.kind = shape.take().map(|shape| (shape, words));
+            let taken_actions = std::mem::take(actions);
+            taken.kind = normalized
+                .take()
+                .map(|normalized| (normalized, taken_actions));
             taken.summary = self.summary.then(|| std::mem::take(summary));
         }
         taken
     }
 }
 
-impl Taken {
-    fn give_back(self, event: &mut Event) {
+impl TakenFields {
+    fn restore(self, event: &mut Event) {
         if let Event::Called {
-            shape,
+            normalized,
             actions,
             summary,
             ..
         } = event
-            && let Some((own, words)) = self.kind
+            && let Some((value, taken_actions)) = self.kind
         {
-            (*shape, *actions) = (Some(own), words);
-            if let Some(own) = self.summary {
-                *summary = own;
+            (*normalized, *actions) = (Some(value), taken_actions);
+            if let Some(value) = self.summary {
+                *summary = value;
             }
         }
     }

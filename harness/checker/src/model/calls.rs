@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use rehearsal_core::boundary::CHECKPOINT;
-use rehearsal_core::boundary::Side;
-use rehearsal_core::ids::{Author, CallId, ConnectionId};
+use rehearsal_core::call::CHECKPOINT;
+use rehearsal_core::call::Side;
+use rehearsal_core::ids::{CallId, Caller, ConnectionId};
 
 use crate::history::{Event, Handling, Transaction};
 
 /// The calls and transactions that are in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OpenCalls {
-    calls: BTreeMap<CallId, (ConnectionId, Author)>,
+    calls: BTreeMap<CallId, (ConnectionId, Caller)>,
     /// Never contains [`Transaction::Closed`].
-    transactions: BTreeMap<ConnectionId, (Author, Transaction)>,
+    transactions: BTreeMap<ConnectionId, (Caller, Transaction)>,
 }
 
 impl OpenCalls {
@@ -23,22 +23,22 @@ impl OpenCalls {
             Event::Called {
                 call,
                 connection,
-                author,
+                caller,
                 dependency,
                 ..
             } if dependency.as_str() != CHECKPOINT => {
-                self.calls.insert(*call, (*connection, author.clone()));
+                self.calls.insert(*call, (*connection, caller.clone()));
             }
             Event::Replied {
                 call, transaction, ..
             } => {
-                let Some((connection, author)) = self.calls.remove(call) else {
+                let Some((connection, caller)) = self.calls.remove(call) else {
                     return;
                 };
                 match transaction {
                     None => None,
-                    Some(Transaction::Over) => self.transactions.remove(&connection),
-                    Some(open) => self.transactions.insert(connection, (author, *open)),
+                    Some(Transaction::Closed) => self.transactions.remove(&connection),
+                    Some(open) => self.transactions.insert(connection, (caller, *open)),
                 };
             }
             Event::Injected {
@@ -59,15 +59,15 @@ impl OpenCalls {
             }
             Event::Disconnected { connection, .. } => {
                 self.transactions.remove(connection);
-                self.calls.retain(|_, (of, _)| of != connection);
+                self.calls.retain(|_, (open_on, _)| open_on != connection);
             }
             _ => {}
         }
     }
 
     /// Returns every unanswered call with its caller.
-    pub fn all(&self) -> impl Iterator<Item = (CallId, &Author)> {
-        self.calls.iter().map(|(call, (_, by))| (*call, by))
+    pub fn all(&self) -> impl Iterator<Item = (CallId, &Caller)> {
+        self.calls.iter().map(|(call, (_, owner))| (*call, owner))
     }
 
     pub fn contains(&self, call: CallId) -> bool {
@@ -76,16 +76,16 @@ impl OpenCalls {
 
     pub fn transaction(&self, connection: ConnectionId) -> Transaction {
         let open = self.transactions.get(&connection);
-        open.map_or(Transaction::Over, |(_, open)| *open)
+        open.map_or(Transaction::Closed, |(_, open)| *open)
     }
 
-    pub fn has_transaction(&self, author: &Author) -> bool {
-        self.transactions.values().any(|(by, _)| by == author)
+    pub fn has_transaction(&self, caller: &Caller) -> bool {
+        self.transactions.values().any(|(owner, _)| owner == caller)
     }
 
     /// Returns the caller of each transaction that has uncommitted writes.
-    pub fn writers(&self) -> impl Iterator<Item = &Author> {
+    pub fn writers(&self) -> impl Iterator<Item = &Caller> {
         let all = self.transactions.values();
-        all.filter_map(|(by, open)| (*open == Transaction::Writing).then_some(by))
+        all.filter_map(|(owner, open)| (*open == Transaction::Writing).then_some(owner))
     }
 }

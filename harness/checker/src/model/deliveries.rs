@@ -13,11 +13,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rehearsal_core::ids::{Author, CallId, ConnectionId, DependencyName, Incarnation, MessageName};
+use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName, Incarnation, MessageName};
 use rehearsal_core::index::Index;
 use rustc_hash::FxHashMap;
 
-use crate::history::{DeathCause, Entry, Event, Text};
+use crate::history::{Entry, Event, ExitCause, Text};
 
 /// An unsettled delivery to a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,11 +37,11 @@ pub struct Delivery {
 impl Delivery {
     /// Extracts a delivery to a process from an event, along with whether the caller was still
     /// there to receive it.
-    pub fn of(event: &Event) -> Option<(Self, bool)> {
+    pub fn from_event(event: &Event) -> Option<(Self, bool)> {
         let Event::Delivered {
             call,
             via: (connection, dependency),
-            author,
+            caller,
             queue,
             message_id,
             receipt,
@@ -58,7 +58,7 @@ impl Delivery {
             message_id: message_id.to_string(),
             receipt: receipt.to_string(),
             message: message.clone(),
-            owner: author.incarnation()?.clone(),
+            owner: caller.incarnation()?.clone(),
             call: *call,
             connection: *connection,
             state: DeliveryState::Held,
@@ -80,7 +80,7 @@ pub enum DeliveryState {
     Held,
     /// The owner changed the visibility timeout, either to extend it or to release the message with
     /// a backoff. It counts as released once the owner polls again.
-    Touched,
+    VisibilityChanged,
 }
 
 /// One delivery to any receiver. The table keeps it after the delivery has ended.
@@ -89,7 +89,7 @@ pub(crate) struct DeliveryRecord {
     /// The sequence number of its entry.
     pub at: u64,
     pub call: CallId,
-    pub receiver: Author,
+    pub receiver: Caller,
     pub queue: Text,
     pub message_id: Text,
     pub receipt: Text,
@@ -106,7 +106,7 @@ struct End {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum EndCause {
     /// The queue confirmed a delete. It may have kept the message anyway.
-    Deleted { call: CallId, by: Author },
+    Deleted { call: CallId, by: Caller },
     /// The visibility timeout was set to 0.
     Released { call: CallId },
     /// The harness made the message visible again.
@@ -132,27 +132,27 @@ pub struct Deliveries {
     /// In the order of the history.
     records: Vec<DeliveryRecord>,
     /// Positions in `records`, by the queue's message ID.
-    records_by_copy: FxHashMap<Text, Vec<usize>>,
+    records_by_message_id: FxHashMap<Text, Vec<usize>>,
     /// Positions in `records`, by the process that received the message.
     records_by_process: FxHashMap<Incarnation, Vec<usize>>,
     receipts: FxHashMap<Text, ReceiptLog>,
     /// The unsettled deliveries, by receipt.
     open: BTreeMap<Text, Delivery>,
-    of_owner: Index<Incarnation, Text>,
+    by_owner: Index<Incarnation, Text>,
     /// The unsettled deliveries that are [`DeliveryState::Held`].
     held_by: Index<Incarnation, Text>,
     /// The unsettled deliveries that the harness made visible again.
     expired: Index<Incarnation, Text>,
-    of_message: Index<MessageName, Text>,
+    by_message: Index<MessageName, Text>,
     /// When and why each process exited. Its deliveries are settled when it is drained.
-    exits: BTreeMap<Incarnation, (u64, DeathCause)>,
+    exits: BTreeMap<Incarnation, (u64, ExitCause)>,
     /// The processes that are suspended permanently.
-    left_standing: BTreeSet<Incarnation>,
+    left_suspended: BTreeSet<Incarnation>,
 }
 
 /// The facts about a delivery that remain known after it ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeliveredCopy {
+pub struct KnownDelivery {
     pub message_id: Text,
     pub message: Option<MessageName>,
 }
@@ -163,14 +163,14 @@ impl Deliveries {
         let at = entry.seq;
         match &entry.event {
             Event::Delivered { .. } => self.deliver(entry),
-            Event::Named { entry, message } => self.name(*entry, message),
+            Event::Attributed { entry, message } => self.attribute(*entry, message),
             Event::Deleted {
                 call,
-                author,
+                caller,
                 receipt,
                 ..
             } => {
-                let (call, by) = (*call, author.clone());
+                let (call, by) = (*call, caller.clone());
                 self.end(receipt, at, EndCause::Deleted { call, by });
             }
             Event::VisibilityChanged {
@@ -179,28 +179,30 @@ impl Deliveries {
                 seconds: 0,
                 ..
             } => self.end(receipt, at, EndCause::Released { call: *call }),
-            Event::VisibilityChanged { receipt, .. } => self.touch(receipt),
+            Event::VisibilityChanged { receipt, .. } => self.mark_visibility_changed(receipt),
             Event::Expired { receipt, .. } => self.end(receipt, at, EndCause::Expired),
             Event::Orphaned { receipts } => {
                 for receipt in receipts {
                     self.end(&receipt.as_str().into(), at, EndCause::Orphaned);
                 }
             }
-            Event::Revoked { receipts } => receipts.iter().for_each(|it| self.touch(it)),
-            Event::LeftStanding { incarnation } => {
-                self.left_standing.insert(incarnation.clone());
-                for receipt in self.of_owner.get(incarnation).clone() {
+            Event::Revoked { receipts } => receipts
+                .iter()
+                .for_each(|it| self.mark_visibility_changed(it)),
+            Event::LeftSuspended { incarnation } => {
+                self.left_suspended.insert(incarnation.clone());
+                for receipt in self.by_owner.get(incarnation).clone() {
                     self.end(&receipt, at, EndCause::Orphaned);
                 }
             }
             Event::Exited {
                 incarnation, cause, ..
             } => {
-                self.left_standing.remove(incarnation);
+                self.left_suspended.remove(incarnation);
                 self.exits.insert(incarnation.clone(), (at, *cause));
             }
             Event::Drained { incarnation } => {
-                for receipt in self.of_owner.get(incarnation).clone() {
+                for receipt in self.by_owner.get(incarnation).clone() {
                     self.settle(&receipt);
                 }
             }
@@ -211,7 +213,7 @@ impl Deliveries {
     fn deliver(&mut self, entry: &Entry) {
         let Event::Delivered {
             call,
-            author,
+            caller,
             queue,
             message_id,
             receipt,
@@ -221,11 +223,11 @@ impl Deliveries {
         else {
             return;
         };
-        let latest = self.of_copy(message_id).next_back();
+        let latest = self.by_message_id(message_id).next_back();
         if let Some(earlier) = latest.map(|it| it.receipt.clone()) {
             self.end(&earlier, entry.seq, EndCause::Redelivered);
         }
-        if let Some((delivery, deliverable)) = Delivery::of(&entry.event) {
+        if let Some((delivery, deliverable)) = Delivery::from_event(&entry.event) {
             let is_lost = self.is_lost(&delivery.owner, deliverable);
             self.open(receipt, delivery);
             if is_lost {
@@ -236,17 +238,20 @@ impl Deliveries {
         self.records.push(DeliveryRecord {
             at: entry.seq,
             call: *call,
-            receiver: author.clone(),
+            receiver: caller.clone(),
             queue: queue.clone(),
             message_id: message_id.clone(),
             receipt: receipt.clone(),
             message: message.clone(),
         });
-        let of_copy = self.records_by_copy.entry(message_id.clone()).or_default();
-        of_copy.push(position);
-        if let Some(process) = author.incarnation() {
-            let of_process = self.records_by_process.entry(process.clone()).or_default();
-            of_process.push(position);
+        let message_positions = self
+            .records_by_message_id
+            .entry(message_id.clone())
+            .or_default();
+        message_positions.push(position);
+        if let Some(process) = caller.incarnation() {
+            let process_positions = self.records_by_process.entry(process.clone()).or_default();
+            process_positions.push(position);
         }
         let log = self.receipts.entry(receipt.clone()).or_default();
         log.records.push(position);
@@ -276,11 +281,11 @@ impl Deliveries {
     /// Returns whether a new delivery is orphaned immediately, because its owner has disconnected
     /// or is suspended permanently. Deliveries to an exited process are settled when it is drained.
     pub fn is_lost(&self, owner: &Incarnation, deliverable: bool) -> bool {
-        (!deliverable || self.is_left_standing(owner)) && !self.exits.contains_key(owner)
+        (!deliverable || self.is_left_suspended(owner)) && !self.exits.contains_key(owner)
     }
 
-    pub(super) fn is_left_standing(&self, incarnation: &Incarnation) -> bool {
-        self.left_standing.contains(incarnation)
+    pub(super) fn is_left_suspended(&self, incarnation: &Incarnation) -> bool {
+        self.left_suspended.contains(incarnation)
     }
 
     /// Adds an unsettled delivery and settles the previous one of the same queue message.
@@ -289,11 +294,11 @@ impl Deliveries {
             self.settle(&Text::from(earlier.receipt.as_str()));
         }
         self.settle(receipt);
-        self.of_owner
+        self.by_owner
             .insert(delivery.owner.clone(), receipt.clone());
         self.held_by.insert(delivery.owner.clone(), receipt.clone());
         if let Some(message) = &delivery.message {
-            self.of_message.insert(message.clone(), receipt.clone());
+            self.by_message.insert(message.clone(), receipt.clone());
         }
         self.open.insert(receipt.clone(), delivery);
     }
@@ -306,12 +311,12 @@ impl Deliveries {
     /// Returns the in-flight delivery of a queue message, if any.
     pub fn in_flight(&self, message_id: &str) -> Option<&Delivery> {
         let delivery = self.unsettled(message_id)?;
-        let is_over = self.exits.contains_key(&delivery.owner)
+        let has_ended = self.exits.contains_key(&delivery.owner)
             || self
                 .expired
                 .get(&delivery.owner)
                 .contains(delivery.receipt.as_str());
-        (!is_over).then_some(delivery)
+        (!has_ended).then_some(delivery)
     }
 
     /// Returns the number of deliveries that are in flight in a process.
@@ -319,30 +324,30 @@ impl Deliveries {
         if self.exits.contains_key(owner) {
             return 0;
         }
-        self.of_owner.get(owner).len() - self.expired.get(owner).len()
+        self.by_owner.get(owner).len() - self.expired.get(owner).len()
     }
 
     /// Returns the message that a receipt belongs to, even if the delivery has ended.
-    pub fn known(&self, receipt: &str) -> Option<DeliveredCopy> {
-        let mut records = self.of_receipt(receipt);
+    pub fn lookup(&self, receipt: &str) -> Option<KnownDelivery> {
+        let mut records = self.by_receipt(receipt);
         let record = records.rfind(|it| it.receiver.incarnation().is_some())?;
-        Some(DeliveredCopy {
+        Some(KnownDelivery {
             message_id: record.message_id.clone(),
             message: record.message.clone(),
         })
     }
 
     /// Attributes the delivery in an earlier entry to a message.
-    fn name(&mut self, entry: u64, message: &MessageName) {
+    fn attribute(&mut self, entry: u64, message: &MessageName) {
         let record = self.position(entry).map(|at| &mut self.records[at]);
         let Some(record) = record.filter(|it| it.message.is_none()) else {
             return;
         };
         record.message = Some(message.clone());
         if let Some(open) = self.open.get_mut(record.receipt.as_str()) {
-            let whose = open.message.get_or_insert_with(|| message.clone());
-            self.of_message
-                .insert(whose.clone(), record.receipt.clone());
+            let attributed = open.message.get_or_insert_with(|| message.clone());
+            self.by_message
+                .insert(attributed.clone(), record.receipt.clone());
         }
     }
 
@@ -350,18 +355,18 @@ impl Deliveries {
         let Some(delivery) = self.open.remove(receipt) else {
             return;
         };
-        self.of_owner.remove(&delivery.owner, receipt);
+        self.by_owner.remove(&delivery.owner, receipt);
         self.expired.remove(&delivery.owner, receipt);
         self.held_by.remove(&delivery.owner, receipt);
         if let Some(message) = &delivery.message {
-            self.of_message.remove(message, receipt);
+            self.by_message.remove(message, receipt);
         }
     }
 
     /// Records that the visibility timeout of a delivery changed.
-    fn touch(&mut self, receipt: &str) {
+    fn mark_visibility_changed(&mut self, receipt: &str) {
         if let Some(delivery) = self.open.get_mut(receipt) {
-            delivery.state = DeliveryState::Touched;
+            delivery.state = DeliveryState::VisibilityChanged;
             self.held_by.remove(&delivery.owner, receipt);
         }
     }
@@ -376,8 +381,11 @@ impl Deliveries {
 
     /// Returns the deliveries that a process holds or has released with a backoff. These would stay
     /// invisible if it crashed.
-    pub fn unsettled_of(&self, owner: &Incarnation) -> impl Iterator<Item = &Delivery> + use<'_> {
-        self.of_owner
+    pub fn unsettled_by_owner(
+        &self,
+        owner: &Incarnation,
+    ) -> impl Iterator<Item = &Delivery> + use<'_> {
+        self.by_owner
             .get(owner)
             .iter()
             .map(|receipt| &self.open[receipt])
@@ -388,24 +396,29 @@ impl Deliveries {
     ///
     /// This runs for every call without an ID, and a process may hold thousands of messages, so it
     /// looks at no more than two.
-    pub fn sole_of(&self, owner: &Incarnation) -> Option<&Delivery> {
+    pub fn sole_delivery(&self, owner: &Incarnation) -> Option<&Delivery> {
         let mut first: Vec<&Delivery> = self.held_by(owner).take(2).collect();
         if first.is_empty() {
-            first.extend(self.unsettled_of(owner).take(2));
+            first.extend(self.unsettled_by_owner(owner).take(2));
         }
         first.pop().filter(|_| first.is_empty())
     }
 
     /// Returns the unsettled deliveries of a message, at most one per queue message.
-    pub fn unsettled_for(&self, message: &MessageName) -> Vec<Delivery> {
-        let receipts = self.of_message.get(message).iter();
+    pub fn unsettled_by_message(&self, message: &MessageName) -> Vec<Delivery> {
+        let receipts = self.by_message.get(message).iter();
         receipts.map(|receipt| self.open[receipt].clone()).collect()
     }
 
     /// Returns the unsettled deliveries whose visibility timeout was changed.
-    pub fn touched(&self) -> Vec<Delivery> {
-        let touched = |delivery: &&Delivery| delivery.state == DeliveryState::Touched;
-        self.open.values().filter(touched).cloned().collect()
+    pub fn visibility_changed(&self) -> Vec<Delivery> {
+        let visibility_changed =
+            |delivery: &&Delivery| delivery.state == DeliveryState::VisibilityChanged;
+        self.open
+            .values()
+            .filter(visibility_changed)
+            .cloned()
+            .collect()
     }
 
     /// Returns the deliveries that any process definitely holds.
@@ -429,16 +442,20 @@ impl Deliveries {
     }
 
     /// Returns the deliveries of a queue message, oldest first.
-    pub(crate) fn of_copy<'t>(
+    pub(crate) fn by_message_id<'t>(
         &'t self,
         message_id: &str,
     ) -> impl DoubleEndedIterator<Item = &'t DeliveryRecord> + use<'t> {
-        let positions = self.records_by_copy.get(message_id).into_iter().flatten();
+        let positions = self
+            .records_by_message_id
+            .get(message_id)
+            .into_iter()
+            .flatten();
         positions.map(|position| &self.records[*position])
     }
 
     /// Returns the deliveries with this receipt, oldest first.
-    pub(crate) fn of_receipt<'t>(
+    pub(crate) fn by_receipt<'t>(
         &'t self,
         receipt: &str,
     ) -> impl DoubleEndedIterator<Item = &'t DeliveryRecord> + use<'t> {
@@ -449,7 +466,7 @@ impl Deliveries {
 
     /// Returns the last delivery of a queue message before the entry `seq`.
     pub(crate) fn latest_before(&self, message_id: &str, seq: u64) -> Option<&DeliveryRecord> {
-        let positions = self.records_by_copy.get(message_id)?;
+        let positions = self.records_by_message_id.get(message_id)?;
         let before = positions.partition_point(|position| self.records[*position].at < seq);
         Some(&self.records[positions[before.checked_sub(1)?]])
     }
@@ -462,13 +479,13 @@ impl Deliveries {
     }
 
     fn latest_to_process(&self, message_id: &str) -> Option<&DeliveryRecord> {
-        self.of_copy(message_id)
+        self.by_message_id(message_id)
             .rfind(|it| it.receiver.incarnation().is_some())
     }
 
     /// Returns whether any queue message was delivered more than once.
     pub(crate) fn has_redelivery(&self) -> bool {
-        self.records.len() > self.records_by_copy.len()
+        self.records.len() > self.records_by_message_id.len()
     }
 
     fn ends<'t>(&'t self, receipt: &str) -> impl Iterator<Item = &'t End> + use<'t> {
@@ -522,7 +539,7 @@ impl Deliveries {
         let ends = self
             .ends(&record.receipt)
             .filter(|end| !matches!(end.cause, EndCause::Redelivered | EndCause::Orphaned));
-        let reuses = self.of_receipt(&record.receipt).map(|it| it.at);
+        let reuses = self.by_receipt(&record.receipt).map(|it| it.at);
         let owner = record.receiver.incarnation();
         let exit = owner.and_then(|it| self.exits.get(it)).map(|(at, _)| *at);
         let all = ends.map(|end| end.at).chain(reuses).chain(exit);
@@ -536,7 +553,7 @@ impl Deliveries {
         let owner = record.receiver.incarnation()?;
         let exit = self.exits.get(owner);
         let is_gone =
-            exit.is_some_and(|(at, cause)| *cause != DeathCause::Shutdown || *at < record.at);
+            exit.is_some_and(|(at, cause)| *cause != ExitCause::Shutdown || *at < record.at);
         let mut ends = self.ends(&record.receipt);
         let has_ended = ends.any(|end| end.at >= record.at && end.cause != EndCause::Redelivered);
         (!is_gone && !has_ended).then_some(owner)
@@ -546,13 +563,13 @@ impl Deliveries {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::judge::story::{Story, packer};
+    use crate::check::story::{Story, packer};
 
     fn delivered(receipt: &str, message_id: &str, start: u32) -> Event {
         Event::Delivered {
             call: CallId(1),
             via: (ConnectionId(1), "queue".into()),
-            author: Author::Process(packer(start)),
+            caller: Caller::Process(packer(start)),
             queue: "jobs".into(),
             message_id: message_id.into(),
             receipt: receipt.into(),
@@ -565,7 +582,7 @@ mod tests {
     fn deleted(receipt: &str, start: u32) -> Event {
         Event::Deleted {
             call: CallId(2),
-            author: Author::Process(packer(start)),
+            caller: Caller::Process(packer(start)),
             receipt: receipt.into(),
             message_id: None,
             message: None,
@@ -582,19 +599,19 @@ mod tests {
         }
     }
 
-    fn exited(cause: DeathCause) -> Event {
+    fn exited(cause: ExitCause) -> Event {
         Event::Exited {
             incarnation: packer(1),
             code: Some(1),
             signal: None,
             cause,
-            in_hand: Vec::new(),
+            in_flight: Vec::new(),
         }
     }
 
     fn table(events: impl IntoIterator<Item = Event>) -> Deliveries {
         let mut table = Deliveries::default();
-        for entry in Story::of(events.into_iter().collect()).entries() {
+        for entry in Story::from_events(events.into_iter().collect()).entries() {
             table.apply(&entry);
         }
         table
@@ -626,7 +643,7 @@ mod tests {
         let orphaned = Event::Orphaned {
             receipts: receipts(),
         };
-        let suspended = Event::LeftStanding {
+        let suspended = Event::LeftSuspended {
             incarnation: packer(1),
         };
         let drained = Event::Drained {
@@ -644,9 +661,9 @@ mod tests {
             (visibility(30), all),
             (revoked, all),
             (expired, "unsettled undeleted"),
-            (exited(DeathCause::Ordered), "unsettled valid undeleted"),
+            (exited(ExitCause::Requested), "unsettled valid undeleted"),
             (
-                exited(DeathCause::Shutdown),
+                exited(ExitCause::Shutdown),
                 "unsettled valid undeleted holder",
             ),
             (drained, "valid undeleted drawn holder"),
@@ -665,23 +682,23 @@ mod tests {
     }
 
     #[test]
-    fn a_touched_delivery_is_unsettled_and_not_surely_held() {
+    fn visibility_change_leaves_delivery_unsettled() {
         let table = table([delivered("r1", "m", 1), visibility(30)]);
         assert!(table.held_by(&packer(1)).next().is_none());
-        assert_eq!(table.unsettled_of(&packer(1)).count(), 1);
+        assert_eq!(table.unsettled_by_owner(&packer(1)).count(), 1);
     }
 
     #[test]
-    fn a_settled_delivery_keeps_its_record_and_leaves_the_indexes() {
+    fn settled_delivery_keeps_only_its_record() {
         let table = table([delivered("r1", "m", 1), deleted("r1", 1), visibility(30)]);
-        assert_eq!(table.known("r1").unwrap().message_id.as_str(), "m");
+        assert_eq!(table.lookup("r1").unwrap().message_id.as_str(), "m");
         assert!(table.open.is_empty());
-        assert_eq!(table.of_owner, Index::default());
+        assert_eq!(table.by_owner, Index::default());
         assert_eq!(table.held_by, Index::default());
     }
 
     #[test]
-    fn the_end_of_an_earlier_delivery_leaves_the_later_one_alone() {
+    fn ending_earlier_delivery_keeps_later_one() {
         let twice = [delivered("r1", "m", 1), delivered("r2", "m", 1)];
         let events = || twice.clone().into_iter().chain([deleted("r1", 1)]);
         assert_eq!(table(events()).held().count(), 1);
@@ -690,14 +707,14 @@ mod tests {
     }
 
     #[test]
-    fn a_late_name_reaches_the_record_and_the_unsettled_delivery() {
+    fn late_attribution_updates_record_and_delivery() {
         let message = MessageName::new("M1");
-        let named = Event::Named {
+        let named = Event::Attributed {
             entry: 1,
             message: message.clone(),
         };
         let table = table([delivered("r1", "m", 1), named]);
-        assert_eq!(table.unsettled_for(&message).len(), 1);
-        assert_eq!(table.known("r1").unwrap().message, Some(message));
+        assert_eq!(table.unsettled_by_message(&message).len(), 1);
+        assert_eq!(table.lookup("r1").unwrap().message, Some(message));
     }
 }

@@ -13,9 +13,9 @@ use nix::sys::signal::Signal;
 
 pub use self::calls::OpenCalls;
 pub(crate) use self::deliveries::DeliveryRecord;
-pub use self::deliveries::{DeliveredCopy, Deliveries, Delivery, DeliveryState};
+pub use self::deliveries::{Deliveries, Delivery, DeliveryState, KnownDelivery};
 use crate::history::{Entry, Event, History};
-use rehearsal_core::ids::{Author, DependencyName, FaultId, Incarnation, MessageName, RoleName};
+use rehearsal_core::ids::{Caller, DependencyName, FaultId, Incarnation, MessageName, RoleName};
 use rehearsal_manifest::Manifest;
 
 /// The current state of calls, deliveries, faults, messages, processes and consumption.
@@ -24,8 +24,8 @@ pub struct Model {
     calls: OpenCalls,
     deliveries: Deliveries,
 
-    faults: BTreeMap<FaultId, Landings>,
-    doubts: BTreeSet<String>,
+    faults: BTreeMap<FaultId, FaultCounts>,
+    ambiguities: BTreeSet<String>,
 
     /// Messages whose client is waiting for a response.
     submitting: BTreeSet<MessageName>,
@@ -35,14 +35,14 @@ pub struct Model {
     unanswered: BTreeSet<MessageName>,
     /// The union of `submitting` and `unanswered`. It is shared because every stage hit reads it,
     /// and it can have thousands of elements.
-    untold: Arc<BTreeSet<MessageName>>,
+    awaiting_id: Arc<BTreeSet<MessageName>>,
     /// The role that each message is expected to crash.
     kills: BTreeMap<MessageName, String>,
     /// The number of messages that the system created, by parent message.
-    made: BTreeMap<Option<MessageName>, u32>,
+    created: BTreeMap<Option<MessageName>, u32>,
 
     /// Roles or single instances that are expected to exit on their own.
-    mortal: BTreeSet<(RoleName, Option<u32>)>,
+    expected_exits: BTreeSet<(RoleName, Option<u32>)>,
     terminated: BTreeSet<Incarnation>,
     connected: BTreeSet<(Incarnation, DependencyName)>,
 
@@ -54,11 +54,11 @@ pub struct Model {
 
 /// Counts for one fault.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Landings {
+pub struct FaultCounts {
     pub triggered: u32,
-    pub landed: u32,
+    pub confirmed: u32,
     /// The number of triggers that are still waiting for confirmation.
-    pub at_work: u32,
+    pub pending: u32,
 }
 
 impl Model {
@@ -84,18 +84,18 @@ impl Model {
     fn apply_to_faults(&mut self, event: &Event) {
         match event {
             Event::Triggered { fault, .. } => {
-                let landings = self.faults.entry(*fault).or_default();
-                landings.triggered += 1;
-                landings.at_work += 1;
+                let fault_counts = self.faults.entry(*fault).or_default();
+                fault_counts.triggered += 1;
+                fault_counts.pending += 1;
             }
-            Event::Landed { fault, .. } | Event::Missed { fault, .. } => {
-                let landings = self.faults.entry(*fault).or_default();
-                landings.landed += u32::from(matches!(event, Event::Landed { .. }));
+            Event::Confirmed { fault, .. } | Event::Unconfirmed { fault, .. } => {
+                let fault_counts = self.faults.entry(*fault).or_default();
+                fault_counts.confirmed += u32::from(matches!(event, Event::Confirmed { .. }));
                 // A fault can be reported as unconfirmed without having been triggered.
-                landings.at_work = landings.at_work.saturating_sub(1);
+                fault_counts.pending = fault_counts.pending.saturating_sub(1);
             }
-            Event::Doubt { reason } => {
-                self.doubts.insert(reason.clone());
+            Event::Ambiguous { reason } => {
+                self.ambiguities.insert(reason.clone());
             }
             _ => {}
         }
@@ -110,7 +110,7 @@ impl Model {
             } => {
                 self.kills.insert(message.clone(), role.clone());
             }
-            Event::Made { parent, .. } => *self.made.entry(parent.clone()).or_default() += 1,
+            Event::Created { parent, .. } => *self.created.entry(parent.clone()).or_default() += 1,
             Event::Alias { message, .. } => {
                 self.identified.insert(message.clone());
             }
@@ -119,24 +119,24 @@ impl Model {
                 probe: false,
             } => {
                 self.submitting.insert(message.clone());
-                Arc::make_mut(&mut self.untold).insert(message.clone());
+                Arc::make_mut(&mut self.awaiting_id).insert(message.clone());
             }
             Event::Accepted { message, .. } => {
                 self.submitting.remove(message);
                 self.identified.insert(message.clone());
                 self.unanswered.remove(message);
-                Arc::make_mut(&mut self.untold).remove(message);
+                Arc::make_mut(&mut self.awaiting_id).remove(message);
             }
-            Event::Refused { message, .. } => {
+            Event::Rejected { message, .. } => {
                 self.submitting.remove(message);
                 if !self.identified.contains(message) {
                     self.unanswered.insert(message.clone());
                 }
-                let untold = Arc::make_mut(&mut self.untold);
+                let awaiting_id = Arc::make_mut(&mut self.awaiting_id);
                 if self.unanswered.contains(message) {
-                    untold.insert(message.clone());
+                    awaiting_id.insert(message.clone());
                 } else {
-                    untold.remove(message);
+                    awaiting_id.remove(message);
                 }
             }
             _ => {}
@@ -145,10 +145,10 @@ impl Model {
 
     fn apply_to_processes(&mut self, event: &Event) {
         match event {
-            Event::DeathExpected { role, instance } => {
-                self.mortal.insert((role.clone(), *instance));
+            Event::ExitExpected { role, instance } => {
+                self.expected_exits.insert((role.clone(), *instance));
             }
-            Event::Signalled {
+            Event::Signaled {
                 incarnation,
                 signal,
                 ..
@@ -156,12 +156,12 @@ impl Model {
                 self.terminated.insert(incarnation.clone());
             }
             Event::Connected {
-                author, dependency, ..
+                caller, dependency, ..
             } => {
-                let line = author
+                let pair = caller
                     .incarnation()
                     .map(|by| (by.clone(), dependency.clone()));
-                self.connected.extend(line);
+                self.connected.extend(pair);
             }
             _ => {}
         }
@@ -181,8 +181,8 @@ impl Model {
             return;
         };
         if consumption.stopped.as_ref() == Some(stage) {
-            let why: Vec<&str> = captured.values().map(String::as_str).collect();
-            let stop = format!("{incarnation} stopped consumption ({})", why.join(", "));
+            let reasons: Vec<&str> = captured.values().map(String::as_str).collect();
+            let stop = format!("{incarnation} stopped consumption ({})", reasons.join(", "));
             self.stop.get_or_insert(stop);
             self.paused = true;
         } else if consumption.paused.as_ref() == Some(stage) {
@@ -214,12 +214,12 @@ impl Model {
         self.stop.as_deref()
     }
 
-    pub fn landings(&self, fault: FaultId) -> Landings {
+    pub fn fault_counts(&self, fault: FaultId) -> FaultCounts {
         self.faults.get(&fault).copied().unwrap_or_default()
     }
 
-    pub fn has_doubted(&self, reason: &str) -> bool {
-        self.doubts.contains(reason)
+    pub fn has_ambiguity(&self, reason: &str) -> bool {
+        self.ambiguities.contains(reason)
     }
 
     /// Returns the messages whose submission ended without an ID.
@@ -228,15 +228,19 @@ impl Model {
     }
 
     /// Returns the messages whose client has not received a job ID.
-    pub fn untold(&self) -> Arc<BTreeSet<MessageName>> {
-        Arc::clone(&self.untold)
+    pub fn awaiting_id(&self) -> Arc<BTreeSet<MessageName>> {
+        Arc::clone(&self.awaiting_id)
     }
 
     /// Returns the name for the next message that the system creates for `parent`.
-    pub fn next_made(&self, parent: Option<&MessageName>) -> MessageName {
-        let made = self.made.get(&parent.cloned()).copied().unwrap_or_default();
-        let of = parent.map_or("made", MessageName::as_str);
-        MessageName::new(format!("{of}.{}", made + 1))
+    pub fn next_created_name(&self, parent: Option<&MessageName>) -> MessageName {
+        let created = self
+            .created
+            .get(&parent.cloned())
+            .copied()
+            .unwrap_or_default();
+        let prefix = parent.map_or("made", MessageName::as_str);
+        MessageName::new(format!("{prefix}.{}", created + 1))
     }
 
     /// Returns whether a message is expected to crash the processes of a role.
@@ -246,8 +250,8 @@ impl Model {
             .is_some_and(|it| it == role.as_str())
     }
 
-    pub fn is_expected_to_die(&self, incarnation: &Incarnation) -> bool {
-        self.mortal.iter().any(|(role, instance)| {
+    pub fn is_expected_to_exit(&self, incarnation: &Incarnation) -> bool {
+        self.expected_exits.iter().any(|(role, instance)| {
             *role == incarnation.role && instance.is_none_or(|one| one == incarnation.instance)
         })
     }
@@ -258,8 +262,8 @@ impl Model {
     }
 
     /// Returns whether the process is suspended permanently.
-    pub fn is_left_standing(&self, incarnation: &Incarnation) -> bool {
-        self.deliveries.is_left_standing(incarnation)
+    pub fn is_left_suspended(&self, incarnation: &Incarnation) -> bool {
+        self.deliveries.is_left_suspended(incarnation)
     }
 
     /// Returns every pair of a process and a dependency that it has connected to.
@@ -274,22 +278,23 @@ impl Model {
             .map(|message| format!("{message} was being submitted"))
             .collect();
         lines.extend(self.deliveries.held().map(|delivery| {
-            let (owner, what) = (&delivery.owner, delivery.describe());
-            format!("{what} was delivered to {owner} and was not deleted or released")
+            let (owner, name) = (&delivery.owner, delivery.describe());
+            format!("{name} was delivered to {owner} and was not deleted or released")
         }));
-        let mut calls: BTreeMap<&Author, Vec<String>> = BTreeMap::new();
-        for (call, author) in self.calls.all() {
-            calls.entry(author).or_default().push(call.to_string());
+        let mut calls: BTreeMap<&Caller, Vec<String>> = BTreeMap::new();
+        for (call, caller) in self.calls.all() {
+            calls.entry(caller).or_default().push(call.to_string());
         }
-        let waits = |(author, calls): (&Author, Vec<String>)| {
-            format!("{author} was waiting for a reply to {}", calls.join(", "))
+        let describe_wait = |(caller, calls): (&Caller, Vec<String>)| {
+            format!("{caller} was waiting for a reply to {}", calls.join(", "))
         };
-        lines.extend(calls.into_iter().map(waits));
+        lines.extend(calls.into_iter().map(describe_wait));
         let writers = self.calls.writers();
-        lines.extend(writers.map(|author| format!("{author} had uncommitted writes")));
-        let at_work = self.faults.iter().filter(|(_, it)| it.at_work > 0);
-        lines
-            .extend(at_work.map(|(fault, _)| format!("{fault} was triggered but not yet confirmed")));
+        lines.extend(writers.map(|caller| format!("{caller} had uncommitted writes")));
+        let pending = self.faults.iter().filter(|(_, it)| it.pending > 0);
+        lines.extend(
+            pending.map(|(fault, _)| format!("{fault} was triggered but not yet confirmed")),
+        );
         lines
     }
 }
@@ -300,8 +305,8 @@ pub struct LiveModel(Arc<Mutex<Model>>);
 
 impl LiveModel {
     pub fn follow(manifest: Arc<Manifest>, history: &History) -> Self {
-        let so_far = history.read(|entries| Model::replay(&manifest, entries));
-        let live = Self(Arc::new(Mutex::new(so_far)));
+        let initial = history.read(|entries| Model::replay(&manifest, entries));
+        let live = Self(Arc::new(Mutex::new(initial)));
         let model = Arc::clone(&live.0);
         history.observe(move |entry| {
             let mut model = model.lock().unwrap_or_else(PoisonError::into_inner);
@@ -311,7 +316,7 @@ impl LiveModel {
     }
 
     /// Calls the closure with the model. Appending or reading again from the closure deadlocks.
-    pub fn read<T>(&self, look: impl FnOnce(&Model) -> T) -> T {
-        look(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    pub fn read<T>(&self, f: impl FnOnce(&Model) -> T) -> T {
+        f(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }

@@ -3,24 +3,24 @@
 use std::collections::HashMap;
 use std::fmt::Write as _;
 
-use rehearsal_core::boundary::{Extent, Side};
-use rehearsal_core::ids::{Author, CallId, FaultId, Incarnation, MessageName};
+use rehearsal_core::call::{Extent, Side};
+use rehearsal_core::ids::{CallId, Caller, FaultId, Incarnation, MessageName};
 use rehearsal_core::text::plural;
 use serde::{Deserialize, Serialize};
 
-use crate::history::{CountSource, DeathCause, Entry, Event, List, Text};
+use crate::history::{CountSource, Entry, Event, ExitCause, List, Text};
 
 /// The importance of a line to a reader of the timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Weight {
+pub enum Importance {
     /// A line that is redundant or not about any message.
     Noise,
     /// A call.
-    Plain,
+    Normal,
     /// The progress of a message, such as a delivery or a stage hit.
     Notable,
     /// A crash, a fault, an outage or an ambiguous observation.
-    Grave,
+    Critical,
 }
 
 /// The kind of event that a line describes.
@@ -28,7 +28,7 @@ pub enum Weight {
 #[serde(rename_all = "kebab-case")]
 pub enum LineKind {
     /// The progress of the scenario itself.
-    Course,
+    Scenario,
     /// A scenario step.
     Step,
     /// The declaration or submission of a message.
@@ -54,7 +54,7 @@ pub enum LineKind {
     /// A process exited.
     Exited,
     /// The last output of a process that exited.
-    LastWords,
+    OutputTail,
     /// A fault or an outage.
     Fault,
     /// The effect of a fault on a call.
@@ -62,7 +62,7 @@ pub enum LineKind {
     /// The value of a total.
     Counted,
     /// A harness error, a warning or an ambiguous observation.
-    Trouble,
+    Problem,
     /// A low-level event.
     Detail,
 }
@@ -75,10 +75,10 @@ pub struct Line {
     /// Microseconds since the rehearsal started.
     pub at_us: u64,
     pub kind: LineKind,
-    pub weight: Weight,
+    pub importance: Importance,
     /// The name of the acting process or dependency, or `client` or `harness`.
-    pub who: String,
-    pub what: String,
+    pub actor: String,
+    pub text: String,
     /// The messages that the entry is about.
     pub messages: Vec<MessageName>,
     /// The process that the entry is about.
@@ -86,9 +86,9 @@ pub struct Line {
 }
 
 /// The details of a call that the lines of later entries need.
-struct Asked<'e> {
+struct CallInfo<'e> {
     call: CallId,
-    author: &'e Author,
+    caller: &'e Caller,
     messages: &'e List<MessageName>,
     /// The summary of the reply, if there is one.
     reply: Option<&'e Text>,
@@ -97,14 +97,14 @@ struct Asked<'e> {
 /// The information from other entries that is needed to describe an entry.
 struct Context<'e> {
     /// The calls, sorted by ID.
-    calls: Vec<Asked<'e>>,
+    calls: Vec<CallInfo<'e>>,
     faults: HashMap<FaultId, &'e str>,
     /// The prefix of this run's queue names on the server, without the rehearsal's number.
     prefix: String,
 }
 
 impl<'e> Context<'e> {
-    fn of(entries: &'e [Entry]) -> Self {
+    fn new(entries: &'e [Entry]) -> Self {
         let (mut calls, mut faults) = (Vec::new(), HashMap::new());
         let mut prefix = String::new();
         for entry in entries {
@@ -112,17 +112,17 @@ impl<'e> Context<'e> {
                 Event::Began { run, .. } => prefix = format!("{run}-"),
                 Event::Called {
                     call,
-                    author,
+                    caller,
                     messages,
                     ..
                 } => {
-                    let asked = Asked {
+                    let info = CallInfo {
                         call: *call,
-                        author,
+                        caller,
                         messages,
                         reply: None,
                     };
-                    calls.push(asked);
+                    calls.push(info);
                 }
                 Event::Armed { fault, text, .. } => {
                     faults.insert(*fault, text.as_str());
@@ -130,7 +130,7 @@ impl<'e> Context<'e> {
                 _ => {}
             }
         }
-        calls.sort_unstable_by_key(|asked| asked.call);
+        calls.sort_unstable_by_key(|info| info.call);
         let mut context = Self {
             calls,
             faults,
@@ -138,25 +138,25 @@ impl<'e> Context<'e> {
         };
         for entry in entries {
             if let Event::Replied { call, summary, .. } = &entry.event
-                && let Some(place) = context.place(*call)
+                && let Some(index) = context.index_of(*call)
             {
-                context.calls[place].reply = Some(summary);
+                context.calls[index].reply = Some(summary);
             }
         }
         context
     }
 
-    fn place(&self, call: CallId) -> Option<usize> {
-        let found = self.calls.binary_search_by_key(&call, |asked| asked.call);
+    fn index_of(&self, call: CallId) -> Option<usize> {
+        let found = self.calls.binary_search_by_key(&call, |info| info.call);
         found.ok()
     }
 
     fn reply(&self, call: CallId) -> Option<&'e Text> {
-        self.calls[self.place(call)?].reply
+        self.calls[self.index_of(call)?].reply
     }
 
     /// Removes the rehearsal's queue name prefix from `text`.
-    fn bare(&self, text: &str) -> String {
+    fn strip_queue_prefix(&self, text: &str) -> String {
         let Some((before, after)) = (!self.prefix.is_empty())
             .then(|| text.split_once(&self.prefix))
             .flatten()
@@ -178,9 +178,9 @@ impl<'e> Context<'e> {
     }
 
     /// Returns the caller and the messages of a call.
-    fn asked(&self, call: CallId) -> (Option<&'e Author>, &'e [MessageName]) {
-        match self.place(call).map(|place| &self.calls[place]) {
-            Some(asked) => (Some(asked.author), &asked.messages[..]),
+    fn call_info(&self, call: CallId) -> (Option<&'e Caller>, &'e [MessageName]) {
+        match self.index_of(call).map(|index| &self.calls[index]) {
+            Some(info) => (Some(info.caller), &info.messages[..]),
             None => (None, &[]),
         }
     }
@@ -188,52 +188,52 @@ impl<'e> Context<'e> {
 
 /// Describes every entry of a history.
 pub fn lines(entries: &[Entry]) -> Vec<Line> {
-    entries.iter().map(teller(entries)).collect()
+    entries.iter().map(describer(entries)).collect()
 }
 
 /// Returns a function that describes single entries of this history, in any order.
-pub(super) fn teller(entries: &[Entry]) -> impl Fn(&Entry) -> Line {
-    let context = Context::of(entries);
+pub(super) fn describer(entries: &[Entry]) -> impl Fn(&Entry) -> Line {
+    let context = Context::new(entries);
     move |entry| line(entry, &context)
 }
 
 /// A builder for a [`Line`].
-struct Draft {
+struct LineBuilder {
     kind: LineKind,
-    weight: Weight,
-    who: String,
-    what: String,
+    importance: Importance,
+    actor: String,
+    text: String,
     messages: Vec<MessageName>,
     process: Option<Incarnation>,
 }
 
-impl Draft {
-    fn new(kind: LineKind, weight: Weight, what: impl Into<String>) -> Self {
+impl LineBuilder {
+    fn new(kind: LineKind, importance: Importance, text: impl Into<String>) -> Self {
         Self {
             kind,
-            weight,
-            who: "harness".to_owned(),
-            what: what.into(),
+            importance,
+            actor: "harness".to_owned(),
+            text: text.into(),
             messages: Vec::new(),
             process: None,
         }
     }
 
-    fn by(mut self, who: impl Into<String>) -> Self {
-        self.who = who.into();
+    fn by(mut self, actor: impl Into<String>) -> Self {
+        self.actor = actor.into();
         self
     }
 
-    fn of_process(mut self, incarnation: &Incarnation) -> Self {
-        self.who = incarnation.to_string();
+    fn by_process(mut self, incarnation: &Incarnation) -> Self {
+        self.actor = incarnation.to_string();
         self.process = Some(incarnation.clone());
         self
     }
 
-    fn of_author(self, author: Option<&Author>) -> Self {
-        match author {
-            Some(Author::Process(incarnation)) => self.of_process(incarnation),
-            Some(Author::Client) => self.by("client"),
+    fn by_caller(self, caller: Option<&Caller>) -> Self {
+        match caller {
+            Some(Caller::Process(incarnation)) => self.by_process(incarnation),
+            Some(Caller::Client) => self.by("client"),
             None => self,
         }
     }
@@ -245,120 +245,125 @@ impl Draft {
 }
 
 fn line(entry: &Entry, context: &Context<'_>) -> Line {
-    let Draft {
+    let LineBuilder {
         kind,
-        weight,
-        who,
-        what,
+        importance,
+        actor,
+        text,
         messages,
         process,
-    } = told(&entry.event, context);
+    } = describe(&entry.event, context);
     Line {
         seq: entry.seq,
         at_us: entry.at_us,
         kind,
-        weight,
-        who,
-        what: first_line(what),
+        importance,
+        actor,
+        text: first_line(text),
         messages,
         process,
     }
 }
 
 /// Keeps only the first line. A reason can include process output, which the entry has in full.
-fn first_line(what: String) -> String {
-    match what.split_once('\n') {
+fn first_line(text: String) -> String {
+    match text.split_once('\n') {
         Some((first, _)) => format!("{first} …"),
-        None => what,
+        None => text,
     }
 }
 
-fn told(event: &Event, context: &Context<'_>) -> Draft {
-    of_process(event, context)
-        .or_else(|| of_call(event, context))
-        .or_else(|| of_handling(event))
-        .or_else(|| of_dependency(event))
-        .or_else(|| of_sending(event, context))
-        .or_else(|| of_queue(event, context))
-        .or_else(|| of_client(event))
-        .or_else(|| of_count(event))
-        .or_else(|| of_fault(event, context))
-        .unwrap_or_else(|| of_course(event))
+fn describe(event: &Event, context: &Context<'_>) -> LineBuilder {
+    describe_process(event, context)
+        .or_else(|| describe_call(event, context))
+        .or_else(|| describe_handling(event))
+        .or_else(|| describe_dependency(event))
+        .or_else(|| describe_send(event, context))
+        .or_else(|| describe_delivery(event, context))
+        .or_else(|| describe_client(event))
+        .or_else(|| describe_count(event))
+        .or_else(|| describe_fault(event, context))
+        .unwrap_or_else(|| describe_scenario(event))
 }
 
 /// Describes the lifecycle of processes.
-fn of_process(event: &Event, context: &Context<'_>) -> Option<Draft> {
-    use Weight::{Grave, Noise, Notable};
+fn describe_process(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
+    use Importance::{Critical, Noise, Notable};
     Some(match event {
         Event::Started { incarnation, pid } => {
-            Draft::new(LineKind::Started, Notable, format!("started (pid {pid})"))
-                .of_process(incarnation)
+            LineBuilder::new(LineKind::Started, Notable, format!("started (pid {pid})"))
+                .by_process(incarnation)
         }
         Event::Ready { incarnation } => {
-            Draft::new(LineKind::Started, Noise, "ready").of_process(incarnation)
+            LineBuilder::new(LineKind::Started, Noise, "ready").by_process(incarnation)
         }
-        Event::Signalled {
+        Event::Signaled {
             incarnation,
             signal,
             fault,
         } => {
-            let by =
-                fault.map_or_else(String::new, |fault| format!(" from fault {}", context.fault(fault)));
-            let weight = if fault.is_some() { Grave } else { Noise };
-            Draft::new(LineKind::Signal, weight, format!("got {signal}{by}"))
-                .of_process(incarnation)
+            let by = fault.map_or_else(String::new, |fault| {
+                format!(" from fault {}", context.fault(fault))
+            });
+            let importance = if fault.is_some() { Critical } else { Noise };
+            LineBuilder::new(LineKind::Signal, importance, format!("got {signal}{by}"))
+                .by_process(incarnation)
         }
         Event::Exited {
             incarnation,
             code,
             signal,
             cause,
-            in_hand,
+            in_flight,
         } => {
             let how = match (code, signal) {
                 (_, Some(signal)) => format!("killed by {signal}"),
                 (Some(code), None) => format!("exited with code {code}"),
                 (None, None) => "exited".to_owned(),
             };
-            let (weight, why) = match cause {
+            let (importance, why) = match cause {
                 // A command that ran to completion.
-                DeathCause::Ordered if *code == Some(0) => (Notable, " (requested)"),
-                DeathCause::Ordered => (Grave, " (requested)"),
-                DeathCause::Announced => (Grave, " (expected)"),
-                DeathCause::Shutdown => (Noise, " (shutdown)"),
-                DeathCause::Unexpected => (Grave, " (unexpected)"),
+                ExitCause::Requested if *code == Some(0) => (Notable, " (requested)"),
+                ExitCause::Requested => (Critical, " (requested)"),
+                ExitCause::Expected => (Critical, " (expected)"),
+                ExitCause::Shutdown => (Noise, " (shutdown)"),
+                ExitCause::Unexpected => (Critical, " (unexpected)"),
             };
-            let held = if in_hand.is_empty() {
+            let held = if in_flight.is_empty() {
                 String::new()
             } else {
-                format!(" with {} in flight", joined(in_hand))
+                format!(" with {} in flight", join_names(in_flight))
             };
-            Draft::new(LineKind::Exited, weight, format!("{how}{why}{held}"))
-                .of_process(incarnation)
-                .about(in_hand)
+            LineBuilder::new(LineKind::Exited, importance, format!("{how}{why}{held}"))
+                .by_process(incarnation)
+                .about(in_flight)
         }
-        Event::LastWords {
+        Event::OutputTail {
             incarnation, lines, ..
         } => {
             let last = lines.last().map_or("(none)", |line| line.trim());
-            Draft::new(LineKind::LastWords, Grave, format!("last output: {last}"))
-                .of_process(incarnation)
+            LineBuilder::new(
+                LineKind::OutputTail,
+                Critical,
+                format!("last output: {last}"),
+            )
+            .by_process(incarnation)
         }
         Event::ChildKilled { incarnation, pid } => {
             let text = format!("child process (pid {pid}) killed by SIGKILL (requested)");
-            Draft::new(LineKind::Signal, Grave, text).of_process(incarnation)
+            LineBuilder::new(LineKind::Signal, Critical, text).by_process(incarnation)
         }
         Event::Drained { incarnation } => {
-            Draft::new(LineKind::Detail, Noise, "all connections closed")
-                .of_process(incarnation)
+            LineBuilder::new(LineKind::Detail, Noise, "all connections closed")
+                .by_process(incarnation)
         }
         _ => return None,
     })
 }
 
 /// Describes stage hits and polls.
-fn of_handling(event: &Event) -> Option<Draft> {
-    use Weight::{Noise, Notable};
+fn describe_handling(event: &Event) -> Option<LineBuilder> {
+    use Importance::{Noise, Notable};
     Some(match event {
         Event::Stage {
             stage,
@@ -367,55 +372,55 @@ fn of_handling(event: &Event) -> Option<Draft> {
             captured,
             ..
         } => {
-            let mut what = format!("reached stage `{stage}`");
+            let mut text = format!("reached stage `{stage}`");
             for (name, value) in captured.pairs() {
-                let _ = write!(what, ", {name}={value}");
+                let _ = write!(text, ", {name}={value}");
             }
-            Draft::new(LineKind::Stage, Notable, what)
-                .of_process(incarnation)
+            LineBuilder::new(LineKind::Stage, Notable, text)
+                .by_process(incarnation)
                 .about(message)
         }
         Event::Receiving {
             incarnation,
-            at_most,
+            max_messages,
             ..
-        } => Draft::new(
+        } => LineBuilder::new(
             LineKind::Detail,
             Noise,
-            format!("polled for up to {}", plural(*at_most, "message")),
+            format!("polled for up to {}", plural(*max_messages, "message")),
         )
-        .of_process(incarnation),
+        .by_process(incarnation),
         _ => return None,
     })
 }
 
 /// Describes connections and the actions of dependencies.
-fn of_dependency(event: &Event) -> Option<Draft> {
-    use Weight::{Noise, Notable, Plain};
+fn describe_dependency(event: &Event) -> Option<LineBuilder> {
+    use Importance::{Noise, Normal, Notable};
     Some(match event {
         Event::Connected {
-            author, dependency, ..
-        } => Draft::new(
+            caller, dependency, ..
+        } => LineBuilder::new(
             LineKind::Detail,
             Noise,
             format!("connected to {dependency}"),
         )
-        .of_author(Some(author)),
-        Event::Disconnected { reason, .. } => Draft::new(
+        .by_caller(Some(caller)),
+        Event::Disconnected { reason, .. } => LineBuilder::new(
             LineKind::Detail,
             Noise,
             format!("connection closed: {reason}"),
         ),
         Event::Notified {
-            author,
+            caller,
             channel,
             payload,
             messages,
             ..
         } => {
-            let what = one_line(&format!("got NOTIFY on `{channel}` {payload}"));
-            Draft::new(LineKind::Detail, Plain, what)
-                .of_process(author.incarnation()?)
+            let text = one_line(&format!("got NOTIFY on `{channel}` {payload}"));
+            LineBuilder::new(LineKind::Detail, Normal, text)
+                .by_process(caller.incarnation()?)
                 .about(messages)
         }
         Event::Performed {
@@ -427,13 +432,13 @@ fn of_dependency(event: &Event) -> Option<Draft> {
             status,
             ..
         } => {
-            let what = match (write, repeated) {
+            let text = match (write, repeated) {
                 (true, _) => format!("performed {request} → {status}"),
                 (false, true) => format!("deduplicated {request} by idempotency key → {status}"),
                 (false, false) => format!("answered {request} → {status}"),
             };
-            let weight = if *write || *repeated { Notable } else { Plain };
-            Draft::new(LineKind::Performed, weight, what)
+            let importance = if *write || *repeated { Notable } else { Normal };
+            LineBuilder::new(LineKind::Performed, importance, text)
                 .by(dependency.as_str())
                 .about(message)
         }
@@ -442,22 +447,22 @@ fn of_dependency(event: &Event) -> Option<Draft> {
 }
 
 /// Describes calls and their outcomes.
-fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
-    use Weight::{Grave, Noise, Plain};
-    let of = |draft: Draft, call: CallId| {
-        let (author, messages) = context.asked(call);
-        draft.of_author(author).about(messages)
+fn describe_call(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
+    use Importance::{Critical, Noise, Normal};
+    let for_call = |builder: LineBuilder, call: CallId| {
+        let (caller, messages) = context.call_info(call);
+        builder.by_caller(caller).about(messages)
     };
     // Every open poll is interrupted when its process exits, so that is noise.
-    let cut = |what: &str, call: CallId| {
-        let is_poll = context.asked(call).1.is_empty();
-        let weight = if is_poll { Noise } else { Plain };
-        of(Draft::new(LineKind::Injected, weight, what), call)
+    let interrupted = |text: &str, call: CallId| {
+        let is_poll = context.call_info(call).1.is_empty();
+        let importance = if is_poll { Noise } else { Normal };
+        for_call(LineBuilder::new(LineKind::Injected, importance, text), call)
     };
     Some(match event {
         Event::Called {
             call,
-            author,
+            caller,
             dependency,
             summary,
             messages,
@@ -466,35 +471,38 @@ fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
             let reply = context.reply(*call);
             let reply = reply.map_or_else(String::new, |reply| format!(" → {reply}"));
             // Calls without a message are mostly polls and pings.
-            let weight = if messages.is_empty() { Noise } else { Plain };
-            Draft::new(
+            let importance = if messages.is_empty() { Noise } else { Normal };
+            LineBuilder::new(
                 LineKind::Call,
-                weight,
-                format!("{dependency}: {}{reply}", context.bare(&one_line(summary))),
+                importance,
+                format!(
+                    "{dependency}: {}{reply}",
+                    context.strip_queue_prefix(&one_line(summary))
+                ),
             )
-            .of_author(Some(author))
+            .by_caller(Some(caller))
             .about(messages)
         }
         Event::Replied {
             call, summary, ok, ..
         } => {
-            let weight = if *ok { Noise } else { Plain };
-            of(
-                Draft::new(LineKind::Reply, weight, format!("got reply: {summary}")),
+            let importance = if *ok { Noise } else { Normal };
+            for_call(
+                LineBuilder::new(LineKind::Reply, importance, format!("got reply: {summary}")),
                 *call,
             )
         }
         Event::NotForwarded { call, extent } => {
-            let what = match extent {
+            let text = match extent {
                 Extent::Nothing => "call was not forwarded",
                 _ => "call was only partly forwarded",
             };
-            cut(what, *call)
+            interrupted(text, *call)
         }
         Event::Injected {
             call,
             side,
-            what,
+            description: text,
             fault,
             ..
         } => {
@@ -502,60 +510,70 @@ fn of_call(event: &Event, context: &Context<'_>) -> Option<Draft> {
                 Side::Before => "before the call arrived",
                 Side::After => "after the call took effect",
             };
-            let by =
-                fault.map_or_else(String::new, |fault| format!(" (fault {})", context.fault(fault)));
-            of(
-                Draft::new(LineKind::Injected, Grave, format!("{side}: {what}{by}")),
+            let by = fault.map_or_else(String::new, |fault| {
+                format!(" (fault {})", context.fault(fault))
+            });
+            for_call(
+                LineBuilder::new(LineKind::Injected, Critical, format!("{side}: {text}{by}")),
                 *call,
             )
         }
-        Event::Abandoned { call, .. } => cut("disconnected before the reply", *call),
+        Event::Abandoned { call, .. } => interrupted("disconnected before the reply", *call),
         _ => return None,
     })
 }
 
 /// Describes faults, outages, warnings and harness errors.
-fn of_fault(event: &Event, context: &Context<'_>) -> Option<Draft> {
-    use Weight::{Grave, Noise, Notable};
+fn describe_fault(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
+    use Importance::{Critical, Noise, Notable};
     Some(match event {
-        Event::Armed { text, .. } => Draft::new(LineKind::Fault, Notable, format!("armed fault `{text}`")),
+        Event::Armed { text, .. } => {
+            LineBuilder::new(LineKind::Fault, Notable, format!("armed fault `{text}`"))
+        }
         Event::Triggered {
             fault,
             call,
             message,
         } => {
-            let draft = Draft::new(
+            let builder = LineBuilder::new(
                 LineKind::Fault,
-                Grave,
+                Critical,
                 format!("triggered fault {}", context.fault(*fault)),
             );
-            let author = call.and_then(|call| context.asked(call).0);
-            let process = author.and_then(Author::incarnation).cloned();
-            Draft { process, ..draft }.about(message)
+            let caller = call.and_then(|call| context.call_info(call).0);
+            let process = caller.and_then(Caller::incarnation).cloned();
+            LineBuilder { process, ..builder }.about(message)
         }
-        Event::Landed { evidence, .. } => {
-            Draft::new(LineKind::Fault, Grave, format!("confirmed fault: {evidence}"))
-        }
-        Event::Missed { fault, reason } => Draft::new(
+        Event::Confirmed { evidence, .. } => LineBuilder::new(
             LineKind::Fault,
-            Grave,
-            format!("could not confirm fault {}: {reason}", context.fault(*fault)),
+            Critical,
+            format!("confirmed fault: {evidence}"),
         ),
-        Event::Disarmed { fault } => Draft::new(
+        Event::Unconfirmed { fault, reason } => LineBuilder::new(
+            LineKind::Fault,
+            Critical,
+            format!(
+                "could not confirm fault {}: {reason}",
+                context.fault(*fault)
+            ),
+        ),
+        Event::Disarmed { fault } => LineBuilder::new(
             LineKind::Fault,
             Noise,
             format!("disarmed fault {}", context.fault(*fault)),
         ),
-        Event::Doubt { reason } => {
-            Draft::new(LineKind::Trouble, Grave, format!("ambiguous observation: {reason}"))
-        }
-        Event::Trouble { reason } => Draft::new(LineKind::Trouble, Grave, reason),
-        Event::Warned { warning } => Draft::new(LineKind::Trouble, Notable, warning),
+        Event::Ambiguous { reason } => LineBuilder::new(
+            LineKind::Problem,
+            Critical,
+            format!("ambiguous observation: {reason}"),
+        ),
+        Event::HarnessError { reason } => LineBuilder::new(LineKind::Problem, Critical, reason),
+        Event::Warned { warning } => LineBuilder::new(LineKind::Problem, Notable, warning),
         _ => return None,
     })
 }
 
-fn joined(messages: &[MessageName]) -> String {
+fn join_names(messages: &[MessageName]) -> String {
     let names: Vec<&str> = messages.iter().map(MessageName::as_str).collect();
     names.join(", ")
 }
@@ -566,9 +584,9 @@ fn one_line(text: &str) -> String {
 }
 
 /// Describes messages that are sent to a queue.
-fn of_sending(event: &Event, context: &Context<'_>) -> Option<Draft> {
-    use Weight::{Noise, Notable};
-    let by = |draft: Draft, call: CallId| draft.of_author(context.asked(call).0);
+fn describe_send(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
+    use Importance::{Noise, Notable};
+    let by = |builder: LineBuilder, call: CallId| builder.by_caller(context.call_info(call).0);
     Some(match event {
         Event::Sent {
             call,
@@ -576,21 +594,21 @@ fn of_sending(event: &Event, context: &Context<'_>) -> Option<Draft> {
             message,
             ..
         } => by(
-            Draft::new(
+            LineBuilder::new(
                 LineKind::Sent,
                 Notable,
-                format!("sent message to {}", context.bare(queue)),
+                format!("sent message to {}", context.strip_queue_prefix(queue)),
             )
             .about(message),
             *call,
         ),
-        Event::Placed {
+        Event::Sequenced {
             call,
             group,
             sequence,
             ..
         } => by(
-            Draft::new(
+            LineBuilder::new(
                 LineKind::Detail,
                 Noise,
                 format!("queued in group {group} with sequence number {sequence}"),
@@ -602,12 +620,12 @@ fn of_sending(event: &Event, context: &Context<'_>) -> Option<Draft> {
 }
 
 /// Describes deliveries and how they end.
-fn of_queue(event: &Event, context: &Context<'_>) -> Option<Draft> {
-    use Weight::Notable;
-    let by = |draft: Draft, call: CallId| draft.of_author(context.asked(call).0);
+fn describe_delivery(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
+    use Importance::Notable;
+    let by = |builder: LineBuilder, call: CallId| builder.by_caller(context.call_info(call).0);
     Some(match event {
         Event::Delivered {
-            author,
+            caller,
             queue,
             message,
             deliverable,
@@ -618,26 +636,29 @@ fn of_queue(event: &Event, context: &Context<'_>) -> Option<Draft> {
             } else {
                 ", but disconnected before it arrived"
             };
-            Draft::new(
+            LineBuilder::new(
                 LineKind::Delivered,
                 Notable,
-                format!("received message from {}{lost}", context.bare(queue)),
+                format!(
+                    "received message from {}{lost}",
+                    context.strip_queue_prefix(queue)
+                ),
             )
-            .of_author(Some(author))
+            .by_caller(Some(caller))
             .about(message)
         }
         Event::Deleted {
-            author,
+            caller,
             message,
             kept,
             ..
         } => {
-            let what = match kept {
+            let text = match kept {
                 Some(true) => "deleted message with a stale receipt, so the queue kept it",
                 _ => "deleted message",
             };
-            Draft::new(LineKind::Deleted, Notable, what)
-                .of_author(Some(author))
+            LineBuilder::new(LineKind::Deleted, Notable, text)
+                .by_caller(Some(caller))
                 .about(message)
         }
         Event::VisibilityChanged {
@@ -646,31 +667,31 @@ fn of_queue(event: &Event, context: &Context<'_>) -> Option<Draft> {
             seconds,
             ..
         } => {
-            let what = match seconds {
+            let text = match seconds {
                 0 => "released message".to_owned(),
                 _ => format!("set visibility timeout to {seconds} s"),
             };
             by(
-                Draft::new(LineKind::Visible, Notable, what).about(message),
+                LineBuilder::new(LineKind::Visible, Notable, text).about(message),
                 *call,
             )
         }
-        Event::Lengthened { seconds, .. } => Draft::new(
+        Event::VisibilityExtended { seconds, .. } => LineBuilder::new(
             LineKind::Injected,
             Notable,
             format!("changed the call's visibility timeout to {seconds} s"),
         ),
-        Event::Orphaned { receipts } => Draft::new(
+        Event::Orphaned { receipts } => LineBuilder::new(
             LineKind::Visible,
-            Weight::Noise,
+            Importance::Noise,
             format!("marked {} as orphaned", plural(receipts.len(), "receipt")),
         ),
-        Event::Revoked { receipts } => Draft::new(
+        Event::Revoked { receipts } => LineBuilder::new(
             LineKind::Visible,
-            Weight::Noise,
+            Importance::Noise,
             format!("revoked {}", plural(receipts.len(), "receipt")),
         ),
-        Event::Expired { message, owner, .. } => Draft::new(
+        Event::Expired { message, owner, .. } => LineBuilder::new(
             LineKind::Visible,
             Notable,
             format!("made the message held by {owner} visible again"),
@@ -681,8 +702,8 @@ fn of_queue(event: &Event, context: &Context<'_>) -> Option<Draft> {
 }
 
 /// Describes the declaration and submission of messages.
-fn of_client(event: &Event) -> Option<Draft> {
-    use Weight::{Noise, Notable};
+fn describe_client(event: &Event) -> Option<LineBuilder> {
+    use Importance::{Noise, Notable};
     Some(match event {
         Event::Declared {
             message,
@@ -693,31 +714,40 @@ fn of_client(event: &Event) -> Option<Draft> {
             let kills = kills
                 .as_ref()
                 .map_or_else(String::new, |role| format!(", expected to crash `{role}`"));
-            Draft::new(LineKind::Client, Noise, format!("declared as {kind}{kills}")).about([message])
+            LineBuilder::new(
+                LineKind::Client,
+                Noise,
+                format!("declared as {kind}{kills}"),
+            )
+            .about([message])
         }
-        Event::Submitting { message, .. } => Draft::new(LineKind::Client, Noise, "submitting")
-            .by("client")
-            .about([message]),
+        Event::Submitting { message, .. } => {
+            LineBuilder::new(LineKind::Client, Noise, "submitting")
+                .by("client")
+                .about([message])
+        }
         Event::Accepted { message, job } => {
-            Draft::new(LineKind::Client, Notable, format!("accepted as job {job}"))
+            LineBuilder::new(LineKind::Client, Notable, format!("accepted as job {job}"))
                 .by("client")
                 .about([message])
         }
-        Event::Refused { message, reason } => {
-            Draft::new(LineKind::Client, Notable, format!("submission failed: {reason}"))
-                .by("client")
-                .about([message])
-        }
+        Event::Rejected { message, reason } => LineBuilder::new(
+            LineKind::Client,
+            Notable,
+            format!("submission failed: {reason}"),
+        )
+        .by("client")
+        .about([message]),
         Event::Alias { id, message } => {
-            Draft::new(LineKind::Detail, Noise, format!("learned ID {id}")).about([message])
+            LineBuilder::new(LineKind::Detail, Noise, format!("learned ID {id}")).about([message])
         }
         _ => return None,
     })
 }
 
 /// Describes the values that are read when the system is idle.
-fn of_count(event: &Event) -> Option<Draft> {
-    use Weight::Plain;
+fn describe_count(event: &Event) -> Option<LineBuilder> {
+    use Importance::Normal;
     Some(match event {
         Event::Counted {
             total,
@@ -725,29 +755,29 @@ fn of_count(event: &Event) -> Option<Draft> {
             source,
             value,
         } => {
-            let of = label
+            let label_suffix = label
                 .as_ref()
                 .map_or_else(String::new, |label| format!(" ({label})"));
-            let who = if *source == CountSource::Claim {
+            let actor = if *source == CountSource::Reported {
                 "system"
             } else {
                 "harness"
             };
-            Draft::new(
+            LineBuilder::new(
                 LineKind::Counted,
-                Plain,
-                format!("counted {total}{of}: {value}"),
+                Normal,
+                format!("counted {total}{label_suffix}: {value}"),
             )
-            .by(who)
+            .by(actor)
         }
         Event::Observed {
             message,
             observation,
             value,
             ..
-        } => Draft::new(
+        } => LineBuilder::new(
             LineKind::Counted,
-            Plain,
+            Normal,
             match value {
                 Some(value) => format!("`{observation}` is {value:?}"),
                 None => format!("`{observation}` has no value"),
@@ -755,9 +785,9 @@ fn of_count(event: &Event) -> Option<Draft> {
         )
         .by("system")
         .about([message]),
-        Event::Exhausted { message, limit, .. } => Draft::new(
+        Event::Exhausted { message, limit, .. } => LineBuilder::new(
             LineKind::Counted,
-            Plain,
+            Normal,
             format!("recorded as exhausted (attempt limit: {limit})"),
         )
         .by("system")
@@ -767,53 +797,65 @@ fn of_count(event: &Event) -> Option<Draft> {
 }
 
 /// Describes the progress of the scenario, and any event that is not handled elsewhere.
-fn of_course(event: &Event) -> Draft {
-    use Weight::{Grave, Noise, Notable, Plain};
+fn describe_scenario(event: &Event) -> LineBuilder {
+    use Importance::{Critical, Noise, Normal, Notable};
     match event {
-        Event::Began { scenario, seed, .. } => Draft::new(
-            LineKind::Course,
+        Event::Began { scenario, seed, .. } => LineBuilder::new(
+            LineKind::Scenario,
             Notable,
             format!("started scenario: {scenario} (seed {seed})"),
         ),
-        Event::Step { text } => Draft::new(LineKind::Step, Notable, text),
+        Event::Step { text } => LineBuilder::new(LineKind::Step, Notable, text),
         Event::Operator { command, code, .. } => {
             let code = code.map_or_else(String::new, |code| format!(" → {code}"));
-            Draft::new(LineKind::Course, Plain, format!("{command}{code}")).by("operator")
+            LineBuilder::new(LineKind::Scenario, Normal, format!("{command}{code}")).by("operator")
         }
-        Event::Consumption { mode, .. } => {
-            Draft::new(LineKind::Course, Notable, format!("consumption mode is {mode}")).by("system")
+        Event::Consumption { mode, .. } => LineBuilder::new(
+            LineKind::Scenario,
+            Notable,
+            format!("consumption mode is {mode}"),
+        )
+        .by("system"),
+        Event::StopExpected => {
+            LineBuilder::new(LineKind::Scenario, Normal, "expecting consumption to stop")
         }
-        Event::StopExpected => Draft::new(LineKind::Course, Plain, "expecting consumption to stop"),
-        Event::DeathExpected { role, instance } => {
+        Event::ExitExpected { role, instance } => {
             let which = instance.map_or(String::new(), |instance| format!("-{instance}"));
-            Draft::new(
-                LineKind::Course,
-                Plain,
+            LineBuilder::new(
+                LineKind::Scenario,
+                Normal,
                 format!("expecting {role}{which} to exit"),
             )
         }
-        Event::LeftStanding { incarnation } => {
-            Draft::new(LineKind::Signal, Grave, "suspended permanently").of_process(incarnation)
+        Event::LeftSuspended { incarnation } => {
+            LineBuilder::new(LineKind::Signal, Critical, "suspended permanently")
+                .by_process(incarnation)
         }
-        Event::CutOff { incarnation } => {
-            Draft::new(LineKind::Fault, Grave, "partitioned from the network").of_process(incarnation)
+        Event::Partitioned { incarnation } => {
+            LineBuilder::new(LineKind::Fault, Critical, "partitioned from the network")
+                .by_process(incarnation)
         }
-        Event::Reached { role, instance } => {
-            Draft::new(LineKind::Fault, Grave, "partition healed").by(format!("{role}-{instance}"))
+        Event::PartitionHealed { role, instance } => {
+            LineBuilder::new(LineKind::Fault, Critical, "partition healed")
+                .by(format!("{role}-{instance}"))
         }
-        Event::Redriven { from, to, message } => Draft::new(
+        Event::Redriven { from, to, message } => LineBuilder::new(
             LineKind::Sent,
             Notable,
             format!("redrove message {from} as {to}"),
         )
         .by("harness")
         .about(message),
-        Event::Concluded { verdict, .. } => {
-            Draft::new(LineKind::Course, Notable, format!("result of the steps: {verdict}"))
+        Event::Concluded { verdict, .. } => LineBuilder::new(
+            LineKind::Scenario,
+            Notable,
+            format!("result of the steps: {verdict}"),
+        ),
+        Event::Idle => LineBuilder::new(LineKind::Scenario, Notable, "system is idle"),
+        Event::Observing => {
+            LineBuilder::new(LineKind::Scenario, Normal, "observation period started")
         }
-        Event::Quiet => Draft::new(LineKind::Course, Notable, "system is idle"),
-        Event::Lingers => Draft::new(LineKind::Course, Plain, "observation period started"),
-        Event::Ended { .. } => Draft::new(LineKind::Course, Plain, "rehearsal finished"),
-        _ => Draft::new(LineKind::Detail, Noise, "other event"),
+        Event::Ended { .. } => LineBuilder::new(LineKind::Scenario, Normal, "rehearsal finished"),
+        _ => LineBuilder::new(LineKind::Detail, Noise, "other event"),
     }
 }

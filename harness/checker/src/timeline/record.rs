@@ -10,17 +10,17 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 
-use super::ended::{self, Whereabouts};
-use super::line::{Line, LineKind, Weight, teller};
+use super::final_locations::{self, MessageLocation};
+use super::line::{Importance, Line, LineKind, describer};
 use super::spans::{self, Span};
+use crate::check::{Evidence, Ledger};
 use crate::history::{CountSource, Event};
-use crate::judge::{Evidence, Ledger};
 use rehearsal_core::ids::MessageName;
 use rehearsal_core::redact::{printable, redactor};
 
 /// The maximum number of messages to draw. Each takes 5 kB of memory, or up to 30 kB with its
 /// calls.
-const FOLLOWED: usize = 500;
+const MAX_DRAWN_MESSAGES: usize = 500;
 
 /// The timeline of one rehearsal.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -36,17 +36,17 @@ pub struct Record {
     pub messages: Vec<MessageName>,
     /// The number of leading `messages` that are drawn, or `None` if all are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) followed: Option<usize>,
+    pub(crate) drawn_messages: Option<usize>,
     /// The lanes, from top to bottom.
     pub(crate) lanes: Vec<Lane>,
     /// The events that have a duration.
     pub(crate) spans: Vec<Span>,
     /// The events that happen at a single point in time.
-    pub(crate) marks: Vec<Moment>,
+    pub(crate) marks: Vec<PointEvent>,
     /// The final location of every message.
-    pub places: Vec<Whereabouts>,
+    pub locations: Vec<MessageLocation>,
     /// The latest value of each total.
-    pub figures: Vec<CountedTotal>,
+    pub totals: Vec<CountedTotal>,
     /// The last output of the processes.
     pub logs: Vec<Log>,
 }
@@ -54,14 +54,14 @@ pub struct Record {
 /// One row of the timeline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Lane {
-    pub of: LaneOf,
+    pub kind: LaneKind,
     pub name: String,
 }
 
 /// The kind of actor that a lane shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum LaneOf {
+pub(crate) enum LaneKind {
     /// The scenario and the harness.
     Harness,
     /// The client and operators.
@@ -78,7 +78,7 @@ pub(crate) enum LaneOf {
 /// The fields are the sequence number, the time in microseconds, the lane, the kind, whether the
 /// entry is critical, its description, and the indexes of its messages.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Moment(
+pub(crate) struct PointEvent(
     pub u64,
     pub u64,
     pub usize,
@@ -94,9 +94,9 @@ pub struct CountedTotal {
     /// The name of the total, with its label in parentheses.
     pub name: String,
     /// The value that the harness counted.
-    pub witness: Option<i64>,
+    pub observed: Option<i64>,
     /// The value that the system reported.
-    pub claim: Option<i64>,
+    pub reported: Option<i64>,
 }
 
 /// The last output of a process.
@@ -112,7 +112,7 @@ pub struct Log {
 
 /// The lanes that have been found so far.
 pub(super) struct Lanes {
-    lanes: BTreeMap<(LaneOf, String), usize>,
+    lanes: BTreeMap<(LaneKind, String), usize>,
     order: Vec<Lane>,
 }
 
@@ -125,11 +125,11 @@ impl Lanes {
     }
 
     /// Returns the index of a lane, and adds the lane if it is new.
-    pub(super) fn at(&mut self, of: LaneOf, name: &str) -> usize {
-        let key = (of, name.to_owned());
+    pub(super) fn index_of(&mut self, kind: LaneKind, name: &str) -> usize {
+        let key = (kind, name.to_owned());
         *self.lanes.entry(key).or_insert_with(|| {
             self.order.push(Lane {
-                of,
+                kind,
                 name: name.to_owned(),
             });
             self.order.len() - 1
@@ -139,38 +139,38 @@ impl Lanes {
 
 impl Record {
     /// Builds the timeline of a history.
-    pub fn of(evidence: Evidence<'_>) -> Self {
-        Self::with_calls(evidence, &Ledger::of(evidence), &[])
+    pub fn new(evidence: Evidence<'_>) -> Self {
+        Self::with_calls(evidence, &Ledger::new(evidence), &[])
     }
 
     /// Like [`Record::new`], but reuses an up-to-date ledger and always draws the messages of the
     /// `cited` entries.
     pub fn with_calls(evidence: Evidence<'_>, ledger: &Ledger, cited: &[u64]) -> Self {
-        Self::drawn(evidence, ledger, cited, |_| true)
+        Self::build(evidence, ledger, cited, |_| true)
     }
 
     /// Builds a timeline without routine calls. For a scenario that passed, the movement of
     /// messages is enough.
     pub fn without_calls(evidence: Evidence<'_>, ledger: &Ledger) -> Self {
-        Self::drawn(evidence, ledger, &[], |line| line.kind != LineKind::Call)
+        Self::build(evidence, ledger, &[], |line| line.kind != LineKind::Call)
     }
 
     /// Builds a timeline of the lines that `include` accepts. Critical lines are always included.
-    fn drawn(
+    fn build(
         evidence: Evidence<'_>,
         ledger: &Ledger,
         cited: &[u64],
-        is_marked: fn(&Line) -> bool,
+        include: fn(&Line) -> bool,
     ) -> Self {
-        let places = ended::ended(evidence, ledger);
+        let locations = final_locations::final_locations(evidence, ledger);
         let mut messages: Vec<MessageName> = Vec::new();
         let mut positions: HashMap<MessageName, usize> = HashMap::new();
         let mut lanes = Lanes::new();
-        lanes.at(LaneOf::Harness, "harness");
-        lanes.at(LaneOf::Client, "client");
+        lanes.index_of(LaneKind::Harness, "harness");
+        lanes.index_of(LaneKind::Client, "client");
         let mut marks = Vec::new();
-        let tell = teller(evidence.entries);
-        let mut place = |line: &Line, positions: &mut HashMap<MessageName, usize>| {
+        let describe = describer(evidence.entries);
+        let mut register = |line: &Line, positions: &mut HashMap<MessageName, usize>| {
             for message in &line.messages {
                 positions.entry(message.clone()).or_insert_with(|| {
                     messages.push(message.clone());
@@ -178,37 +178,38 @@ impl Record {
                 });
             }
         };
-        if ledger.accounts.len() > FOLLOWED {
+        if ledger.accounts.len() > MAX_DRAWN_MESSAGES {
             for seq in cited {
                 if let Ok(at) = evidence
                     .entries
                     .binary_search_by_key(seq, |entry| entry.seq)
                 {
-                    place(&tell(&evidence.entries[at]), &mut positions);
+                    register(&describe(&evidence.entries[at]), &mut positions);
                 }
             }
         }
         for entry in evidence.entries {
-            let line = tell(entry);
-            place(&line, &mut positions);
-            if line.weight > Weight::Noise {
-                let mark = moment(&line, &entry.event, evidence, &mut lanes, &positions);
-                let is_wanted = is_marked(&line) && is_followed(&mark.6);
-                marks.extend((is_wanted || line.weight == Weight::Grave).then_some(mark));
+            let line = describe(entry);
+            register(&line, &mut positions);
+            if line.importance > Importance::Noise {
+                let mark = point_event(&line, &entry.event, evidence, &mut lanes, &positions);
+                let is_wanted = include(&line) && is_drawn(&mark.6);
+                marks
+                    .extend((is_wanted || line.importance == Importance::Critical).then_some(mark));
             }
         }
-        let spans = spans::of(evidence, ledger.deliveries(), &mut lanes, &positions);
+        let spans = spans::build(evidence, ledger.deliveries(), &mut lanes, &positions);
         let mut record = Self {
             version: 1,
             took_us: evidence.entries.last().map_or(0, |entry| entry.at_us),
             entries: evidence.entries.len() as u64,
-            followed: (FOLLOWED < messages.len()).then_some(FOLLOWED),
+            drawn_messages: (MAX_DRAWN_MESSAGES < messages.len()).then_some(MAX_DRAWN_MESSAGES),
             messages,
             lanes: lanes.order,
             spans,
             marks,
-            places,
-            figures: figures(evidence),
+            locations,
+            totals: totals(evidence),
             logs: logs(evidence),
         };
         record.sort_lanes();
@@ -221,7 +222,7 @@ impl Record {
         let key = |lane: &Lane| {
             let (process, start) = lane.name.split_once('#').unwrap_or((&lane.name, "0"));
             (
-                lane.of,
+                lane.kind,
                 process.to_owned(),
                 start.parse::<u32>().unwrap_or(0),
             )
@@ -252,7 +253,11 @@ impl Record {
         for mark in self.marks.iter().filter(|mark| mark.3 == LineKind::Exited) {
             ended.entry(&self.lanes[mark.2].name).or_insert(mark.0);
         }
-        for lane in self.lanes.iter().filter(|lane| lane.of == LaneOf::Process) {
+        for lane in self
+            .lanes
+            .iter()
+            .filter(|lane| lane.kind == LaneKind::Process)
+        {
             let path = processes.join(format!("{}.log", lane.name));
             let Ok(output) = std::fs::read(&path) else {
                 continue;
@@ -277,7 +282,7 @@ impl Record {
     ///
     /// # Errors
     /// Fails if serialization or compression fails.
-    pub fn compressed(&self) -> io::Result<Vec<u8>> {
+    pub fn to_gzip(&self) -> io::Result<Vec<u8>> {
         let json = serde_json::to_string(self)?;
         let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
         encoder.write_all(redactor().json(&json).as_bytes())?;
@@ -296,48 +301,49 @@ impl Record {
 }
 
 /// Returns whether an event for the messages at these indexes is drawn.
-pub(super) fn is_followed(positions: &[usize]) -> bool {
-    positions.is_empty() || positions.iter().any(|position| *position < FOLLOWED)
+pub(super) fn is_drawn(positions: &[usize]) -> bool {
+    positions.is_empty()
+        || positions
+            .iter()
+            .any(|position| *position < MAX_DRAWN_MESSAGES)
 }
 
-fn moment(
-    told: &Line,
+fn point_event(
+    line: &Line,
     event: &Event,
     evidence: Evidence<'_>,
     lanes: &mut Lanes,
     positions: &HashMap<MessageName, usize>,
-) -> Moment {
+) -> PointEvent {
     let lane = match event {
         Event::Armed {
             outage: Some(dependency),
             ..
-        } => spans::lane_of_dependency(evidence, lanes, dependency),
-        Event::Performed { dependency, .. } => {
-            spans::lane_of_dependency(evidence, lanes, dependency)
-        }
-        _ => match &told.process {
-            Some(process) => lanes.at(LaneOf::Process, &process.to_string()),
-            None if told.who == "client" || told.who == "operator" => {
-                lanes.at(LaneOf::Client, "client")
+        } => spans::dependency_lane(evidence, lanes, dependency),
+        Event::Performed { dependency, .. } => spans::dependency_lane(evidence, lanes, dependency),
+        _ => match &line.process {
+            Some(process) => lanes.index_of(LaneKind::Process, &process.to_string()),
+            None if line.actor == "client" || line.actor == "operator" => {
+                lanes.index_of(LaneKind::Client, "client")
             }
-            None => lanes.at(LaneOf::Harness, "harness"),
+            None => lanes.index_of(LaneKind::Harness, "harness"),
         },
     };
-    let messages = told.messages.iter().map(|message| positions[message]);
-    let is_grave = told.weight == Weight::Grave;
-    Moment(
-        told.seq,
-        told.at_us,
+    let messages = line.messages.iter().map(|message| positions[message]);
+    let is_critical = line.importance == Importance::Critical;
+    PointEvent(
+        line.seq,
+        line.at_us,
         lane,
-        told.kind,
-        is_grave,
-        told.what.clone(),
+        line.kind,
+        is_critical,
+        line.text.clone(),
         messages.collect(),
     )
 }
 
-fn figures(evidence: Evidence<'_>) -> Vec<CountedTotal> {
-    let mut figures: Vec<CountedTotal> = Vec::new();
+fn totals(evidence: Evidence<'_>) -> Vec<CountedTotal> {
+    let mut totals: Vec<CountedTotal> = Vec::new();
     for entry in evidence.entries {
         let Event::Counted {
             total,
@@ -346,8 +352,8 @@ fn figures(evidence: Evidence<'_>) -> Vec<CountedTotal> {
             value,
         } = &entry.event
         else {
-            if matches!(entry.event, Event::Quiet) {
-                figures.clear();
+            if matches!(entry.event, Event::Idle) {
+                totals.clear();
             }
             continue;
         };
@@ -355,28 +361,28 @@ fn figures(evidence: Evidence<'_>) -> Vec<CountedTotal> {
             Some(label) => format!("{total} ({label})"),
             None => total.clone(),
         };
-        let position = figures.iter().position(|figure| figure.name == name);
+        let position = totals.iter().position(|counted| counted.name == name);
         let position = position.unwrap_or_else(|| {
-            figures.push(CountedTotal {
+            totals.push(CountedTotal {
                 name,
                 ..CountedTotal::default()
             });
-            figures.len() - 1
+            totals.len() - 1
         });
         let side = match source {
-            CountSource::Claim => &mut figures[position].claim,
-            CountSource::Witness => &mut figures[position].witness,
+            CountSource::Reported => &mut totals[position].reported,
+            CountSource::Observed => &mut totals[position].observed,
         };
         *side = Some(*value);
     }
-    figures
+    totals
 }
 
 fn logs(evidence: Evidence<'_>) -> Vec<Log> {
     let entries = evidence.entries.iter();
     entries
         .filter_map(|entry| match &entry.event {
-            Event::LastWords {
+            Event::OutputTail {
                 incarnation,
                 lines,
                 log,
@@ -394,11 +400,11 @@ fn logs(evidence: Evidence<'_>) -> Vec<Log> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::judge::story::{MANIFEST, Story};
+    use crate::check::story::{MANIFEST, Story};
 
     #[test]
-    fn of_many_messages_the_cited_and_the_first_are_followed_and_all_have_their_place() {
-        let names = (0..=FOLLOWED).map(|number| format!("M{number}"));
+    fn draws_cited_and_first_messages_of_large_run() {
+        let names = (0..=MAX_DRAWN_MESSAGES).map(|number| format!("M{number}"));
         let story = names.fold(Story::new(), |story, name| {
             story
                 .accepted(&name)
@@ -409,24 +415,24 @@ mod tests {
             manifest: &MANIFEST,
             entries: &entries,
         };
-        let draws = |record: &Record, position: usize| {
-            let is_marked = record.marks.iter().any(|mark| mark.6 == [position]);
+        let is_drawn_at = |record: &Record, position: usize| {
+            let has_mark = record.marks.iter().any(|mark| mark.6 == [position]);
             (
-                is_marked,
+                has_mark,
                 record.spans.iter().any(|span| span.5 == [position]),
             )
         };
-        let ledger = Ledger::of(evidence);
+        let ledger = Ledger::new(evidence);
         let passed = Record::without_calls(evidence, &ledger);
         let failed = Record::with_calls(evidence, &ledger, &[entries.len() as u64]);
         for record in [&passed, &failed] {
-            assert_eq!(record.followed, Some(FOLLOWED));
-            assert_eq!(draws(record, 0), (true, true));
-            assert_eq!(draws(record, FOLLOWED - 1), (true, true));
-            assert_eq!(draws(record, FOLLOWED), (false, false));
+            assert_eq!(record.drawn_messages, Some(MAX_DRAWN_MESSAGES));
+            assert_eq!(is_drawn_at(record, 0), (true, true));
+            assert_eq!(is_drawn_at(record, MAX_DRAWN_MESSAGES - 1), (true, true));
+            assert_eq!(is_drawn_at(record, MAX_DRAWN_MESSAGES), (false, false));
         }
         assert_eq!(passed.messages[0].as_str(), "M0");
-        assert_eq!(failed.messages[0], passed.messages[FOLLOWED]);
-        assert_eq!(passed.places, failed.places);
+        assert_eq!(failed.messages[0], passed.messages[MAX_DRAWN_MESSAGES]);
+        assert_eq!(passed.locations, failed.locations);
     }
 }

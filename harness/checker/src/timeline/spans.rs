@@ -4,23 +4,23 @@
 use std::collections::HashMap;
 
 use rehearsal_core::ids::{CallId, DependencyName, FaultId, Incarnation, MessageName};
-use rehearsal_manifest::protocol::Receiving;
+use rehearsal_manifest::protocol::ReceiveMode;
 use serde::{Deserialize, Serialize};
 
-use super::ended::queue_of;
-use super::record::{LaneOf, Lanes, is_followed};
+use super::final_locations::server_queue_location;
+use super::record::{LaneKind, Lanes, is_drawn};
+use crate::check::Evidence;
 use crate::history::{Entry, Event, Text};
-use crate::judge::Evidence;
 use crate::model::{Deliveries, DeliveryRecord};
 
 /// The kind of a span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Lasting {
+pub(crate) enum SpanKind {
     /// A process is running.
-    Life,
+    Running,
     /// A process has a message in flight.
-    Hand,
+    InFlight,
     /// A message is waiting in a queue.
     Waiting,
     /// A fault is holding a call.
@@ -28,7 +28,7 @@ pub(crate) enum Lasting {
     /// A dependency is down.
     Outage,
     /// A process is suspended.
-    Stopped,
+    Suspended,
     /// The system is in a consumption mode, such as paused.
     Mode,
 }
@@ -43,7 +43,7 @@ pub(crate) struct Span(
     pub usize,
     pub u64,
     pub u64,
-    pub(crate) Lasting,
+    pub(crate) SpanKind,
     pub String,
     pub Vec<usize>,
     pub u64,
@@ -51,10 +51,10 @@ pub(crate) struct Span(
 );
 
 /// A span that has not ended yet.
-struct Open {
+struct OpenSpan {
     lane: usize,
     began: (u64, u64),
-    what: Lasting,
+    kind: SpanKind,
     text: String,
     messages: Vec<usize>,
 }
@@ -62,11 +62,11 @@ struct Open {
 /// The subject of an open span.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Key {
-    Life(Incarnation),
+    Running(Incarnation),
     Waiting(Text),
     Held(CallId),
     Outage(FaultId),
-    Stopped(Incarnation),
+    Suspended(Incarnation),
     Mode,
 }
 
@@ -75,16 +75,16 @@ struct SpanBuilder<'a, 'l> {
     deliveries: &'a Deliveries,
     lanes: &'l mut Lanes,
     positions: &'l HashMap<MessageName, usize>,
-    open: HashMap<Key, Open>,
+    open: HashMap<Key, OpenSpan>,
     /// The held calls on each lane. They end when the lane's process exits.
-    of_lane: HashMap<usize, Vec<Key>>,
+    held_by_lane: HashMap<usize, Vec<Key>>,
     spans: Vec<Span>,
     outages: HashMap<FaultId, (DependencyName, String)>,
     /// The caller of each call that triggered a fault, or `None` until the call is seen.
     callers: HashMap<CallId, Option<Incarnation>>,
 }
 
-pub(super) fn of(
+pub(super) fn build(
     evidence: Evidence<'_>,
     deliveries: &Deliveries,
     lanes: &mut Lanes,
@@ -97,38 +97,38 @@ pub(super) fn of(
             Event::Triggered { call, .. } => call,
             _ => None,
         });
-    let mut course = SpanBuilder {
+    let mut builder = SpanBuilder {
         evidence,
         deliveries,
         lanes,
         positions,
         open: HashMap::new(),
-        of_lane: HashMap::new(),
+        held_by_lane: HashMap::new(),
         spans: Vec::new(),
         outages: HashMap::new(),
         callers: triggers.map(|call| (call, None)).collect(),
     };
     for entry in evidence.entries {
-        course.process(entry);
-        course.message(entry);
-        course.disturbance(entry);
+        builder.on_process_event(entry);
+        builder.on_message_event(entry);
+        builder.on_fault_event(entry);
     }
     let end = evidence.entries.last().map_or(0, |entry| entry.at_us);
-    let mut rest: Vec<Open> = course.open.drain().map(|(_, open)| open).collect();
+    let mut rest: Vec<OpenSpan> = builder.open.drain().map(|(_, open)| open).collect();
     rest.sort_by_key(|open| open.began);
     for open in rest {
-        course.spans.push(span(open, (0, end)));
+        builder.spans.push(span(open, (0, end)));
     }
-    course.spans.sort_by_key(|span| (span.6, span.7));
-    course.spans
+    builder.spans.sort_by_key(|span| (span.6, span.7));
+    builder.spans
 }
 
-fn span(open: Open, ended: (u64, u64)) -> Span {
+fn span(open: OpenSpan, ended: (u64, u64)) -> Span {
     Span(
         open.lane,
         open.began.1,
         ended.1,
-        open.what,
+        open.kind,
         open.text,
         open.messages,
         open.began.0,
@@ -137,19 +137,20 @@ fn span(open: Open, ended: (u64, u64)) -> Span {
 }
 
 /// Returns the lane of a dependency. Polled queue services are grouped with the queues.
-pub(super) fn lane_of_dependency(
+pub(super) fn dependency_lane(
     evidence: Evidence<'_>,
     lanes: &mut Lanes,
     dependency: &DependencyName,
 ) -> usize {
     let known = evidence.manifest.dependencies.get(dependency);
-    let is_queue = known.is_some_and(|known| known.protocol.receiving() == Some(Receiving::Polled));
-    let of = if is_queue {
-        LaneOf::Queue
+    let is_queue =
+        known.is_some_and(|known| known.protocol.receive_mode() == Some(ReceiveMode::Polled));
+    let kind = if is_queue {
+        LaneKind::Queue
     } else {
-        LaneOf::Dependency
+        LaneKind::Dependency
     };
-    lanes.at(of, dependency.as_str())
+    lanes.index_of(kind, dependency.as_str())
 }
 
 impl SpanBuilder<'_, '_> {
@@ -163,23 +164,23 @@ impl SpanBuilder<'_, '_> {
         key: Key,
         lane: usize,
         entry: &Entry,
-        (what, text): (Lasting, String),
+        (kind, text): (SpanKind, String),
         messages: &[MessageName],
     ) {
         let messages = self.positions_of(messages);
         self.end(&key, entry);
-        if what != Lasting::Held && !is_followed(&messages) {
+        if kind != SpanKind::Held && !is_drawn(&messages) {
             return;
         }
-        let open = Open {
+        let open = OpenSpan {
             lane,
             began: (entry.seq, entry.at_us),
-            what,
+            kind,
             text,
             messages,
         };
         if matches!(key, Key::Held(_)) {
-            self.of_lane.entry(lane).or_default().push(key.clone());
+            self.held_by_lane.entry(lane).or_default().push(key.clone());
         }
         self.open.insert(key, open);
     }
@@ -190,50 +191,56 @@ impl SpanBuilder<'_, '_> {
         }
     }
 
-    fn process(&mut self, entry: &Entry) {
+    fn on_process_event(&mut self, entry: &Entry) {
         match &entry.event {
             Event::Started { incarnation, pid } => {
-                let lane = self.lanes.at(LaneOf::Process, &incarnation.to_string());
+                let lane = self
+                    .lanes
+                    .index_of(LaneKind::Process, &incarnation.to_string());
                 let text = format!("{incarnation} is running (pid {pid})");
-                let key = Key::Life(incarnation.clone());
-                self.begin(key, lane, entry, (Lasting::Life, text), &[]);
+                let key = Key::Running(incarnation.clone());
+                self.begin(key, lane, entry, (SpanKind::Running, text), &[]);
             }
             Event::Exited { incarnation, .. } => {
-                self.end(&Key::Stopped(incarnation.clone()), entry);
-                self.end(&Key::Life(incarnation.clone()), entry);
-                let lane = self.lanes.at(LaneOf::Process, &incarnation.to_string());
-                for key in self.of_lane.remove(&lane).unwrap_or_default() {
+                self.end(&Key::Suspended(incarnation.clone()), entry);
+                self.end(&Key::Running(incarnation.clone()), entry);
+                let lane = self
+                    .lanes
+                    .index_of(LaneKind::Process, &incarnation.to_string());
+                for key in self.held_by_lane.remove(&lane).unwrap_or_default() {
                     if self.open.get(&key).is_some_and(|open| open.lane == lane) {
                         self.end(&key, entry);
                     }
                 }
             }
-            Event::Signalled {
+            Event::Signaled {
                 incarnation,
                 signal,
                 ..
             } => match signal.as_str() {
                 "SIGSTOP" => {
-                    let lane = self.lanes.at(LaneOf::Process, &incarnation.to_string());
+                    let lane = self
+                        .lanes
+                        .index_of(LaneKind::Process, &incarnation.to_string());
                     let text = format!("{incarnation} is suspended");
-                    let key = Key::Stopped(incarnation.clone());
-                    self.begin(key, lane, entry, (Lasting::Stopped, text), &[]);
+                    let key = Key::Suspended(incarnation.clone());
+                    self.begin(key, lane, entry, (SpanKind::Suspended, text), &[]);
                 }
-                "SIGCONT" => self.end(&Key::Stopped(incarnation.clone()), entry),
+                "SIGCONT" => self.end(&Key::Suspended(incarnation.clone()), entry),
                 _ => {}
             },
             _ => {}
         }
     }
 
-    fn message(&mut self, entry: &Entry) {
+    fn on_message_event(&mut self, entry: &Entry) {
         match &entry.event {
             Event::Sent {
                 queue,
                 message_id,
                 message,
                 ..
-            } => self.waits(entry, message_id, queue, message.as_ref()),
+            } => self.begin_waiting(entry, message_id, queue, message.as_ref()),
             Event::Delivered { message_id, .. } => {
                 self.end(&Key::Waiting(message_id.clone()), entry);
                 if let Some(delivery) = self.deliveries.at(entry.seq) {
@@ -241,10 +248,10 @@ impl SpanBuilder<'_, '_> {
                 }
             }
             Event::Deleted {
-                message_id: Some(copy),
+                message_id: Some(deleted_id),
                 kept: None | Some(false),
                 ..
-            } => self.end(&Key::Waiting(copy.clone()), entry),
+            } => self.end(&Key::Waiting(deleted_id.clone()), entry),
             Event::Expired {
                 message_id,
                 message,
@@ -252,7 +259,7 @@ impl SpanBuilder<'_, '_> {
             } => {
                 let delivery = self.deliveries.latest_before(message_id, entry.seq);
                 let queue = delivery.map_or("", |it| &it.queue);
-                self.waits(entry, message_id, queue, message.as_ref());
+                self.begin_waiting(entry, message_id, queue, message.as_ref());
             }
             _ => {}
         }
@@ -262,16 +269,16 @@ impl SpanBuilder<'_, '_> {
         let Some(holder) = delivery.receiver.incarnation() else {
             return;
         };
-        let lane = self.lanes.at(LaneOf::Process, &holder.to_string());
+        let lane = self.lanes.index_of(LaneKind::Process, &holder.to_string());
         let messages = self.positions_of(delivery.message.as_slice());
-        if !is_followed(&messages) {
+        if !is_drawn(&messages) {
             return;
         }
-        let (_, name) = queue_of(self.evidence.manifest, &delivery.queue);
-        let open = Open {
+        let (_, name) = server_queue_location(self.evidence.manifest, &delivery.queue);
+        let open = OpenSpan {
             lane,
             began: (entry.seq, entry.at_us),
-            what: Lasting::Hand,
+            kind: SpanKind::InFlight,
             text: format!("in flight in {holder}, received from {name}"),
             messages,
         };
@@ -286,18 +293,28 @@ impl SpanBuilder<'_, '_> {
         self.spans.push(span(open, ended));
     }
 
-    fn waits(&mut self, entry: &Entry, copy: &Text, queue: &str, message: Option<&MessageName>) {
-        let (_, name) = queue_of(self.evidence.manifest, queue);
-        let lane = self.lanes.at(LaneOf::Queue, &name);
+    fn begin_waiting(
+        &mut self,
+        entry: &Entry,
+        message_id: &Text,
+        queue: &str,
+        message: Option<&MessageName>,
+    ) {
+        let (_, name) = server_queue_location(self.evidence.manifest, queue);
+        let lane = self.lanes.index_of(LaneKind::Queue, &name);
         let text = format!("waiting in {name}");
-        let key = Key::Waiting(copy.clone());
-        let of = message.map(std::slice::from_ref).unwrap_or_default();
-        self.begin(key, lane, entry, (Lasting::Waiting, text), of);
+        let key = Key::Waiting(message_id.clone());
+        let messages = message.map(std::slice::from_ref).unwrap_or_default();
+        self.begin(key, lane, entry, (SpanKind::Waiting, text), messages);
     }
 
-    fn disturbance(&mut self, entry: &Entry) {
+    fn on_fault_event(&mut self, entry: &Entry) {
         match &entry.event {
-            Event::Called { call, author, .. } => {
+            Event::Called {
+                call,
+                caller: author,
+                ..
+            } => {
                 if let Some(caller) = self.callers.get_mut(call) {
                     *caller = author.incarnation().cloned();
                 }
@@ -317,16 +334,16 @@ impl SpanBuilder<'_, '_> {
                 message,
             } => {
                 if let Some((dependency, text)) = self.outages.get(fault).cloned() {
-                    let lane = lane_of_dependency(self.evidence, self.lanes, &dependency);
+                    let lane = dependency_lane(self.evidence, self.lanes, &dependency);
                     let key = Key::Outage(*fault);
-                    self.begin(key, lane, entry, (Lasting::Outage, text), &[]);
+                    self.begin(key, lane, entry, (SpanKind::Outage, text), &[]);
                 } else if let Some(caller) = call.and_then(|call| self.callers.get(&call)?.as_ref())
                 {
-                    let lane = self.lanes.at(LaneOf::Process, &caller.to_string());
+                    let lane = self.lanes.index_of(LaneKind::Process, &caller.to_string());
                     let text = "call held by a fault".to_owned();
                     let key = Key::Held(call.unwrap_or(CallId(0)));
-                    let of = message.as_slice();
-                    self.begin(key, lane, entry, (Lasting::Held, text), of);
+                    let messages = message.as_slice();
+                    self.begin(key, lane, entry, (SpanKind::Held, text), messages);
                 }
             }
             Event::Injected { call, .. }
@@ -334,9 +351,9 @@ impl SpanBuilder<'_, '_> {
             | Event::Abandoned { call, .. } => self.end(&Key::Held(*call), entry),
             Event::Disarmed { fault } => self.end(&Key::Outage(*fault), entry),
             Event::Consumption { mode, .. } => {
-                let lane = self.lanes.at(LaneOf::Harness, "harness");
+                let lane = self.lanes.index_of(LaneKind::Harness, "harness");
                 let text = format!("consumption mode is {mode}");
-                self.begin(Key::Mode, lane, entry, (Lasting::Mode, text), &[]);
+                self.begin(Key::Mode, lane, entry, (SpanKind::Mode, text), &[]);
             }
             _ => {}
         }

@@ -2,7 +2,7 @@
 
 #![allow(unreachable_pub)]
 
-#[path = "../../tests/it/tap_postgres/server.rs"]
+#[path = "../../tests/it/proxy_postgres/server.rs"]
 mod server;
 
 use std::net::SocketAddr;
@@ -31,11 +31,11 @@ pub(crate) fn connect(url: &str) -> (Runtime, PgConnection) {
 }
 
 /// Opens a connection and returns a closure that runs one prepared `SELECT` on it.
-pub(crate) fn selecting(url: &str) -> impl FnMut() + Send + use<> {
+pub(crate) fn select_client(url: &str) -> impl FnMut() + Send + use<> {
     let (runtime, mut connection) = connect(url);
     move || {
         let query = sqlx::query_scalar("SELECT $1::int8").bind(7_i64);
-        let answer: i64 = runtime.block_on(query.fetch_one(&mut connection)).unwrap();
-        assert_eq!(answer, 7);
+        let value: i64 = runtime.block_on(query.fetch_one(&mut connection)).unwrap();
+        assert_eq!(value, 7);
     }
 }

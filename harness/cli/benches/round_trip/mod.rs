@@ -10,7 +10,7 @@ mod proxies;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use rehearsal_proxy::tap::{Tap, TapContext};
+use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 use tokio::runtime::Runtime;
 
 use self::proxies::Toxiproxy;
@@ -20,14 +20,14 @@ use self::proxies::Toxiproxy;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The routes alternate for this many rounds, so that background load affects them equally.
-const TURNS: usize = 20;
+const ROUNDS: usize = 20;
 
 /// The routes to one server.
 pub(crate) struct Routes {
     direct: SocketAddr,
-    copying: SocketAddr,
+    relay: SocketAddr,
     toxiproxy: Option<Toxiproxy>,
-    tap: Tap,
+    proxy: Proxy,
     /// The number of round trips per connection in each round.
     round_trips: usize,
     /// Dropped last, because the proxies run on it.
@@ -37,19 +37,19 @@ pub(crate) struct Routes {
 impl Routes {
     pub(crate) fn to(
         server: SocketAddr,
-        open: impl AsyncFnOnce(TapContext) -> std::io::Result<Tap>,
+        open: impl AsyncFnOnce(ProxyContext) -> std::io::Result<Proxy>,
     ) -> Self {
         let runtime = Runtime::new().expect("failed to start the runtime");
-        let tap = runtime.block_on(open(proxies::context(server)));
+        let proxy = runtime.block_on(open(proxies::context(server)));
         let toxiproxy = Toxiproxy::start(server);
         if toxiproxy.is_none() {
             println!("SKIPPED Toxiproxy: `toxiproxy-server` is not in PATH");
         }
         Self {
             direct: server,
-            copying: runtime.block_on(proxies::copying(server)),
+            relay: runtime.block_on(proxies::start_relay(server)),
             toxiproxy,
-            tap: tap.expect("failed to open the proxy"),
+            proxy: proxy.expect("failed to open the proxy"),
             round_trips: 500,
             _runtime: runtime,
         }
@@ -57,7 +57,7 @@ impl Routes {
 
     /// Sets the number of round trips per round. Lower it for slow requests.
     #[allow(dead_code, reason = "most benchmarks use the default")]
-    pub(crate) fn in_turns_of(self, round_trips: usize) -> Self {
+    pub(crate) fn with_round_trips(self, round_trips: usize) -> Self {
         Self {
             round_trips,
             ..self
@@ -65,9 +65,9 @@ impl Routes {
     }
 
     pub(crate) fn all(&self) -> Vec<(&'static str, SocketAddr)> {
-        let mut all = vec![("direct", self.direct), ("relay", self.copying)];
+        let mut all = vec![("direct", self.direct), ("relay", self.relay)];
         all.extend(self.toxiproxy.iter().map(|it| ("toxiproxy", it.address)));
-        all.push(("proxy", self.tap.address()));
+        all.push(("proxy", self.proxy.address()));
         all
     }
 
@@ -86,14 +86,14 @@ impl Routes {
                 round_trips: self.round_trips,
                 clients: (0..connections).map(|_| connect(address)).collect(),
                 times: Vec::new(),
-                took: Duration::ZERO,
+                elapsed: Duration::ZERO,
             };
             let mut routes: Vec<Route<C>> = self.all().into_iter().map(route).collect();
             for route in &mut routes {
                 route.warm_up();
             }
-            for _ in 0..TURNS {
-                routes.iter_mut().for_each(Route::take_turn);
+            for _ in 0..ROUNDS {
+                routes.iter_mut().for_each(Route::run_round);
             }
             routes.iter_mut().for_each(Route::print);
         }
@@ -105,44 +105,45 @@ struct Route<C> {
     round_trips: usize,
     clients: Vec<C>,
     times: Vec<Duration>,
-    took: Duration,
+    elapsed: Duration,
 }
 
 impl<C: FnMut() + Send> Route<C> {
     fn warm_up(&mut self) {
-        self.take_turn();
+        self.run_round();
         self.times.clear();
-        self.took = Duration::ZERO;
+        self.elapsed = Duration::ZERO;
     }
 
-    fn take_turn(&mut self) {
-        let begun = Instant::now();
+    fn run_round(&mut self) {
+        let start = Instant::now();
         std::thread::scope(|scope| {
             let (clients, count) = (self.clients.iter_mut(), self.round_trips);
-            let spawn = |client| scope.spawn(move || timed(client, count));
+            let spawn = |client| scope.spawn(move || time_round_trips(client, count));
             let threads: Vec<_> = clients.map(spawn).collect();
             for thread in threads {
-                self.times.extend(thread.join().expect("a client thread panicked"));
+                self.times
+                    .extend(thread.join().expect("a client thread panicked"));
             }
         });
-        self.took += begun.elapsed();
+        self.elapsed += start.elapsed();
     }
 
     fn print(&mut self) {
         self.times.sort_unstable();
         let count = self.times.len();
         let [p50, p99] = [50, 99].map(|p| self.times[count * p / 100].as_secs_f64() * 1e6);
-        let rate = count as u128 * 1_000_000 / self.took.as_micros();
+        let rate = count as u128 * 1_000_000 / self.elapsed.as_micros();
         let (connections, name) = (self.clients.len(), self.name);
         println!("{connections:>11}  {name:<9}{p50:>10.1}{p99:>10.1}{rate:>22}");
     }
 }
 
-fn timed(round_trip: &mut impl FnMut(), count: usize) -> Vec<Duration> {
-    let one = |_| {
-        let begun = Instant::now();
+fn time_round_trips(round_trip: &mut impl FnMut(), count: usize) -> Vec<Duration> {
+    let time_one = |_| {
+        let start = Instant::now();
         round_trip();
-        begun.elapsed()
+        start.elapsed()
     };
-    (0..count).map(one).collect()
+    (0..count).map(time_one).collect()
 }

@@ -8,51 +8,55 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
-use rehearsal_core::boundary::{Extent, Side};
-use rehearsal_core::ids::{Author, CallId, ConnectionId, DependencyName};
-use rehearsal_proxy::tap::{After, Before, Call, Director, Gate, Reply, TapContext};
+use rehearsal_core::call::{Extent, Side};
+use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName};
+use rehearsal_proxy::intercept::{
+    Call, Gate, Interceptor, ProxyContext, Reply, ReplyAction, RequestAction,
+};
 use rehearsal_proxy::tls::Tls;
 use tokio::io::copy_bidirectional;
 
 /// An interceptor that forwards every call unchanged.
-struct Nobody(AtomicU64);
+struct PassThrough(AtomicU64);
 
-impl Director for Nobody {
-    fn next_call(&self) -> CallId {
+impl Interceptor for PassThrough {
+    fn next_call_id(&self) -> CallId {
         CallId(self.0.fetch_add(1, Ordering::Relaxed))
     }
-    fn connected(&self, _: &Author, _: &DependencyName) -> ConnectionId {
+    fn on_connect(&self, _: &Caller, _: &DependencyName) -> ConnectionId {
         ConnectionId(1)
     }
-    fn disconnected(&self, _: ConnectionId, _: &str) {}
-    fn before(&self, _: Arc<Call>) -> BoxFuture<'static, Before> {
-        Box::pin(async { Before::Forward })
+    fn on_disconnect(&self, _: ConnectionId, _: &str) {}
+    fn before(&self, _: Arc<Call>) -> BoxFuture<'static, RequestAction> {
+        Box::pin(async { RequestAction::Forward })
     }
-    fn forwarded(&self, _: &Call, _: Extent) {}
-    fn after(&self, _: Arc<Call>, _: Arc<Reply>, _: bool) -> BoxFuture<'static, After> {
-        Box::pin(async { After::Deliver })
+    fn on_forwarded(&self, _: &Call, _: Extent) {}
+    fn after(&self, _: Arc<Call>, _: Arc<Reply>, _: bool) -> BoxFuture<'static, ReplyAction> {
+        Box::pin(async { ReplyAction::Deliver })
     }
-    fn abandoned(&self, _: &Call, _: Side) {}
+    fn on_abandoned(&self, _: &Call, _: Side) {}
 }
 
 /// Returns a proxy context that forwards every call to `upstream`.
-pub(super) fn context(upstream: SocketAddr) -> TapContext {
-    TapContext {
-        author: Author::Client,
+pub(super) fn context(upstream: SocketAddr) -> ProxyContext {
+    ProxyContext {
+        caller: Caller::Client,
         dependency: "service".into(),
         upstream,
-        near_side: Ipv4Addr::LOCALHOST.into(),
-        director: Arc::new(Nobody(AtomicU64::new(0))),
+        listen_ip: Ipv4Addr::LOCALHOST.into(),
+        interceptor: Arc::new(PassThrough(AtomicU64::new(0))),
         gate: Arc::new(Gate::new()),
         tls: Tls::default(),
     }
 }
 
 /// Starts a plain TCP relay to `upstream` and returns its address.
-pub(super) async fn copying(upstream: SocketAddr) -> SocketAddr {
+pub(super) async fn start_relay(upstream: SocketAddr) -> SocketAddr {
     let listener = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
     let listener = listener.expect("failed to bind a port");
-    let address = listener.local_addr().expect("failed to get the local address");
+    let address = listener
+        .local_addr()
+        .expect("failed to get the local address");
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
             let _ = client.set_nodelay(true);

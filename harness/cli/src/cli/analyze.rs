@@ -4,19 +4,19 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
+use rehearsal_checker::check;
+use rehearsal_checker::check::{CheckResult, Evidence, Finding, FindingKind, Verdict};
 use rehearsal_checker::history;
 use rehearsal_checker::history::{Entry, Event};
-use rehearsal_checker::judge;
-use rehearsal_checker::judge::{Evidence, Finding, FindingKind, Judgement, Verdict};
 use rehearsal_checker::model::Model;
 use rehearsal_core::redact::printable;
 use rehearsal_gherkin::Exit;
 use rehearsal_manifest::Manifest;
 
-use super::{Halt, ManifestArgument, Surroundings};
+use super::{CommandError, Console, ManifestArgument};
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct JudgeArguments {
+pub(super) struct AnalyzeArguments {
     /// Path to a scenario's `history.jsonl`
     #[arg(value_name = "HISTORY")]
     history: PathBuf,
@@ -24,24 +24,24 @@ pub(super) struct JudgeArguments {
     manifest: ManifestArgument,
 }
 
-pub(super) fn judge(
-    arguments: &JudgeArguments,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
-    let manifest = Manifest::load(&arguments.manifest.path()).map_err(Halt::invalid)?;
+pub(super) fn analyze(
+    arguments: &AnalyzeArguments,
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
+    let manifest = Manifest::load(&arguments.manifest.path()).map_err(CommandError::invalid)?;
     let entries = history::read(&arguments.history)
-        .map_err(|error| Halt::invalid(miette::miette!("{error}")))?;
+        .map_err(|error| CommandError::invalid(miette::miette!("{error}")))?;
     if let Some(Event::Began { system, .. }) = entries.first().map(|entry| &entry.event)
         && *system != manifest.name
     {
-        return Err(Halt::invalid(miette::miette!(
+        return Err(CommandError::invalid(miette::miette!(
             help = "pass the matching manifest with `--manifest FILE`",
             "the history was recorded for `{system}`, but {} describes `{}`",
             arguments.manifest.path().display(),
             manifest.name
         )));
     }
-    let mut judgement = judge::judge_concluded(Evidence {
+    let mut check_result = check::check_with_conclusion(Evidence {
         manifest: &manifest,
         entries: &entries,
     });
@@ -51,75 +51,75 @@ pub(super) fn judge(
         Some(Event::Ended { .. })
     ) {
         unfinished = Model::replay(&manifest, &entries).unfinished();
-        judgement.unproven.push(Finding::new(
+        check_result.inconclusive.push(Finding::new(
             FindingKind::HistoryTruncated,
             "the history is truncated: it stops before the end of the rehearsal",
             Vec::new(),
         ));
-        if judgement.verdict == Verdict::Passed {
-            judgement.verdict = Verdict::Unproven;
+        if check_result.verdict == Verdict::Passed {
+            check_result.verdict = Verdict::Inconclusive;
         }
     }
-    surroundings
+    console
         .out
-        .write_all(printable(&told(&entries, &judgement, &unfinished)).as_bytes())
-        .map_err(|error| Halt::output(&error))?;
-    Ok(match judgement.verdict {
+        .write_all(printable(&describe_result(&entries, &check_result, &unfinished)).as_bytes())
+        .map_err(|error| CommandError::from_output_error(&error))?;
+    Ok(match check_result.verdict {
         Verdict::Passed => Exit::Passed,
         Verdict::Failed => Exit::Failed,
-        Verdict::Error => Exit::Broken,
-        Verdict::Unproven => Exit::Unproven,
+        Verdict::Error => Exit::HarnessError,
+        Verdict::Inconclusive => Exit::Inconclusive,
     })
 }
 
-fn told(entries: &[Entry], judgement: &Judgement, unfinished: &[String]) -> String {
+fn describe_result(entries: &[Entry], check_result: &CheckResult, unfinished: &[String]) -> String {
     let mut text = String::new();
     if let Some(Event::Began {
         scenario,
-        place,
+        location,
         run,
         ..
     }) = entries.first().map(|entry| &entry.event)
     {
         let count = entries.len();
-        let _ = writeln!(text, "{scenario} ({place}), run {run}, {count} entries");
+        let _ = writeln!(text, "{scenario} ({location}), run {run}, {count} entries");
     }
-    for violation in &judgement.violations {
-        let places: Vec<String> = violation.evidence.iter().map(ToString::to_string).collect();
+    for violation in &check_result.violations {
+        let seqs: Vec<String> = violation.evidence.iter().map(ToString::to_string).collect();
         let _ = writeln!(
             text,
             "  violation: {}: {} (entries {})",
             violation.rule,
             violation.text,
-            places.join(", ")
+            seqs.join(", ")
         );
     }
-    for error in &judgement.errors {
+    for error in &check_result.errors {
         let _ = writeln!(text, "  error: {error}");
     }
-    for reason in &judgement.unproven {
+    for reason in &check_result.inconclusive {
         let _ = writeln!(text, "  inconclusive: {reason}");
     }
     for line in unfinished {
         let _ = writeln!(text, "    at the last entry, {line}");
     }
-    for warning in &judgement.warnings {
-        let places: Vec<String> = warning.evidence.iter().map(ToString::to_string).collect();
+    for warning in &check_result.warnings {
+        let seqs: Vec<String> = warning.evidence.iter().map(ToString::to_string).collect();
         let _ = writeln!(
             text,
             "  warning: {}: {} (entries {})",
             warning.rule,
             warning.text,
-            places.join(", ")
+            seqs.join(", ")
         );
     }
-    let verdict = match judgement.verdict {
+    let verdict = match check_result.verdict {
         Verdict::Passed => "passed: no rule was violated",
         Verdict::Failed => "failed: the system violated an invariant",
         Verdict::Error => {
             "error: the harness or its environment failed, or an observation was ambiguous"
         }
-        Verdict::Unproven => {
+        Verdict::Inconclusive => {
             "inconclusive: a fault was not confirmed, no call was observed, or the history is truncated"
         }
     };

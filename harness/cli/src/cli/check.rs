@@ -1,11 +1,11 @@
 //! `rehearse check`: validates the manifest and the feature files.
 
 use clap::Args;
-use rehearsal_gherkin::report::terminal::ending::plural;
+use rehearsal_gherkin::report::terminal::results::plural;
 use rehearsal_gherkin::{Exit, Plan, Project as _};
 
-use super::selection::{Picked, SelectionArguments, nothing_again};
-use super::{Application, Examination, Halt, ManifestArgument, Surroundings};
+use super::selection::{Picked, SelectionArguments, report_empty_rerun_list};
+use super::{Application, CommandError, Console, ManifestArgument, QueryCheck};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct CheckArguments {
@@ -21,38 +21,41 @@ pub(super) struct CheckArguments {
 pub(super) fn check<A: Application>(
     application: &A,
     arguments: &CheckArguments,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
     let project = application
         .load(&arguments.manifest.path())
-        .map_err(Halt::invalid)?;
-    let vocabulary = project
-        .vocabulary()
+        .map_err(CommandError::invalid)?;
+    let library = project
+        .step_library()
         .compile()
-        .map_err(|errors| Halt::broken(miette::miette!("{errors}")))?;
+        .map_err(|errors| CommandError::harness_error(miette::miette!("{errors}")))?;
     let scenarios = match arguments.selection.pick_if_any(&arguments.manifest)? {
         Picked::Scenarios(scenarios, _) => scenarios,
-        Picked::NothingAgain(path) => return Ok(nothing_again(&path, surroundings)),
+        Picked::EmptyRerunList(path) => return Ok(report_empty_rerun_list(&path, console)),
     };
-    let plan = Plan::new(&scenarios, &vocabulary, 0).map_err(Halt::invalid)?;
+    let plan = Plan::new(&scenarios, &library, 0).map_err(CommandError::invalid)?;
     for warning in plan.warnings() {
-        let _ = writeln!(surroundings.err, "warning: {warning}");
+        let _ = writeln!(console.err, "warning: {warning}");
     }
-    let objections = project.objections();
-    if !objections.is_empty() {
-        return Err(Halt::invalid(miette::miette!("{}", objections.join("\n"))));
+    let lint_errors = project.lint_errors();
+    if !lint_errors.is_empty() {
+        return Err(CommandError::invalid(miette::miette!(
+            "{}",
+            lint_errors.join("\n")
+        )));
     }
-    let examination = if arguments.only_static {
-        Examination::NotAsked("`--static` was given".to_owned())
+    let query_check = if arguments.only_static {
+        QueryCheck::Skipped("`--static` was given".to_owned())
     } else {
-        let examined = application.examine(&project, &surroundings.interrupt);
-        examined.map_err(Halt::invalid)?
+        let result = application.check_queries(&project, &console.interrupt);
+        result.map_err(CommandError::invalid)?
     };
-    let queries = match &examination {
-        Examination::Interrupted => return Ok(Exit::Interrupted),
-        Examination::NothingToAsk | Examination::NotAsked(_) => String::new(),
-        Examination::Asked(1) => ", 1 query".to_owned(),
-        Examination::Asked(several) => format!(", {several} queries"),
+    let queries = match &query_check {
+        QueryCheck::Interrupted => return Ok(Exit::Interrupted),
+        QueryCheck::NoQueries | QueryCheck::Skipped(_) => String::new(),
+        QueryCheck::Valid(1) => ", 1 query".to_owned(),
+        QueryCheck::Valid(count) => format!(", {count} queries"),
     };
     let mut files: Vec<&str> = scenarios
         .iter()
@@ -62,14 +65,14 @@ pub(super) fn check<A: Application>(
     files.dedup();
     let steps: usize = scenarios.iter().map(|scenario| scenario.steps.len()).sum();
     for warning in project.warnings() {
-        surroundings.say(&format!("warning: {warning}\n"));
+        console.print(&format!("warning: {warning}\n"));
     }
-    if let Examination::NotAsked(reason) = &examination {
-        surroundings.say(&format!(
+    if let QueryCheck::Skipped(reason) = &query_check {
+        console.print(&format!(
             "skipped validating the manifest's queries: {reason}\n"
         ));
     }
-    surroundings.say(&format!(
+    console.print(&format!(
         "no problems found: {}, {}, {}, {}{queries}\n",
         arguments.manifest.path().display(),
         plural(files.len(), "feature"),

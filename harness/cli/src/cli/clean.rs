@@ -2,20 +2,22 @@
 
 use rehearsal_gherkin::Exit;
 
-use super::{Application, Halt, Surroundings};
+use super::{Application, CommandError, Console};
 
 pub(super) fn clean<A: Application>(
     application: &A,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
     let mut removed = 0_usize;
-    let mut say = |text: &str| {
+    let mut print = |text: &str| {
         removed += 1;
-        surroundings.say(&format!("{text}\n"));
+        console.print(&format!("{text}\n"));
     };
-    application.clean(&mut say).map_err(Halt::step)?;
+    application
+        .clean(&mut print)
+        .map_err(CommandError::from_step_error)?;
     if removed == 0 {
-        surroundings.say("nothing to clean up\n");
+        console.print("nothing to clean up\n");
     }
     Ok(Exit::Passed)
 }

@@ -3,8 +3,10 @@
 use clap::{Arg, Command};
 
 /// Makes each long option of `command` and its subcommands fall back to an environment variable.
-pub(super) fn heard(command: Command) -> Command {
-    command.mut_args(from_environment).mut_subcommands(heard)
+pub(super) fn with_env_fallbacks(command: Command) -> Command {
+    command
+        .mut_args(with_env_fallback)
+        .mut_subcommands(with_env_fallbacks)
 }
 
 /// Returns the variable for a long flag: `REHEARSE_FAIL_FAST` for `--fail-fast`.
@@ -16,14 +18,14 @@ pub(super) fn variable_name(flag: &str) -> String {
     format!("REHEARSE_{name}")
 }
 
-fn from_environment(argument: Arg) -> Arg {
+fn with_env_fallback(argument: Arg) -> Arg {
     let name = argument.get_long().map(variable_name);
     match name {
-        Some(name) if !is_about_the_command(&argument) => argument.env(name).hide_env_values(true),
+        Some(name) if !is_help_or_version(&argument) => argument.env(name).hide_env_values(true),
         _ => argument,
     }
 }
 
-fn is_about_the_command(argument: &Arg) -> bool {
+fn is_help_or_version(argument: &Arg) -> bool {
     matches!(argument.get_long(), Some("help" | "version"))
 }

@@ -19,13 +19,13 @@ use rehearsal_gherkin::{
 };
 use rehearsal_manifest::Manifest;
 
-use self::scope::{Scope, request};
+use self::scope::{Scope, build_request};
 use super::options::{Gate, GateArguments, SystemArguments, report_regressions};
-use super::{Application, Halt, Surroundings, on_environment};
+use super::{Application, CommandError, Console, with_environment};
 use crate::explore::gate::{self, PointKind};
 use crate::explore::{
-    Answer, Course, ExploreError, Outcome, Progress, Proven, Request, explore as run, keep_report,
-    proofs, write_counterexamples,
+    Exploration, ExploreError, Outcome, Progress, Request, Rerun, Summary, collect_reruns,
+    explore as run, save_report, write_counterexamples,
 };
 
 #[derive(Clone, Debug, Args)]
@@ -50,63 +50,66 @@ pub(super) struct ExploreArguments {
 pub(super) fn explore<A: Application>(
     application: &A,
     arguments: &ExploreArguments,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
     let suite = application
         .suite(&arguments.system.manifest.path())
-        .map_err(Halt::invalid)?;
+        .map_err(CommandError::invalid)?;
     let system = &arguments.system;
     let gate = arguments.gate.open(&system.manifest)?;
     let scope = match &arguments.resume {
-        Some(run) => arguments.scope.resumed(&system.run_directory(run))?,
+        Some(run) => arguments
+            .scope
+            .merge_with_saved(&system.run_directory(run))?,
         None => arguments.scope.clone(),
     };
     let info = Arc::new(system.new_run(&suite.manifest().name, scope.seed));
-    let request = request(arguments, &scope, suite.manifest(), &info)?;
-    scope.keep(&request.directory)?;
-    surroundings.say(&defaults(&request, suite.manifest()));
+    let request = build_request(arguments, &scope, suite.manifest(), &info)?;
+    scope.save(&request.directory)?;
+    console.print(&describe_request(&request, suite.manifest()));
     let suite = Arc::new(suite);
-    let interrupt = surroundings.interrupt.clone();
-    let course = on_environment(&suite, &info, &interrupt, |environment| {
-        let mut tell = |progress: Progress<'_>| surroundings.say(&told(&progress));
-        run(environment, &request, &interrupt, &mut tell).map_err(|error| halt(&error))
+    let interrupt = console.interrupt.clone();
+    let exploration = with_environment(&suite, &info, &interrupt, |environment| {
+        let mut on_progress = |progress: Progress<'_>| console.print(&describe_progress(&progress));
+        run(environment, &request, &interrupt, &mut on_progress)
+            .map_err(|error| to_command_error(&error))
     })?;
-    let course = course.ok_or_else(|| halt(&ExploreError::Interrupted))?;
-    let proving = Instant::now();
-    let proven = prove(arguments, &suite, &info, &request, &course, surroundings)?;
-    let proving = proving.elapsed();
-    let answer = Answer {
-        plan: &course.plan,
-        outcomes: &course.outcomes,
-        proven,
+    let exploration = exploration.ok_or_else(|| to_command_error(&ExploreError::Interrupted))?;
+    let rerun_time = Instant::now();
+    let reruns = confirm_failures(arguments, &suite, &info, &request, &exploration, console)?;
+    let rerun_time = rerun_time.elapsed();
+    let report = Summary {
+        plan: &exploration.plan,
+        outcomes: &exploration.outcomes,
+        reruns,
     };
-    let mut text = findings(&answer, &course, proving, &request)?;
-    if course.interrupted {
-        let command = resumption(arguments, &request);
+    let mut text = write_report(&report, &exploration, rerun_time, &request)?;
+    if exploration.interrupted {
+        let command = resume_command(arguments, &request);
         let _ = writeln!(text, "interrupted; resume with `{command}`");
     }
-    surroundings.say(&text);
-    if course.interrupted {
+    console.print(&text);
+    if exploration.interrupted {
         return Ok(Exit::Interrupted);
     }
-    conclude(&gate, &scope, &answer, request.shard, surroundings)
+    conclude(&gate, &scope, &report, request.shard, console)
 }
 
-fn halt(error: &ExploreError) -> Halt {
+fn to_command_error(error: &ExploreError) -> CommandError {
     let exit = match error {
-        ExploreError::Rehearsal(_) | ExploreError::Results(_) => Exit::Broken,
-        ExploreError::Unsound { mark, .. } => mark.exit(),
-        ExploreError::Ignored { .. } | ExploreError::NoPoints { .. } => Exit::Invalid,
-        ExploreError::Blind => Exit::Unproven,
+        ExploreError::Rehearsal(_) | ExploreError::Results(_) => Exit::HarnessError,
+        ExploreError::BaselineFailed { mark, .. } => mark.exit(),
+        ExploreError::UnknownIgnore { .. } | ExploreError::NoPoints { .. } => Exit::Invalid,
+        ExploreError::NothingToCompare => Exit::Inconclusive,
         ExploreError::Interrupted => {
-            return Halt::interrupted("interrupted before any test started");
+            return CommandError::interrupted("interrupted before any test started");
         }
     };
     let help = match error {
-        ExploreError::Unsound { .. } => {
+        ExploreError::BaselineFailed { .. } => {
             Some("fix this first: `explore` compares every test with a run that has no faults")
         }
-        ExploreError::Blind => Some(
+        ExploreError::NothingToCompare => Some(
             "define a terminal state under `terminal` (`rehearse record` suggests one), or \
              remove entries from `explore.ignore`",
         ),
@@ -116,38 +119,39 @@ fn halt(error: &ExploreError) -> Halt {
         Some(help) => miette::miette!(help = help, "{error}"),
         None => miette::miette!("{error}"),
     };
-    Halt { exit, report }
+    CommandError { exit, report }
 }
 
 /// Writes a counterexample for each failure and reruns it to confirm the failure.
-fn prove(
+fn confirm_failures(
     arguments: &ExploreArguments,
     suite: &Arc<Suite>,
     info: &RunInfo,
     request: &Request,
-    course: &Course,
-    surroundings: &mut Surroundings,
-) -> Result<BTreeMap<String, Proven>, Halt> {
-    let failed: Vec<&Outcome> = course
+    exploration: &Exploration,
+    console: &mut Console,
+) -> Result<BTreeMap<String, Rerun>, CommandError> {
+    let failed: Vec<&Outcome> = exploration
         .outcomes
         .iter()
         .filter(|outcome| outcome.mark.is_failure())
         .collect();
-    if failed.is_empty() || course.interrupted {
+    if failed.is_empty() || exploration.interrupted {
         return Ok(BTreeMap::new());
     }
     let directory = request.directory.join("counterexamples");
-    let files = write_counterexamples(&directory, failed.iter().copied())
-        .map_err(|error| Halt::broken(miette::miette!("cannot write counterexamples: {error}")))?;
-    surroundings.say(&format!(
+    let files = write_counterexamples(&directory, failed.iter().copied()).map_err(|error| {
+        CommandError::harness_error(miette::miette!("cannot write counterexamples: {error}"))
+    })?;
+    console.print(&format!(
         "\nrerunning {} counterexample{}\n",
         files.len(),
         if files.len() == 1 { "" } else { "s" }
     ));
-    let result = rerun(suite, info, &directory, &surroundings.interrupt.clone())?;
-    let proven = proofs(&files, &arguments.system.words(), &result);
+    let result = rerun(suite, info, &directory, &console.interrupt.clone())?;
+    let reruns = collect_reruns(&files, &arguments.system.to_args(), &result);
     let keys = failed.iter().map(|outcome| outcome.point.key());
-    Ok(keys.zip(proven).collect())
+    Ok(keys.zip(reruns).collect())
 }
 
 fn rerun(
@@ -155,81 +159,85 @@ fn rerun(
     info: &RunInfo,
     directory: &Path,
     interrupt: &Interrupt,
-) -> Result<gherkin::RunResult, Halt> {
+) -> Result<gherkin::RunResult, CommandError> {
     let selection = Selection {
-        places: vec![Selector::Path(directory.to_owned())],
+        selectors: vec![Selector::Path(directory.to_owned())],
         ..Selection::default()
     };
-    let scenarios = selection.pick().map_err(Halt::invalid)?;
-    let vocabulary = suite
-        .vocabulary()
+    let scenarios = selection.select().map_err(CommandError::invalid)?;
+    let library = suite
+        .step_library()
         .compile()
-        .map_err(|errors| Halt::broken(miette::miette!("{errors}")))?;
-    let plan = Plan::new(&scenarios, &vocabulary, info.seed).map_err(Halt::invalid)?;
+        .map_err(|errors| CommandError::harness_error(miette::miette!("{errors}")))?;
+    let plan = Plan::new(&scenarios, &library, info.seed).map_err(CommandError::invalid)?;
     let run = Arc::new(RunInfo {
         id: new_run_id(),
         directory: directory.join("runs"),
         ..info.clone()
     });
     let options = RunOptions::new(None, suite.limits());
-    let mut nobody = |_: &RunEvent| {};
+    let mut ignore_events = |_: &RunEvent| {};
     Ok(gherkin::rehearse(
         suite,
         &plan,
         &run,
         options,
         interrupt,
-        &mut nobody,
+        &mut ignore_events,
     ))
 }
 
 /// Writes the full report to the run directory and returns a shorter one for the terminal.
-fn findings(
-    answer: &Answer<'_>,
-    course: &Course,
-    proving: Duration,
+fn write_report(
+    summary: &Summary<'_>,
+    exploration: &Exploration,
+    rerun_time: Duration,
     request: &Request,
-) -> Result<String, Halt> {
-    let mut text = format!("\n{}{}\n", answer.tables(), answer.failures());
-    text += &answer.summary(course.tried, course.took);
+) -> Result<String, CommandError> {
+    let mut text = format!("\n{}{}\n", summary.tables(), summary.failures());
+    text += &summary.overview(exploration.tested, exploration.duration);
     let _ = writeln!(
         text,
         "time: baseline {:.2} s, tests {:.2} s, counterexamples {:.2} s",
-        course.survey.as_secs_f64(),
-        course.took.as_secs_f64(),
-        proving.as_secs_f64(),
+        exploration.baseline_time.as_secs_f64(),
+        exploration.duration.as_secs_f64(),
+        rerun_time.as_secs_f64(),
     );
-    text += &answer.limits();
-    let report = format!("{text}\n{}", answer.merged());
-    let report = keep_report(&request.directory, report.trim_start(), &answer.proven)
-        .map_err(Halt::broken)?;
-    let _ = writeln!(text, "full report: {}", report.display());
+    text += &summary.limitations();
+    let full_report = format!("{text}\n{}", summary.describe_merges());
+    let full_report = save_report(
+        &request.directory,
+        full_report.trim_start(),
+        &summary.reruns,
+    )
+    .map_err(CommandError::harness_error)?;
+    let _ = writeln!(text, "full report: {}", full_report.display());
     let _ = writeln!(text, "results: {}", request.directory.display());
     Ok(text)
 }
 
-fn told(progress: &Progress<'_>) -> String {
+fn describe_progress(progress: &Progress<'_>) -> String {
     match progress {
         Progress::Planned {
             plan,
-            here,
+            in_shard,
             done,
-            took,
-            left_out,
+            duration,
+            excluded,
         } => {
             let mut text = String::new();
-            for line in left_out {
+            for line in excluded {
                 let _ = writeln!(text, "{line}");
             }
             let _ = write!(
                 text,
                 "baseline finished in {:.2} s: {} crash points, {} tests",
-                took.as_secs_f64(),
+                duration.as_secs_f64(),
                 plan.order.len(),
                 plan.points.len(),
             );
-            if here < &plan.points.len() {
-                let _ = write!(text, ", {here} in this shard");
+            if in_shard < &plan.points.len() {
+                let _ = write!(text, ", {in_shard} in this shard");
             }
             if *done > 0 {
                 let _ = write!(
@@ -239,64 +247,64 @@ fn told(progress: &Progress<'_>) -> String {
             }
             text + "\n"
         }
-        Progress::Tried {
+        Progress::Tested {
             outcome,
             done,
-            of,
+            total,
             left,
         } => format!(
-            "[{done:>3}/{of}] {:<12}  {}: {}  {:.2} s, about {} s left\n",
+            "[{done:>3}/{total}] {:<12}  {}: {}  {:.2} s, about {} s left\n",
             outcome.mark,
-            outcome.point.strike,
-            place(outcome),
-            outcome.took.as_secs_f64(),
+            outcome.point.fault,
+            describe_location(outcome),
+            outcome.duration.as_secs_f64(),
             left.as_secs(),
         ),
     }
 }
 
 /// Returns the command that resumes an interrupted run.
-fn resumption(arguments: &ExploreArguments, request: &Request) -> String {
-    let mut words = vec![
+fn resume_command(arguments: &ExploreArguments, request: &Request) -> String {
+    let mut args = vec![
         "--resume".to_owned(),
         request.directory.display().to_string(),
     ];
     if let Some(shard) = request.shard {
-        words.extend([
+        args.extend([
             "--shard".to_owned(),
             format!("{}/{}", shard.number, shard.of),
         ]);
     }
-    words.extend(arguments.system.words());
-    command_line("explore", &words)
+    args.extend(arguments.system.to_args());
+    command_line("explore", &args)
 }
 
 /// Applies `--check` and `--accept`, and returns the exit status.
 fn conclude(
     gate: &Gate<PointKind>,
     scope: &Scope,
-    answer: &Answer<'_>,
+    report: &Summary<'_>,
     shard: Option<Shard>,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
-    let found = gate::found(answer.outcomes);
-    let mut exit = answer.exit(shard);
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
+    let found = gate::found(report.outcomes);
+    let mut exit = report.exit(shard);
     if let Some(accepted) = &gate.accepted {
-        let asked = scope.select(accepted)?;
-        if asked.results.len() < accepted.results.len() {
-            surroundings.say(&format!(
+        let selected = scope.select(accepted)?;
+        if selected.results.len() < accepted.results.len() {
+            console.print(&format!(
                 "compared with {} of {} accepted results; the rest are for other faults or \
                  processes\n",
-                asked.results.len(),
+                selected.results.len(),
                 accepted.results.len()
             ));
         }
-        let regressions = gate::regressions(&asked, &found, answer.plan, shard);
-        exit = report_regressions(&regressions, surroundings);
+        let regressions = gate::regressions(&selected, &found, report.plan, shard);
+        exit = report_regressions(&regressions, console);
     }
     if let Some(file) = &gate.output {
-        found.write(file).map_err(Halt::broken)?;
-        surroundings.say(&format!("wrote accepted results to {}\n", file.display()));
+        found.write(file).map_err(CommandError::harness_error)?;
+        console.print(&format!("wrote accepted results to {}\n", file.display()));
     }
     Ok(exit)
 }
@@ -305,35 +313,39 @@ fn conclude(
 pub(super) fn merge(
     runs: &[&Path],
     gate: &Gate<PointKind>,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
-    let merged = crate::explore::merge(runs).map_err(Halt::invalid)?;
-    let answer = Answer {
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
+    let merged = crate::explore::merge(runs).map_err(CommandError::invalid)?;
+    let report = Summary {
         plan: &merged.plan,
         outcomes: &merged.outcomes,
-        proven: merged.proven,
+        reruns: merged.reruns,
     };
-    let took = merged.outcomes.iter().map(|outcome| outcome.took).sum();
-    surroundings.say(&format!(
+    let duration = merged.outcomes.iter().map(|outcome| outcome.duration).sum();
+    console.print(&format!(
         "{}{}\n{}{}",
-        answer.tables(),
-        answer.failures(),
-        answer.summary(merged.outcomes.len(), took),
-        answer.limits()
+        report.tables(),
+        report.failures(),
+        report.overview(merged.outcomes.len(), duration),
+        report.limitations()
     ));
-    conclude(gate, &Scope::read(runs[0])?, &answer, None, surroundings)
+    conclude(gate, &Scope::read(runs[0])?, &report, None, console)
 }
 
 /// Describes the effective options at the start of a run.
-fn defaults(request: &Request, manifest: &Manifest) -> String {
-    let effects: Vec<&str> = request.strikes.iter().map(|strike| strike.name()).collect();
+fn describe_request(request: &Request, manifest: &Manifest) -> String {
+    let fault_names: Vec<&str> = request
+        .fault_kinds
+        .iter()
+        .map(|fault| fault.name())
+        .collect();
     let mut text = format!(
         "exploring {}: {} message{}, target {}, fault {}, {} in parallel, seed {}\n",
         manifest.name,
         request.messages,
         if request.messages == 1 { "" } else { "s" },
-        request.of,
-        effects.join(", "),
+        request.target,
+        fault_names.join(", "),
         request.jobs,
         request.seed,
     );
@@ -344,10 +356,14 @@ fn defaults(request: &Request, manifest: &Manifest) -> String {
 }
 
 /// Describes the crash point of an outcome, and the second fault if there is one.
-fn place(outcome: &Outcome) -> String {
-    let mut place = outcome.point.class.boundary.to_string();
+fn describe_location(outcome: &Outcome) -> String {
+    let mut location = outcome.point.group.crash_point.to_string();
     if let Some(then) = &outcome.point.then {
-        let _ = write!(place, ", then {}: {}", then.strike, then.class.boundary);
+        let _ = write!(
+            location,
+            ", then {}: {}",
+            then.fault, then.group.crash_point
+        );
     }
-    place
+    location
 }

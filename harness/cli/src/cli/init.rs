@@ -9,8 +9,8 @@ use clap::Args;
 use rehearsal_gherkin::Exit;
 
 use super::record::{RecordArguments, record};
-use super::{Application, Halt, MANIFEST, Surroundings};
-use crate::init::{Compose, Draft, Flags, Refused, of_compose, of_flags};
+use super::{Application, CommandError, Console, MANIFEST};
+use crate::init::{Compose, Draft, Flags, InitError, from_compose, from_flags};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct InitArguments {
@@ -61,74 +61,78 @@ pub(super) struct InitArguments {
 pub(super) fn init<A: Application>(
     application: &A,
     arguments: &InitArguments,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
     let path = &arguments.manifest;
     if path.exists() && !arguments.force {
-        return Err(Halt::invalid(miette::miette!(
+        return Err(CommandError::invalid(miette::miette!(
             help = "use `--force` to overwrite it, or `rehearse record --write` to add missing entries",
             "{} already exists",
             path.display()
         )));
     }
     let draft = draft(arguments)?;
-    let text = draft.text();
+    let text = draft.to_yaml();
     fs::write(path, &text).map_err(|error| {
-        Halt::broken(miette::miette!("cannot write {}: {error}", path.display()))
+        CommandError::harness_error(miette::miette!("cannot write {}: {error}", path.display()))
     })?;
-    let mut told = format!("wrote {}\n", path.display());
+    let mut output = format!("wrote {}\n", path.display());
     for note in draft.notes() {
-        let _ = writeln!(told, "- {note}");
+        let _ = writeln!(output, "- {note}");
     }
-    surroundings.say(&told);
+    console.print(&output);
     if arguments.no_record {
-        surroundings.say("run `rehearse record --write` to complete the manifest\n");
+        console.print("run `rehearse record --write` to complete the manifest\n");
         return Ok(Exit::Passed);
     }
-    record(application, &RecordArguments::writing(path), surroundings)
+    record(
+        application,
+        &RecordArguments::for_new_manifest(path),
+        console,
+    )
 }
 
-fn draft(arguments: &InitArguments) -> Result<Draft, Halt> {
-    let refused = |refused: Refused| {
-        let Refused { what, help } = refused;
-        Halt::invalid(if help.is_empty() {
-            miette::miette!("{what}")
+fn draft(arguments: &InitArguments) -> Result<Draft, CommandError> {
+    let to_command_error = |to_command_error: InitError| {
+        let InitError { message, help } = to_command_error;
+        CommandError::invalid(if help.is_empty() {
+            miette::miette!("{message}")
         } else {
-            miette::miette!(help = help, "{what}")
+            miette::miette!(help = help, "{message}")
         })
     };
     if let Some(file) = &arguments.from {
-        let ambient: BTreeMap<String, String> = std::env::vars().collect();
-        let compose = Compose::read(file, &ambient)
-            .map_err(|error| Halt::invalid(miette::miette!("{error}")))?;
+        let env_vars: BTreeMap<String, String> = std::env::vars().collect();
+        let compose = Compose::read(file, &env_vars)
+            .map_err(|error| CommandError::invalid(miette::miette!("{error}")))?;
         let compose = match &arguments.name {
-            Some(name) => compose.named(name),
+            Some(name) => compose.with_name(name),
             None => compose,
         };
-        return of_compose(&compose, arguments.submit.as_deref()).map_err(refused);
+        return from_compose(&compose, arguments.submit.as_deref()).map_err(to_command_error);
     }
     let root = match arguments.manifest.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
         _ => Path::new(".").to_owned(),
     };
-    let folder = fs::canonicalize(&root).unwrap_or_else(|_| root.clone());
-    let folder = folder
+    let dir = fs::canonicalize(&root).unwrap_or_else(|_| root.clone());
+    let dir = dir
         .file_name()
         .map(|name| name.to_string_lossy().into_owned());
     let flags = Flags {
         name: arguments
             .name
             .clone()
-            .or(folder)
+            .or(dir)
             .unwrap_or_else(|| "system".to_owned()),
         root,
         processes: arguments.process.clone(),
         queue: arguments.queue.clone(),
         database: arguments.database.clone(),
-        outside: arguments.external.clone(),
+        external: arguments.external.clone(),
         prepare: arguments.prepare.clone(),
         environment: arguments.env.clone(),
         submit: arguments.submit.clone(),
     };
-    of_flags(&flags).map_err(refused)
+    from_flags(&flags).map_err(to_command_error)
 }

@@ -7,7 +7,7 @@ use rehearsal_gherkin::{Evidence, Exit, RunResult, ScenarioInfo};
 use serde::{Deserialize, Serialize};
 
 use super::options::{GateArguments, report_regressions};
-use super::{Halt, ManifestArgument, Surroundings};
+use super::{CommandError, Console, ManifestArgument};
 use crate::accepted::{Accepted, Entry, Subject};
 
 /// The only kind of entry in the accepted-results file of `run`.
@@ -39,11 +39,14 @@ pub(super) struct KnownFailures {
 
 impl KnownFailures {
     /// Reads both files, so that `--accept` cannot overwrite a file of another kind.
-    pub(super) fn open(gate: &GateArguments, manifest: &ManifestArgument) -> Result<Self, Halt> {
+    pub(super) fn open(
+        gate: &GateArguments,
+        manifest: &ManifestArgument,
+    ) -> Result<Self, CommandError> {
         let gate = gate.open(manifest)?;
         let output = match gate.output {
             Some(path) if path.exists() => {
-                let current = Accepted::read(&path).map_err(Halt::invalid)?;
+                let current = Accepted::read(&path).map_err(CommandError::invalid)?;
                 Some((path, current))
             }
             path => path.map(|path| (path, Accepted::default())),
@@ -58,14 +61,14 @@ impl KnownFailures {
     pub(super) fn apply(
         self,
         result: &RunResult,
-        surroundings: &mut Surroundings,
-    ) -> Result<Exit, Halt> {
+        console: &mut Console,
+    ) -> Result<Exit, CommandError> {
         if self.accepted.is_none() && self.output.is_none() {
             return Ok(result.exit);
         }
         // Scenarios that never ran, for example after `--fail-fast`, could hide a new failure.
-        if result.exit == Exit::Interrupted || result.left_out() > 0 {
-            surroundings.say("accepted results were not used: some scenarios did not run\n");
+        if result.exit == Exit::Interrupted || result.skipped() > 0 {
+            console.print("accepted results were not used: some scenarios did not run\n");
             return Ok(result.exit);
         }
         let mut found = causes(result);
@@ -73,10 +76,9 @@ impl KnownFailures {
         if let Some(accepted) = &self.accepted {
             let regressions = accepted.regressions(&found, |_, _| false);
             let outside_scenarios = result.evidence.iter().map(|evidence| evidence.verdict);
-            exit =
-                outside_scenarios.fold(report_regressions(&regressions, surroundings), Exit::max);
+            exit = outside_scenarios.fold(report_regressions(&regressions, console), Exit::max);
             if exit != result.exit {
-                surroundings.say(&format!(
+                console.print(&format!(
                     "exiting with code {} after ignoring accepted failures\n",
                     exit.code()
                 ));
@@ -93,8 +95,8 @@ impl KnownFailures {
             });
             found.results.retain(|_, entry| entry.mark == Exit::Failed);
             current.results.append(&mut found.results);
-            current.write(&path).map_err(Halt::broken)?;
-            surroundings.say(&format!("wrote accepted results to {}\n", path.display()));
+            current.write(&path).map_err(CommandError::harness_error)?;
+            console.print(&format!("wrote accepted results to {}\n", path.display()));
         }
         Ok(exit)
     }
@@ -115,7 +117,7 @@ fn causes(result: &RunResult) -> Accepted<RunSubject> {
         for evidence in &outcome.evidence {
             match evidence.verdict {
                 Exit::Failed => add(failure_cause(evidence), Exit::Failed),
-                Exit::Broken => add(Exit::Broken.to_string(), Exit::Broken),
+                Exit::HarnessError => add(Exit::HarnessError.to_string(), Exit::HarnessError),
                 _ => {}
             }
         }

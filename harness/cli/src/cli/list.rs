@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rehearsal_gherkin::{Exit, Scenario};
 use serde::Serialize;
 
-use super::{Halt, Surroundings};
+use super::{CommandError, Console};
 
 /// The output format of `--list`.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -17,8 +17,8 @@ pub(super) enum Format {
 }
 
 #[derive(Serialize)]
-struct Listed<'a> {
-    place: String,
+struct ListedScenario<'a> {
+    location: String,
     path: &'a str,
     line: usize,
     feature: &'a str,
@@ -31,11 +31,11 @@ struct Listed<'a> {
 pub(super) fn list(
     scenarios: &[Arc<Scenario>],
     format: Format,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
     if matches!(format, Format::Json) {
-        let listed = scenarios.iter().map(|scenario| Listed {
-            place: scenario.selector(),
+        let listed = scenarios.iter().map(|scenario| ListedScenario {
+            location: scenario.selector(),
             path: &scenario.text.path,
             line: scenario.line,
             feature: &scenario.feature,
@@ -44,8 +44,8 @@ pub(super) fn list(
             tags: &scenario.tags,
         });
         let text = serde_json::to_string_pretty(&listed.collect::<Vec<_>>());
-        let text = text.map_err(|error| Halt::broken(miette::miette!("{error}")))?;
-        writeln!(surroundings.out, "{text}").map_err(|error| Halt::output(&error))?;
+        let text = text.map_err(|error| CommandError::harness_error(miette::miette!("{error}")))?;
+        writeln!(console.out, "{text}").map_err(|error| CommandError::from_output_error(&error))?;
         return Ok(Exit::Passed);
     }
     let width = scenarios
@@ -65,11 +65,11 @@ pub(super) fn list(
             scenario.name,
             tags.concat()
         );
-        writeln!(surroundings.out, "{line}").map_err(|error| Halt::output(&error))?;
+        writeln!(console.out, "{line}").map_err(|error| CommandError::from_output_error(&error))?;
     }
-    surroundings
+    console
         .out
         .flush()
-        .map_err(|error| Halt::output(&error))?;
+        .map_err(|error| CommandError::from_output_error(&error))?;
     Ok(Exit::Passed)
 }

@@ -4,12 +4,15 @@
 //! commands.
 
 mod analyze;
+mod application;
 mod check;
 mod clean;
+mod console;
 mod environment;
 mod examples;
 mod explore;
 mod glue;
+mod help;
 mod init;
 mod known_failures;
 mod list;
@@ -17,10 +20,8 @@ mod merge;
 mod mutate;
 mod number;
 mod options;
-mod page;
 mod profile;
 mod record;
-mod rehearsals;
 mod renamed;
 mod report;
 mod run;
@@ -29,7 +30,6 @@ mod serve;
 mod serve_database;
 mod show;
 mod steps;
-mod surroundings;
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
@@ -39,25 +39,25 @@ use std::sync::Arc;
 use clap::{ColorChoice, CommandFactory as _, Parser, Subcommand};
 use miette::Report;
 
-use self::profile::BadArguments;
-pub use self::surroundings::Surroundings;
+pub use self::console::Console;
+use self::profile::ParseError;
+pub use application::DefaultApplication;
 use rehearsal::internal::suite::Suite;
 use rehearsal_engine::rehearsal::Environment;
 use rehearsal_gherkin::{Evidence, Exit, Interrupt, Project, RunInfo, StepError, with_shared};
 use rehearsal_manifest::Manifest;
 use rehearsal_postgres::provider::Search;
 use rehearsal_process::{RunError, RunGuard};
-pub use rehearsals::Rehearsals;
 
 /// The result of validating a manifest's SQL queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Examination {
+pub enum QueryCheck {
     /// The manifest has no queries.
-    NothingToAsk,
+    NoQueries,
     /// All queries are valid. Holds their number.
-    Asked(usize),
+    Valid(usize),
     /// The queries were not validated, for this reason.
-    NotAsked(String),
+    Skipped(String),
     /// The user pressed Ctrl-C.
     Interrupted,
 }
@@ -77,7 +77,7 @@ pub trait Application {
     ///
     /// # Errors
     /// If the application requires a manifest.
-    fn general(&self) -> Result<Self::Project, Report> {
+    fn placeholder_project(&self) -> Result<Self::Project, Report> {
         Err(miette::miette!("no manifest found"))
     }
 
@@ -96,7 +96,7 @@ pub trait Application {
     ///
     /// # Errors
     /// If the application does not support that command.
-    fn suite_of(&self, manifest: Manifest) -> Result<Suite, Report> {
+    fn suite_from_manifest(&self, manifest: Manifest) -> Result<Suite, Report> {
         let _ = manifest;
         Err(miette::miette!("this program does not support `record`"))
     }
@@ -105,20 +105,20 @@ pub trait Application {
     ///
     /// # Errors
     /// If a query is invalid.
-    fn examine(
+    fn check_queries(
         &self,
         project: &Self::Project,
         interrupt: &Interrupt,
-    ) -> Result<Examination, Report> {
+    ) -> Result<QueryCheck, Report> {
         let _ = (project, interrupt);
-        Ok(Examination::NothingToAsk)
+        Ok(QueryCheck::NoQueries)
     }
 
     /// Removes leftovers from earlier runs, and calls `print` for each one.
     ///
     /// # Errors
     /// If something cannot be removed.
-    fn clean(&self, say: &mut dyn FnMut(&str)) -> Result<(), StepError>;
+    fn clean(&self, print: &mut dyn FnMut(&str)) -> Result<(), StepError>;
 
     /// Registers a run for `rehearse serve`. Also returns the places to search for PostgreSQL.
     ///
@@ -162,7 +162,7 @@ enum Command {
     Record(record::RecordArguments),
     /// Run mutation tests to find bugs that your scenarios miss
     #[command(after_long_help = examples::MUTATE)]
-    Mutate(mutate::ProveArguments),
+    Mutate(mutate::MutateArguments),
     /// Combine the results of a sharded `run`, `explore` or `mutate`
     #[command(after_long_help = examples::MERGE)]
     Merge(merge::MergeArguments),
@@ -174,7 +174,7 @@ enum Command {
     Check(check::CheckArguments),
     /// Check a saved history against the rules without starting the system
     #[command(after_long_help = examples::ANALYZE)]
-    Analyze(analyze::JudgeArguments),
+    Analyze(analyze::AnalyzeArguments),
     /// Show the timeline of a scenario
     #[command(after_long_help = examples::SHOW)]
     Show(show::ShowArguments),
@@ -191,13 +191,13 @@ enum Command {
     Schema,
     /// Print a shell completion script
     #[command(after_long_help = examples::COMPLETIONS)]
-    Completions(page::CompletionsArguments),
+    Completions(help::CompletionsArguments),
     /// Print the man page for `rehearse` or one of its commands
     #[command(after_long_help = examples::MAN)]
-    Man(page::PageArguments),
+    Man(help::TopicArguments),
     /// Print help for a command, or the manifest reference
     #[command(after_long_help = examples::HELP)]
-    Help(page::PageArguments),
+    Help(help::TopicArguments),
 }
 
 /// The `--manifest` option.
@@ -218,12 +218,12 @@ impl ManifestArgument {
     }
 
     /// Returns whether a manifest was given or can be found.
-    fn is_there(&self) -> bool {
+    fn is_available(&self) -> bool {
         self.manifest.is_some() || nearest_manifest().is_some()
     }
 
     /// Returns the arguments that make another command use the same manifest.
-    fn words(&self) -> Vec<String> {
+    fn to_args(&self) -> Vec<String> {
         match &self.manifest {
             Some(path) if path != Path::new(MANIFEST) => {
                 vec!["--manifest".to_owned(), path.display().to_string()]
@@ -233,13 +233,13 @@ impl ManifestArgument {
     }
 
     /// Returns the path of `name` in the manifest's directory.
-    fn beside(&self, name: &str) -> PathBuf {
+    fn sibling(&self, name: &str) -> PathBuf {
         self.path().with_file_name(name)
     }
 }
 
 fn nearest_manifest() -> Option<PathBuf> {
-    let depth = std::env::current_dir().map_or(1, |here| here.ancestors().count());
+    let depth = std::env::current_dir().map_or(1, |current_dir| current_dir.ancestors().count());
     let mut path = PathBuf::from(MANIFEST);
     for _ in 0..depth {
         if path.is_file() {
@@ -255,12 +255,12 @@ const FEATURES: &str = "features/";
 const REPORTS: &str = "reports";
 
 /// An error that ends a command, with its exit status.
-struct Halt {
+struct CommandError {
     exit: Exit,
     report: Report,
 }
 
-impl Halt {
+impl CommandError {
     fn invalid(report: impl Into<Report>) -> Self {
         Self {
             exit: Exit::Invalid,
@@ -268,9 +268,9 @@ impl Halt {
         }
     }
 
-    fn broken(report: impl Into<Report>) -> Self {
+    fn harness_error(report: impl Into<Report>) -> Self {
         Self {
-            exit: Exit::Broken,
+            exit: Exit::HarnessError,
             report: report.into(),
         }
     }
@@ -282,7 +282,7 @@ impl Halt {
         }
     }
 
-    fn evidence(evidence: Evidence) -> Self {
+    fn from_evidence(evidence: Evidence) -> Self {
         let mut diagnostic = miette::MietteDiagnostic::new(evidence.message);
         diagnostic.help = evidence.help;
         Self {
@@ -291,12 +291,12 @@ impl Halt {
         }
     }
 
-    fn output(error: &std::io::Error) -> Self {
+    fn from_output_error(error: &std::io::Error) -> Self {
         // A closed pipe, as in `rehearse steps | head`, is not an error.
         let exit = if error.kind() == std::io::ErrorKind::BrokenPipe {
             Exit::Passed
         } else {
-            Exit::Broken
+            Exit::HarnessError
         };
         Self {
             exit,
@@ -304,7 +304,7 @@ impl Halt {
         }
     }
 
-    fn step(error: StepError) -> Self {
+    fn from_step_error(error: StepError) -> Self {
         match error {
             StepError::Invalid {
                 message,
@@ -314,23 +314,26 @@ impl Halt {
                 message,
                 help: None,
             } => Self::invalid(miette::miette!("{message}")),
-            other => Self::broken(miette::miette!("{}", rehearsal_gherkin::chain(&other))),
+            other => Self::harness_error(miette::miette!(
+                "{}",
+                rehearsal_gherkin::error_chain(&other)
+            )),
         }
     }
 }
 
 /// Calls `work` on a fresh environment, which is always closed afterwards. Returns `None` if the
 /// run is interrupted before the environment is ready.
-fn on_environment<T>(
+fn with_environment<T>(
     suite: &Arc<Suite>,
     run: &Arc<RunInfo>,
     interrupt: &Interrupt,
-    work: impl FnOnce(&Arc<Environment>) -> Result<T, Halt>,
-) -> Result<Option<T>, Halt> {
+    work: impl FnOnce(&Arc<Environment>) -> Result<T, CommandError>,
+) -> Result<Option<T>, CommandError> {
     let (result, failure) = with_shared(suite, run, interrupt, work);
     match (result.transpose()?, failure) {
         (None, _) if interrupt.is_raised() => Ok(None),
-        (_, Some(failure)) => Err(Halt::evidence(failure)),
+        (_, Some(failure)) => Err(CommandError::from_evidence(failure)),
         (result, None) => Ok(result),
     }
 }
@@ -339,73 +342,73 @@ fn on_environment<T>(
 pub fn main<A: Application>(
     application: &A,
     arguments: impl IntoIterator<Item = OsString>,
-    surroundings: &mut Surroundings,
+    console: &mut Console,
 ) -> Exit {
     let env = |name: &str| std::env::var_os(name);
     let rewritten = renamed::rewrite(&Arguments::command(), arguments, env);
     for warning in &rewritten.warnings {
-        surroundings.say_err(&format!("warning: {warning}\n"));
+        console.eprint(&format!("warning: {warning}\n"));
     }
-    let colour = if surroundings.colours_err() {
+    let color = if console.use_color_on_err() {
         ColorChoice::Always
     } else {
         ColorChoice::Never
     };
     let command = || {
         root_command()
-            .color(colour)
-            .term_width(surroundings.width.unwrap_or(100).min(100))
+            .color(color)
+            .term_width(console.width.unwrap_or(100).min(100))
     };
     let parsed = profile::parse(application, command, rewritten.args);
     let arguments = match parsed {
         Ok(arguments) => arguments,
-        Err(BadArguments::Halt(Halt { exit, report })) => {
-            surroundings.report(&report);
+        Err(ParseError::Profile(CommandError { exit, report })) => {
+            console.report(&report);
             return exit;
         }
-        Err(BadArguments::Words(error)) => {
+        Err(ParseError::Clap(error)) => {
             let text = error.render();
-            let text = if colour == ColorChoice::Always {
+            let text = if color == ColorChoice::Always {
                 text.ansi().to_string()
             } else {
                 text.to_string()
             };
             return if error.use_stderr() {
-                surroundings.say_err(&text);
+                console.eprint(&text);
                 Exit::Invalid
             } else {
-                surroundings.say_styled(&text);
+                console.print_styled(&text);
                 Exit::Passed
             };
         }
     };
     match arguments.color {
         ColorChoice::Auto => {}
-        ColorChoice::Always => surroundings.colour = Some(true),
-        ColorChoice::Never => surroundings.colour = Some(false),
+        ColorChoice::Always => console.color = Some(true),
+        ColorChoice::Never => console.color = Some(false),
     }
-    let done = match arguments.command.unwrap_or(Command::Run(arguments.run)) {
-        Command::Run(arguments) => run::run(application, &arguments, surroundings),
-        Command::Explore(arguments) => explore::explore(application, &arguments, surroundings),
-        Command::Init(arguments) => init::init(application, &arguments, surroundings),
-        Command::Record(arguments) => record::record(application, &arguments, surroundings),
-        Command::Mutate(arguments) => mutate::prove(application, &arguments, surroundings),
-        Command::Merge(arguments) => merge::merge(&arguments, surroundings),
-        Command::Steps(arguments) => steps::steps(application, &arguments, surroundings),
-        Command::Check(arguments) => check::check(application, &arguments, surroundings),
-        Command::Analyze(arguments) => analyze::judge(&arguments, surroundings),
-        Command::Show(arguments) => show::show(&arguments, surroundings),
-        Command::Report(arguments) => report::report(&arguments, surroundings),
-        Command::Clean => clean::clean(application, surroundings),
-        Command::Serve(arguments) => serve::serve(application, arguments, surroundings),
-        Command::Schema => page::schema(surroundings),
-        Command::Completions(arguments) => page::completions(&arguments, surroundings),
-        Command::Man(arguments) => page::man(&arguments, surroundings),
-        Command::Help(arguments) => page::help(&arguments, command(), surroundings),
+    let result = match arguments.command.unwrap_or(Command::Run(arguments.run)) {
+        Command::Run(arguments) => run::run(application, &arguments, console),
+        Command::Explore(arguments) => explore::explore(application, &arguments, console),
+        Command::Init(arguments) => init::init(application, &arguments, console),
+        Command::Record(arguments) => record::record(application, &arguments, console),
+        Command::Mutate(arguments) => mutate::mutate(application, &arguments, console),
+        Command::Merge(arguments) => merge::merge(&arguments, console),
+        Command::Steps(arguments) => steps::steps(application, &arguments, console),
+        Command::Check(arguments) => check::check(application, &arguments, console),
+        Command::Analyze(arguments) => analyze::analyze(&arguments, console),
+        Command::Show(arguments) => show::show(&arguments, console),
+        Command::Report(arguments) => report::report(&arguments, console),
+        Command::Clean => clean::clean(application, console),
+        Command::Serve(arguments) => serve::serve(application, arguments, console),
+        Command::Schema => help::schema(console),
+        Command::Completions(arguments) => help::completions(&arguments, console),
+        Command::Man(arguments) => help::man(&arguments, console),
+        Command::Help(arguments) => help::help(&arguments, command(), console),
     };
-    done.unwrap_or_else(|Halt { exit, report }| {
+    result.unwrap_or_else(|CommandError { exit, report }| {
         if exit != Exit::Passed {
-            surroundings.report(&report);
+            console.report(&report);
         }
         exit
     })
@@ -413,7 +416,7 @@ pub fn main<A: Application>(
 
 /// Builds the full command definition, with environment variables, examples and exit codes.
 fn root_command() -> clap::Command {
-    environment::heard(Arguments::command())
+    environment::with_env_fallbacks(Arguments::command())
         .after_help(exit_codes())
         .after_long_help(format!("{}\n\n{}", examples::REHEARSE, exit_codes()))
 }
@@ -421,7 +424,7 @@ fn root_command() -> clap::Command {
 fn exit_codes() -> String {
     let mut text = "Exit codes:".to_owned();
     for exit in Exit::ALL {
-        let _ = write!(text, "\n  {:>3}  {}", exit.code(), exit.meaning());
+        let _ = write!(text, "\n  {:>3}  {}", exit.code(), exit.description());
     }
     text += "\nIf several codes apply, the order of precedence is 130, 2, 1, 3, 4.";
     text

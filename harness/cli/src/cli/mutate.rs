@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use rehearsal::internal::suite::Suite;
-use rehearsal_gherkin::report::terminal::ending::plural;
+use rehearsal_gherkin::report::terminal::results::plural;
 use rehearsal_gherkin::{
     Exit, Plan, Project as _, RunOptions, Scenario, Selection, SelectionError, Selector, Shard,
 };
@@ -18,18 +18,18 @@ use rehearsal_gherkin::{
 use super::options::{
     DEFAULT_FILE, Gate, GateArguments, SystemArguments, accepted_file, report_regressions,
 };
-use super::{Application, FEATURES, Halt, ManifestArgument, Surroundings};
+use super::{Application, CommandError, Console, FEATURES, ManifestArgument};
 use crate::accepted::write_file;
-use crate::mutate::gate::{self, List};
+use crate::mutate::gate::{self, AcceptedMutants};
 use crate::mutate::{
-    Answer, Progress, ProveError, Request, Results, VariantKind, figures_in, fingerprint, known,
-    of_manifest, prove as run, unused,
+    MutantKind, MutateError, Progress, Request, Results, Summary, fingerprint,
+    manifest_fingerprint, mutate as run, static_mutants, unused, update_page,
 };
 use crate::shards::{Command, ShardFile};
 
 /// The values of `--only`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum What {
+enum Category {
     /// Remove the faults from each scenario, to check that they affect its result
     Controls,
     /// Enable the bugs listed under `mutants` in the manifest
@@ -42,20 +42,20 @@ enum What {
     Totals,
 }
 
-impl What {
-    fn kinds(self) -> &'static [VariantKind] {
+impl Category {
+    fn kinds(self) -> &'static [MutantKind] {
         match self {
-            Self::Controls => &[VariantKind::Control, VariantKind::Line],
-            Self::Code => &[VariantKind::Defect],
-            Self::Protocol => &[VariantKind::Wire],
-            Self::Settings => &[VariantKind::Setting],
-            Self::Totals => &[VariantKind::Claim],
+            Self::Controls => &[MutantKind::Control, MutantKind::Line],
+            Self::Code => &[MutantKind::Code],
+            Self::Protocol => &[MutantKind::Protocol],
+            Self::Settings => &[MutantKind::Setting],
+            Self::Totals => &[MutantKind::Total],
         }
     }
 }
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct ProveArguments {
+pub(super) struct MutateArguments {
     /// Scenarios to use: feature files, directories, FILE:LINE or @LIST [default: features/ next to
     /// the manifest]
     #[arg(value_name = "SELECTION")]
@@ -64,7 +64,7 @@ pub(super) struct ProveArguments {
     system: SystemArguments,
     /// Test only these kinds of mutant, separated by commas [default: all]
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
-    only: Vec<What>,
+    only: Vec<Category>,
     /// Use only scenarios that match this tag expression (if repeated, all must match)
     #[arg(long, value_name = "EXPRESSION")]
     tags: Vec<String>,
@@ -109,111 +109,119 @@ pub(super) struct ProveArguments {
     seed: u64,
 }
 
-impl ProveArguments {
+impl MutateArguments {
     /// Returns whether all scenarios are selected.
     fn is_whole_suite(&self) -> bool {
-        let usual = self.system.manifest.beside(FEATURES);
-        let whole = |places: &[String]| matches!(places, [only] if Path::new(only) == usual);
-        self.tags.is_empty() && (self.paths.is_empty() || whole(&self.paths))
+        let default_path = self.system.manifest.sibling(FEATURES);
+        let is_default =
+            |paths: &[String]| matches!(paths, [only] if Path::new(only) == default_path);
+        self.tags.is_empty() && (self.paths.is_empty() || is_default(&self.paths))
     }
 }
 
 /// Applies `--check`, `--accept` and `--results-page` to the results.
-struct Conclusion<'a> {
-    gate: Gate<VariantKind>,
+struct ResultsGate<'a> {
+    gate: Gate<MutantKind>,
     manifest: &'a ManifestArgument,
-    figures: Option<&'a Path>,
+    results_page: Option<&'a Path>,
 }
 
 /// The part of the mutants that a run covers.
 struct Coverage {
     /// The kinds for which every mutant was tested.
-    whole: Vec<VariantKind>,
+    complete_kinds: Vec<MutantKind>,
     /// The kinds for which every mutant is known, and the names of those mutants.
-    known: Option<(Vec<VariantKind>, BTreeSet<String>)>,
+    known: Option<(Vec<MutantKind>, BTreeSet<String>)>,
 }
 
-impl<'a> Conclusion<'a> {
+impl<'a> ResultsGate<'a> {
     /// Rejects unusable files now, so that a long run is not wasted.
     fn new(
         gate: &GateArguments,
         manifest: &'a ManifestArgument,
-        figures: Option<&'a Path>,
+        results_page: Option<&'a Path>,
         system: &str,
-    ) -> Result<Self, Halt> {
-        let conclusion = Self {
+    ) -> Result<Self, CommandError> {
+        let results_gate = Self {
             gate: gate.open(manifest)?,
             manifest,
-            figures,
+            results_page,
         };
-        if let (Some(list), Some(page)) = (conclusion.list_so_far()?, figures) {
-            with_figures(&list, system, page)?;
+        if let (Some(list), Some(page)) = (results_gate.load_output()?, results_page) {
+            render_results_page(&list, system, page)?;
         }
-        Ok(conclusion)
+        Ok(results_gate)
     }
 
     /// Loads the results that `--accept` will update. They are empty if the file does not exist
     /// yet.
-    fn list_so_far(&self) -> Result<Option<List>, Halt> {
+    fn load_output(&self) -> Result<Option<AcceptedMutants>, CommandError> {
         let Some(file) = &self.gate.output else {
             return Ok(None);
         };
-        let list = file.exists().then(|| List::read(file)).transpose();
-        let mut list = list.map_err(Halt::invalid)?.unwrap_or_default();
+        let list = file
+            .exists()
+            .then(|| AcceptedMutants::read(file))
+            .transpose();
+        let mut list = list.map_err(CommandError::invalid)?.unwrap_or_default();
         gate::set_manifest(&mut list, &digest(self.manifest)?);
         Ok(Some(list))
     }
 
     /// Checks and saves the results as requested, and returns the exit status.
-    fn conclude(
+    fn apply(
         &self,
         results: &Results,
-        Coverage { whole, known }: &Coverage,
-        surroundings: &mut Surroundings,
-    ) -> Result<Exit, Halt> {
+        Coverage {
+            complete_kinds,
+            known,
+        }: &Coverage,
+        console: &mut Console,
+    ) -> Result<Exit, CommandError> {
         let found = gate::found(results);
         let exit = match &self.gate.accepted {
             Some(accepted) => {
-                let regressions = accepted.regressions(&found, |_, kind| whole.contains(kind));
-                report_regressions(&regressions, surroundings)
+                let regressions =
+                    accepted.regressions(&found, |_, kind| complete_kinds.contains(kind));
+                report_regressions(&regressions, console)
             }
-            None => Answer { results }.exit(),
+            None => Summary { results }.exit(),
         };
-        if let (Some(mut list), Some(file)) = (self.list_so_far()?, &self.gate.output) {
-            gate::update(&mut list, found, whole, results.took);
+        if let (Some(mut list), Some(file)) = (self.load_output()?, &self.gate.output) {
+            gate::update(&mut list, found, complete_kinds, results.duration);
             if let Some((kinds, names)) = known {
                 list.results
                     .retain(|name, entry| !kinds.contains(&entry.kind) || names.contains(name));
             }
-            list.write(file).map_err(Halt::broken)?;
-            if let Some(page) = self.figures {
-                let (_, text) = with_figures(&list, &results.system, page)?;
-                write_file(page, &text).map_err(Halt::broken)?;
+            list.write(file).map_err(CommandError::harness_error)?;
+            if let Some(page) = self.results_page {
+                let (_, text) = render_results_page(&list, &results.system, page)?;
+                write_file(page, &text).map_err(CommandError::harness_error)?;
             }
-            surroundings.say(&format!("wrote accepted results to {}\n", file.display()));
+            console.print(&format!("wrote accepted results to {}\n", file.display()));
         }
         Ok(exit)
     }
 }
 
-fn digest(manifest: &ManifestArgument) -> Result<String, Halt> {
+fn digest(manifest: &ManifestArgument) -> Result<String, CommandError> {
     let path = manifest.path();
     let text = fs::read_to_string(&path).map_err(|error| {
-        Halt::invalid(miette::miette!("cannot read {}: {error}", path.display()))
+        CommandError::invalid(miette::miette!("cannot read {}: {error}", path.display()))
     })?;
-    Ok(of_manifest(&text))
+    Ok(manifest_fingerprint(&text))
 }
 
 /// Writes the results into a run's directory and prints them.
-fn report(results: &Results, run: &Path, surroundings: &mut Surroundings) -> Result<(), Halt> {
-    let file = results.write(run).map_err(Halt::broken)?;
-    let answer = Answer { results };
-    let mut text = format!("\n{}{}{}", answer.gaps(), answer.slow(), answer.unused());
-    text += &answer.table();
-    text += &answer.score();
+fn report(results: &Results, run: &Path, console: &mut Console) -> Result<(), CommandError> {
+    let file = results.write(run).map_err(CommandError::harness_error)?;
+    let summary = Summary { results };
+    let mut text = format!("\n{}{}{}", summary.gaps(), summary.slow(), summary.unused());
+    text += &summary.table();
+    text += &summary.score();
     let _ = writeln!(text, "results: {}", file.display());
     let _ = writeln!(text, "report:  {}", run.join("report.html").display());
-    surroundings.say(&text);
+    console.print(&text);
     Ok(())
 }
 
@@ -224,71 +232,91 @@ fn parse_idle_timeout(text: &str) -> Result<Duration, String> {
     read.ok_or_else(|| "expected a positive duration with a unit, such as `15s`".to_owned())
 }
 
-pub(super) fn prove<A: Application>(
+pub(super) fn mutate<A: Application>(
     application: &A,
-    arguments: &ProveArguments,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
+    arguments: &MutateArguments,
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
     let manifest = &arguments.system.manifest;
-    let suite = application.suite(&manifest.path()).map_err(Halt::invalid)?;
+    let suite = application
+        .suite(&manifest.path())
+        .map_err(CommandError::invalid)?;
     let info = arguments
         .system
         .new_run(&suite.manifest().name, arguments.seed);
-    let figures = arguments.results_page.as_deref();
-    let conclusion = Conclusion::new(&arguments.gate, manifest, figures, &info.system)?;
-    let mut scenarios = selection(arguments)?.pick().map_err(Halt::invalid)?;
-    scenarios.retain(|scenario| suite.leaves_out(&info, &scenario.tags).is_none());
-    let vocabulary = suite.vocabulary().compile();
-    let vocabulary = vocabulary.map_err(|errors| Halt::broken(miette::miette!("{errors}")))?;
-    Plan::new(&scenarios, &vocabulary, info.seed).map_err(Halt::invalid)?;
+    let results_page = arguments.results_page.as_deref();
+    let results_gate = ResultsGate::new(&arguments.gate, manifest, results_page, &info.system)?;
+    let mut scenarios = selection(arguments)?
+        .select()
+        .map_err(CommandError::invalid)?;
+    scenarios.retain(|scenario| suite.skip_reason(&info, &scenario.tags).is_none());
+    let library = suite.step_library().compile();
+    let library =
+        library.map_err(|errors| CommandError::harness_error(miette::miette!("{errors}")))?;
+    Plan::new(&scenarios, &library, info.seed).map_err(CommandError::invalid)?;
     if let Some(list) = &arguments.current {
-        let list = accepted_file::<VariantKind>(list, manifest);
-        return check_current(arguments, &suite, &scenarios, &list, surroundings);
+        let list = accepted_file::<MutantKind>(list, manifest);
+        return check_current(arguments, &suite, &scenarios, &list, console);
     }
-    let request = request(arguments, conclusion.list_so_far()?);
-    surroundings.say(&format!(
+    let build_request = build_request(arguments, results_gate.load_output()?);
+    console.print(&format!(
         "mutation testing {}: {}, {} in parallel, seed {}\n",
         suite.manifest().name,
         plural(scenarios.len(), "scenario"),
-        request.jobs,
+        build_request.jobs,
         info.seed,
     ));
-    let interrupt = surroundings.interrupt.clone();
-    let mut tell = |progress: Progress<'_>| surroundings.say(&told(&progress));
-    let course = run(&suite, &scenarios, &info, &request, &interrupt, &mut tell);
-    let course = course.map_err(|error| halt(&error))?;
+    let interrupt = console.interrupt.clone();
+    let mut on_progress = |progress: Progress<'_>| console.print(&describe_progress(&progress));
+    let mutation_run = run(
+        &suite,
+        &scenarios,
+        &info,
+        &build_request,
+        &interrupt,
+        &mut on_progress,
+    );
+    let mutation_run = mutation_run.map_err(|error| to_command_error(&error))?;
     let results = Results {
         system: suite.manifest().name.clone(),
-        green: course.green.0,
-        scenarios: course.green.1,
+        passing: mutation_run.passing.0,
+        scenarios: mutation_run.passing.1,
         unused: if arguments.is_whole_suite() {
-            unused(suite.manifest(), &scenarios, &vocabulary)
+            unused(suite.manifest(), &scenarios, &library)
         } else {
             Vec::new()
         },
-        variants: course.results,
-        textless: course.textless,
-        took: course.took,
+        mutants: mutation_run.results,
+        not_applicable: mutation_run.not_applicable,
+        duration: mutation_run.duration,
     };
-    report(&results, &info.directory, surroundings)?;
+    report(&results, &info.directory, console)?;
     let work = scenarios.iter().map(|scenario| fingerprint(scenario));
-    let work = work.chain(course.known.iter().chain(&request.names).cloned());
-    let shard = ShardFile::new(Command::Prove, &info.system, arguments.shard, work);
-    shard.write(&info.directory).map_err(Halt::broken)?;
-    if course.interrupted {
+    let work = work.chain(
+        mutation_run
+            .all_keys
+            .iter()
+            .chain(&build_request.names)
+            .cloned(),
+    );
+    let shard = ShardFile::new(Command::Mutate, &info.system, arguments.shard, work);
+    shard
+        .write(&info.directory)
+        .map_err(CommandError::harness_error)?;
+    if mutation_run.interrupted {
         return Ok(Exit::Interrupted);
     }
     let is_whole_suite = arguments.is_whole_suite();
-    let is_part = arguments.shard.is_some() || !arguments.mutant.is_empty() || arguments.stale;
+    let is_partial = arguments.shard.is_some() || !arguments.mutant.is_empty() || arguments.stale;
     let coverage = Coverage {
-        whole: if is_whole_suite && !is_part {
-            request.kinds.clone()
+        complete_kinds: if is_whole_suite && !is_partial {
+            build_request.kinds.clone()
         } else {
             Vec::new()
         },
-        known: is_whole_suite.then_some((request.kinds, course.known)),
+        known: is_whole_suite.then_some((build_request.kinds, mutation_run.all_keys)),
     };
-    conclusion.conclude(&results, &coverage, surroundings)
+    results_gate.apply(&results, &coverage, console)
 }
 
 /// Reports the combined results of the shards of a mutation run.
@@ -296,72 +324,83 @@ pub(super) fn merge(
     runs: &[&Path],
     system: &SystemArguments,
     gate: &GateArguments,
-    figures: Option<&Path>,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
-    let results = Results::merge(runs).map_err(Halt::invalid)?;
-    let conclusion = Conclusion::new(gate, &system.manifest, figures, &results.system)?;
+    results_page: Option<&Path>,
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
+    let results = Results::merge(runs).map_err(CommandError::invalid)?;
+    let results_gate = ResultsGate::new(gate, &system.manifest, results_page, &results.system)?;
     let directory = system
         .reports()
         .join(rehearsal_gherkin::new_run_id().as_str());
-    report(&results, &directory, surroundings)?;
-    let of_kind = |kind: &VariantKind| results.variants.iter().any(|one| one.kind == *kind);
-    let whole = VariantKind::ALL.into_iter().filter(of_kind).collect();
-    conclusion.conclude(&results, &Coverage { whole, known: None }, surroundings)
+    report(&results, &directory, console)?;
+    let has_results = |kind: &MutantKind| results.mutants.iter().any(|one| one.kind == *kind);
+    let complete_kinds = MutantKind::ALL.into_iter().filter(has_results).collect();
+    results_gate.apply(
+        &results,
+        &Coverage {
+            complete_kinds,
+            known: None,
+        },
+        console,
+    )
 }
 
-fn selection(arguments: &ProveArguments) -> Result<Selection, Halt> {
-    fn all<T: std::str::FromStr<Err = SelectionError>>(texts: &[String]) -> Result<Vec<T>, Halt> {
+fn selection(arguments: &MutateArguments) -> Result<Selection, CommandError> {
+    fn all<T: std::str::FromStr<Err = SelectionError>>(
+        texts: &[String],
+    ) -> Result<Vec<T>, CommandError> {
         let parsed = texts.iter().map(|text| text.parse());
-        parsed.collect::<Result<_, _>>().map_err(Halt::invalid)
+        parsed
+            .collect::<Result<_, _>>()
+            .map_err(CommandError::invalid)
     }
-    let usual = || {
+    let default_path = || {
         arguments
             .system
             .manifest
-            .beside(FEATURES)
+            .sibling(FEATURES)
             .display()
             .to_string()
     };
-    let places = if arguments.paths.is_empty() {
-        &[usual()][..]
+    let paths = if arguments.paths.is_empty() {
+        &[default_path()][..]
     } else {
         &arguments.paths
     };
     Ok(Selection {
-        places: all::<Selector>(places)?,
+        selectors: all::<Selector>(paths)?,
         tags: all(&arguments.tags)?,
         ..Selection::default()
     })
 }
 
-fn request(arguments: &ProveArguments, accepted: Option<List>) -> Request {
+fn build_request(arguments: &MutateArguments, accepted: Option<AcceptedMutants>) -> Request {
     let only = if arguments.only.is_empty() {
-        What::value_variants()
+        Category::value_variants()
     } else {
         &arguments.only
     };
-    let kinds = only.iter().flat_map(|what| what.kinds());
+    let kinds = only.iter().flat_map(|category| category.kinds());
     Request {
         kinds: kinds.copied().collect(),
         names: arguments.mutant.clone(),
         jobs: arguments.jobs.unwrap_or_else(RunOptions::default_jobs),
-        patience: arguments.idle_timeout,
+        idle_timeout: arguments.idle_timeout,
         shard: arguments.shard,
-        others: !arguments.targeted_only,
-        beyond: accepted.filter(|_| arguments.stale),
+        try_other_scenarios: !arguments.targeted_only,
+        skip_current: accepted.filter(|_| arguments.stale),
     }
 }
 
-fn told(progress: &Progress<'_>) -> String {
+fn describe_progress(progress: &Progress<'_>) -> String {
     match progress {
-        Progress::Suite { scenarios } => {
+        Progress::Baseline { scenarios } => {
             format!(
                 "running {} without mutations\n",
                 plural(*scenarios, "scenario")
             )
         }
-        Progress::NotGreen { scenario, outcome } => {
+        Progress::BaselineFailed { scenario, outcome } => {
             let cause = outcome.cause().and_then(|it| it.message.lines().next());
             format!(
                 "{}  skipping {} because it does not pass without mutations: {}\n",
@@ -370,74 +409,78 @@ fn told(progress: &Progress<'_>) -> String {
                 cause.unwrap_or("it did not run"),
             )
         }
-        Progress::Trying { tries, variants } => {
+        Progress::RoundStarted { runs, mutants } => {
             format!(
                 "testing {} in {}\n",
-                plural(*variants, "mutant"),
-                plural(*tries, "run")
+                plural(*mutants, "mutant"),
+                plural(*runs, "run")
             )
         }
-        Progress::Tried {
-            variant,
+        Progress::Tested {
+            mutant,
             scenario,
             mark,
-            done: (done, of),
+            done: (done, total),
         } => format!(
-            "[{done:>4}/{of}] {mark:<15} {}: {}  {}\n",
-            variant.kind,
-            variant.name,
+            "[{done:>4}/{total}] {mark:<15} {}: {}  {}\n",
+            mutant.kind,
+            mutant.name,
             scenario.selector()
         ),
     }
 }
 
-fn halt(error: &ProveError) -> Halt {
+fn to_command_error(error: &MutateError) -> CommandError {
     match error {
-        ProveError::Interrupted => Halt::interrupted("interrupted before any mutant was tested"),
-        ProveError::Broken { .. } => Halt::broken(miette::miette!("{error}")),
-        ProveError::MeansNothing { .. } => Halt::invalid(miette::miette!(
+        MutateError::Interrupted => {
+            CommandError::interrupted("interrupted before any mutant was tested")
+        }
+        MutateError::Harness { .. } => CommandError::harness_error(miette::miette!("{error}")),
+        MutateError::UnknownScenario { .. } => CommandError::invalid(miette::miette!(
             help = "use a feature file (`features/retry.feature`), FILE:LINE, or `FEATURE: part of a \
              scenario name`",
             "{error}"
         )),
-        ProveError::ChangesNothing { .. } => Halt::invalid(miette::miette!(
+        MutateError::NoEffect { .. } => CommandError::invalid(miette::miette!(
             help = "set the variable that enables it under `mutants` in the manifest, such as \
              `environment: { MUTANT: \"${{mutant}}\" }`",
             "{error}"
         )),
-        ProveError::Nothing => Halt::invalid(miette::miette!(
+        MutateError::NoMutants => CommandError::invalid(miette::miette!(
             help = "check `--only` and `--mutant`; controls also need at least one scenario with a fault",
             "{error}"
         )),
-        ProveError::Defects(error) => Halt::invalid(miette::miette!("{}", error.plain())),
-        ProveError::Invalid(_) => Halt::invalid(miette::miette!("{error}")),
+        MutateError::Manifest(error) => {
+            CommandError::invalid(miette::miette!("{}", error.to_plain_text()))
+        }
+        MutateError::Invalid(_) => CommandError::invalid(miette::miette!("{error}")),
     }
 }
 
 /// Checks that the accepted results are up to date, without running anything (`--current`).
 fn check_current(
-    arguments: &ProveArguments,
+    arguments: &MutateArguments,
     suite: &Suite,
     scenarios: &[Arc<Scenario>],
     file: &Path,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
-    let mut list = List::read(file).map_err(Halt::invalid)?;
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
+    let mut list = AcceptedMutants::read(file).map_err(CommandError::invalid)?;
     let (name, page) = (file.display(), arguments.results_page.as_deref());
     if list.results.is_empty() {
-        return Err(Halt::invalid(miette::miette!(
+        return Err(CommandError::invalid(miette::miette!(
             help = "create the results with `rehearse mutate --accept`",
             "{name} contains no mutants"
         )));
     }
-    let known = known(suite, scenarios).map_err(|error| halt(&error))?;
+    let known = static_mutants(suite, scenarios).map_err(|error| to_command_error(&error))?;
     let mut stale = gate::stale(&list, &known, scenarios);
     if gate::set_manifest(&mut list, &digest(&arguments.system.manifest)?) {
         stale.push("all results: the manifest has changed".to_owned());
     }
     if let Some(page) = page {
-        let (text, filled) = with_figures(&list, &suite.manifest().name, page)?;
-        if text != filled {
+        let (text, updated) = render_results_page(&list, &suite.manifest().name, page)?;
+        if text != updated {
             stale.push(format!(
                 "{}: the table does not match the accepted results",
                 page.display()
@@ -446,38 +489,48 @@ fn check_current(
     }
     if stale.is_empty() {
         let count = list.results.len();
-        surroundings.say(&format!("{name} is up to date: {count} mutants\n"));
+        console.print(&format!("{name} is up to date: {count} mutants\n"));
         return Ok(Exit::Passed);
     }
     for line in &stale {
-        surroundings.say(&format!("stale: {line}\n"));
+        console.print(&format!("stale: {line}\n"));
     }
-    let figures = page.map(|page| format!(" --results-page {}", page.display()));
-    surroundings.say(&format!(
+    let results_page = page.map(|page| format!(" --results-page {}", page.display()));
+    console.print(&format!(
         "to update, run: rehearse mutate --only {} --stale --accept {name}{}\n",
         only(&list),
-        figures.unwrap_or_default(),
+        results_page.unwrap_or_default(),
     ));
     Ok(Exit::Failed)
 }
 
 /// Returns the `--only` value that selects the kinds in `list`.
-fn only(list: &List) -> String {
-    let listed = What::value_variants().iter();
-    let listed = listed.filter(|what| what.kinds().iter().any(|kind| gate::has(list, *kind)));
-    let names = listed.filter_map(|what| Some(what.to_possible_value()?.get_name().to_owned()));
+fn only(list: &AcceptedMutants) -> String {
+    let listed = Category::value_variants().iter();
+    let listed = listed.filter(|category| {
+        category
+            .kinds()
+            .iter()
+            .any(|kind| gate::has_kind(list, *kind))
+    });
+    let names =
+        listed.filter_map(|category| Some(category.to_possible_value()?.get_name().to_owned()));
     names.collect::<Vec<_>>().join(",")
 }
 
 /// Returns the current text of the page, and the text with an updated results table.
-fn with_figures(list: &List, system: &str, page: &Path) -> Result<(String, String), Halt> {
+fn render_results_page(
+    list: &AcceptedMutants,
+    system: &str,
+    page: &Path,
+) -> Result<(String, String), CommandError> {
     let name = page.display();
     let text = fs::read_to_string(page)
-        .map_err(|error| Halt::invalid(miette::miette!("cannot read {name}: {error}")))?;
-    let filled = figures_in(list, &text, system).map_err(|lacking| {
-        Halt::invalid(miette::miette!(
-            "cannot find the results table in {name}: add the markers {lacking}"
+        .map_err(|error| CommandError::invalid(miette::miette!("cannot read {name}: {error}")))?;
+    let updated = update_page(list, &text, system).map_err(|markers| {
+        CommandError::invalid(miette::miette!(
+            "cannot find the results table in {name}: add the markers {markers}"
         ))
     })?;
-    Ok((text, filled))
+    Ok((text, updated))
 }

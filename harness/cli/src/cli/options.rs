@@ -6,7 +6,7 @@ use clap::Args;
 use rehearsal_gherkin::{Exit, RunInfo, new_run_id};
 use rehearsal_process::DriverKind;
 
-use super::{Halt, ManifestArgument, REPORTS, Surroundings};
+use super::{CommandError, Console, ManifestArgument, REPORTS};
 use crate::accepted::{Accepted, Regression, Subject};
 
 /// The placeholder value of `--check`, `--accept` or `--current` when no file is given.
@@ -28,7 +28,7 @@ pub(super) struct SystemArguments {
 
 impl SystemArguments {
     pub(super) fn reports(&self) -> PathBuf {
-        let default = || self.manifest.beside(REPORTS);
+        let default = || self.manifest.sibling(REPORTS);
         self.reports.clone().unwrap_or_else(default)
     }
 
@@ -50,19 +50,19 @@ impl SystemArguments {
             id,
             system: system.to_owned(),
             seed,
-            whole: false,
+            is_full_suite: false,
             real_time: false,
             driver: self.driver.as_ref().map(ToString::to_string),
         }
     }
 
     /// Returns the arguments that make another command start the system in the same way.
-    pub(super) fn words(&self) -> Vec<String> {
-        let mut words = self.manifest.words();
+    pub(super) fn to_args(&self) -> Vec<String> {
+        let mut args = self.manifest.to_args();
         if let Some(driver) = self.driver {
-            words.extend(["--driver".to_owned(), driver.to_string()]);
+            args.extend(["--driver".to_owned(), driver.to_string()]);
         }
-        words
+        args
     }
 }
 
@@ -82,11 +82,14 @@ pub(super) struct GateArguments {
 
 impl GateArguments {
     /// Resolves the files, and reads the one that `--check` names.
-    pub(super) fn open<S: Subject>(&self, manifest: &ManifestArgument) -> Result<Gate<S>, Halt> {
+    pub(super) fn open<S: Subject>(
+        &self,
+        manifest: &ManifestArgument,
+    ) -> Result<Gate<S>, CommandError> {
         let file = |file: &PathBuf| accepted_file::<S>(file, manifest);
         let accepted = self.check.as_ref().map(|it| Accepted::read(&file(it)));
         Ok(Gate {
-            accepted: accepted.transpose().map_err(Halt::invalid)?,
+            accepted: accepted.transpose().map_err(CommandError::invalid)?,
             output: self.accept.as_ref().map(file),
         })
     }
@@ -102,16 +105,16 @@ pub(super) struct Gate<S: Subject> {
 
 pub(super) fn accepted_file<S: Subject>(file: &Path, manifest: &ManifestArgument) -> PathBuf {
     if file == Path::new(DEFAULT_FILE) {
-        manifest.beside(S::DEFAULT_FILE)
+        manifest.sibling(S::DEFAULT_FILE)
     } else {
         file.to_owned()
     }
 }
 
 /// Prints the regressions and returns the resulting exit status.
-pub(super) fn report_regressions(all: &[Regression], surroundings: &mut Surroundings) -> Exit {
+pub(super) fn report_regressions(all: &[Regression], console: &mut Console) -> Exit {
     for regression in all {
-        surroundings.say(&format!("regression: {regression}\n"));
+        console.print(&format!("regression: {regression}\n"));
     }
     let exits = all.iter().map(|regression| regression.exit);
     exits.max().unwrap_or(Exit::Passed)

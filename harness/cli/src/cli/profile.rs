@@ -7,19 +7,19 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, FromArgMatches as _};
 use rehearsal_gherkin::{ProfileOptions, Project as _};
 
-use super::{Application, Arguments, Command, Halt};
+use super::{Application, Arguments, Command, CommandError};
 
 /// The reason that parsing did not produce a command to run.
-pub(super) enum BadArguments {
+pub(super) enum ParseError {
     /// The arguments are invalid, or request help or the version.
-    Words(clap::Error),
+    Clap(clap::Error),
     /// The profile is unknown, or the manifest cannot be loaded.
-    Halt(Halt),
+    Profile(CommandError),
 }
 
-impl From<clap::Error> for BadArguments {
+impl From<clap::Error> for ParseError {
     fn from(error: clap::Error) -> Self {
-        Self::Words(error)
+        Self::Clap(error)
     }
 }
 
@@ -27,13 +27,13 @@ impl From<clap::Error> for BadArguments {
 pub(super) fn parse<A: Application>(
     application: &A,
     command: impl Fn() -> clap::Command,
-    words: Vec<OsString>,
-) -> Result<Arguments, BadArguments> {
-    let matches = command().try_get_matches_from(&words)?;
+    args: Vec<OsString>,
+) -> Result<Arguments, ParseError> {
+    let matches = command().try_get_matches_from(&args)?;
     let arguments = Arguments::from_arg_matches(&matches)?;
     let (run, at) = match &arguments.command {
         None => (&arguments.run, 1),
-        Some(Command::Run(run)) => (run, subcommand(&words)),
+        Some(Command::Run(run)) => (run, index_after_run(&args)),
         Some(_) => return Ok(arguments),
     };
     let Some(name) = &run.profile else {
@@ -41,16 +41,18 @@ pub(super) fn parse<A: Application>(
     };
     let project = application
         .load(&run.system.manifest.path())
-        .map_err(|report| BadArguments::Halt(Halt::invalid(report)))?;
+        .map_err(|report| ParseError::Profile(CommandError::invalid(report)))?;
     let profiles = project.profiles();
     let Some((_, options)) = profiles.iter().find(|(known, _)| known == name) else {
-        return Err(BadArguments::Halt(unknown(name, &profiles)));
+        return Err(ParseError::Profile(unknown_profile(name, &profiles)));
     };
-    let own = matches.subcommand_matches("run").unwrap_or(&matches);
-    let mut all = words;
-    let added = options.iter().filter(|(option, _)| !is_given(own, option));
+    let run_matches = matches.subcommand_matches("run").unwrap_or(&matches);
+    let mut all = args;
+    let added = options
+        .iter()
+        .filter(|(option, _)| !is_given(run_matches, option));
     let added: Vec<OsString> = added
-        .flat_map(|(option, values)| said(option, values))
+        .flat_map(|(option, values)| to_args(option, values))
         .collect();
     all.splice(at..at, added);
     let matches = command().try_get_matches_from(&all)?;
@@ -58,8 +60,8 @@ pub(super) fn parse<A: Application>(
 }
 
 /// Returns the index just after the `run` subcommand.
-fn subcommand(words: &[OsString]) -> usize {
-    let position = words.iter().position(|word| word == "run");
+fn index_after_run(args: &[OsString]) -> usize {
+    let position = args.iter().position(|arg| arg == "run");
     position.map_or(1, |position| position + 1)
 }
 
@@ -72,17 +74,17 @@ fn is_given(matches: &ArgMatches, option: &str) -> bool {
 }
 
 /// Converts a profile option to command-line arguments.
-fn said(option: &str, values: &[String]) -> Vec<OsString> {
+fn to_args(option: &str, values: &[String]) -> Vec<OsString> {
     let option = option.replace('_', "-");
-    let word = |value: &String| match value.as_str() {
+    let arg = |value: &String| match value.as_str() {
         "true" => Some(format!("--{option}").into()),
         "false" => None,
         value => Some(format!("--{option}={value}").into()),
     };
-    values.iter().filter_map(word).collect()
+    values.iter().filter_map(arg).collect()
 }
 
-fn unknown(name: &str, profiles: &[(String, ProfileOptions)]) -> Halt {
+fn unknown_profile(name: &str, profiles: &[(String, ProfileOptions)]) -> CommandError {
     let names: Vec<String> = profiles
         .iter()
         .map(|(name, _)| format!("`{name}`"))
@@ -93,5 +95,5 @@ fn unknown(name: &str, profiles: &[(String, ProfileOptions)]) -> Halt {
     } else {
         format!("available profiles: {}", names.join(", "))
     };
-    Halt::invalid(miette::miette!(help = help, "unknown profile `{name}`"))
+    CommandError::invalid(miette::miette!(help = help, "unknown profile `{name}`"))
 }

@@ -10,8 +10,8 @@ use rehearsal_gherkin::{Exit, RunInfo, new_run_id};
 use rehearsal_manifest::Manifest;
 
 use super::options::SystemArguments;
-use super::{Application, Halt, ManifestArgument, Surroundings, on_environment};
-use crate::record::{Recording, Seen, Step, table, watch};
+use super::{Application, CommandError, Console, ManifestArgument, with_environment};
+use crate::record::{ObservedRun, Recording, Step, record_round, table};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct RecordArguments {
@@ -28,7 +28,7 @@ pub(super) struct RecordArguments {
 
 impl RecordArguments {
     /// Returns the arguments of `record --write` for a manifest that `init` just created.
-    pub(super) fn writing(manifest: &Path) -> Self {
+    pub(super) fn for_new_manifest(manifest: &Path) -> Self {
         Self {
             system: SystemArguments {
                 manifest: ManifestArgument {
@@ -45,93 +45,93 @@ impl RecordArguments {
 pub(super) fn record<A: Application>(
     application: &A,
     arguments: &RecordArguments,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
     let path = arguments.system.manifest.path();
     let text = fs::read_to_string(&path).map_err(|error| {
-        Halt::invalid(miette::miette!(
+        CommandError::invalid(miette::miette!(
             help = "create a manifest with `rehearse init`, or pass its path with `--manifest`",
             "cannot read {}: {error}",
             path.display()
         ))
     })?;
     let info = arguments.system.new_run("", arguments.seed);
-    let (recording, manifest, runs) = watched(application, &path, &text, &info, surroundings)?;
-    surroundings.say(&table(&manifest, &runs, &Recording::submitted(&manifest)));
-    let doubts = recording.doubts(&manifest, &runs);
-    let mut told = String::new();
+    let (recording, manifest, runs) = record_rounds(application, &path, &text, &info, console)?;
+    console.print(&table(&manifest, &runs, &Recording::submitted(&manifest)));
+    let problems = recording.problems(&manifest, &runs);
+    let mut output = String::new();
     if recording.added().is_empty() {
-        told += "found nothing to add to the manifest\n";
+        output += "found nothing to add to the manifest\n";
     }
     for line in recording.added() {
-        let _ = writeln!(told, "+ {line}");
+        let _ = writeln!(output, "+ {line}");
     }
-    for doubt in &doubts {
-        let _ = writeln!(told, "? {doubt}");
+    for problem in &problems {
+        let _ = writeln!(output, "? {problem}");
     }
     if !recording.added().is_empty() {
-        told += &kept(arguments, &path, &text, &recording)?;
+        output += &save(arguments, &path, &text, &recording)?;
     }
-    surroundings.say(&told);
-    Ok(if doubts.is_empty() {
+    console.print(&output);
+    Ok(if problems.is_empty() {
         Exit::Passed
     } else {
-        Exit::Unproven
+        Exit::Inconclusive
     })
 }
 
 /// Saves the manifest if `--write` was given, and returns a line to print.
-fn kept(
+fn save(
     arguments: &RecordArguments,
     path: &Path,
     text: &str,
     recording: &Recording,
-) -> Result<String, Halt> {
+) -> Result<String, CommandError> {
     if !arguments.write {
         return Ok("run again with `--write` to add these entries to the manifest\n".to_owned());
     }
-    let here = fs::read_to_string(path).unwrap_or_default();
-    if here != text {
-        return Err(Halt::invalid(miette::miette!(
+    let on_disk = fs::read_to_string(path).unwrap_or_default();
+    if on_disk != text {
+        return Err(CommandError::invalid(miette::miette!(
             "cannot update {}: the file changed during the recording",
             path.display()
         )));
     }
     fs::write(path, recording.text()).map_err(|error| {
-        Halt::broken(miette::miette!("cannot write {}: {error}", path.display()))
+        CommandError::harness_error(miette::miette!("cannot write {}: {error}", path.display()))
     })?;
     Ok(format!("wrote {}\n", path.display()))
 }
 
 /// Records the system repeatedly until a round adds nothing to the manifest.
-pub(super) fn watched<A: Application>(
+pub(super) fn record_rounds<A: Application>(
     application: &A,
     path: &Path,
     text: &str,
     info: &RunInfo,
-    surroundings: &mut Surroundings,
-) -> Result<(Recording, Manifest, Vec<Seen>), Halt> {
+    console: &mut Console,
+) -> Result<(Recording, Manifest, Vec<ObservedRun>), CommandError> {
     let mut recording = Recording::new(path, text);
     let mut round = 0;
     loop {
         round += 1;
-        let manifest = recording.manifest().map_err(Halt::invalid)?;
-        surroundings.say(&format!("recording {}, round {round}\n", manifest.name));
+        let manifest = recording.manifest().map_err(CommandError::invalid)?;
+        console.print(&format!("recording {}, round {round}\n", manifest.name));
         let suite = application
-            .suite_of(manifest.clone())
-            .map_err(Halt::invalid)?;
+            .suite_from_manifest(manifest.clone())
+            .map_err(CommandError::invalid)?;
         // Each round starts its own servers, so it needs its own run ID.
         let run = Arc::new(RunInfo {
             id: new_run_id(),
             directory: info.directory.join(format!("round-{round}")),
             ..info.clone()
         });
-        let interrupt = &surroundings.interrupt;
-        let runs = on_environment(&Arc::new(suite), &run, interrupt, |environment| {
-            watch(environment, &run, interrupt)
-                .map_err(|error| Halt::broken(miette::miette!("{error}")))
+        let interrupt = &console.interrupt;
+        let runs = with_environment(&Arc::new(suite), &run, interrupt, |environment| {
+            record_round(environment, &run, interrupt)
+                .map_err(|error| CommandError::harness_error(miette::miette!("{error}")))
         })?;
-        let interrupted = || Halt::interrupted("interrupted; the manifest was not changed");
+        let interrupted = || CommandError::interrupted("interrupted; the manifest was not changed");
         let runs = runs.flatten().ok_or_else(interrupted)?;
         if recording.learn(&manifest, &runs) == Step::Done {
             return Ok((recording, manifest, runs));

@@ -184,7 +184,7 @@ mod tests {
 
     use super::*;
     use crate::cli::Arguments;
-    use crate::explore::Strike;
+    use crate::explore::FaultKind;
 
     /// Returns the rewritten command line, without the program name, and the warnings.
     fn rewrite_line(line: &str, env: &[(&str, &str)]) -> (String, Vec<String>) {
@@ -277,7 +277,7 @@ mod tests {
             let (command, flag) = scope.split_once(' ').unwrap();
             let values = find_option(command, flag).unwrap().get_possible_values();
             let is_valid = |value: &str| match flag {
-                "--fault" => value.parse::<Strike>().is_ok(),
+                "--fault" => value.parse::<FaultKind>().is_ok(),
                 _ => values.iter().any(|it| it.get_name() == value),
             };
             assert!(is_valid(new) && !is_valid(old), "{scope} {old}");

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use clap::Args;
 use rehearsal_gherkin::Exit;
 use rehearsal_gherkin::report;
-use rehearsal_gherkin::report::{Destination, Recorded, Repeat, ReportRequest, Stream};
+use rehearsal_gherkin::report::{Destination, Recorded, ReportRequest, RerunCommand, Stream};
 
-use super::{Halt, Surroundings};
+use super::{CommandError, Console};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ReportArguments {
@@ -22,37 +22,37 @@ pub(super) struct ReportArguments {
 
 pub(super) fn report(
     arguments: &ReportArguments,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
     let requests = super::run::requests(&arguments.report)?;
-    let recorded = Recorded::read(&arguments.run).map_err(Halt::invalid)?;
-    let repeat = Repeat::Recorded(Arc::new(recorded.repeat.clone()));
-    let out = std::mem::replace(&mut surroundings.out, Box::new(std::io::sink()));
+    let recorded = Recorded::read(&arguments.run).map_err(CommandError::invalid)?;
+    let repeat = RerunCommand::Recorded(Arc::new(recorded.rerun.clone()));
+    let out = std::mem::replace(&mut console.out, Box::new(std::io::sink()));
     let out = Stream::new(out);
-    surroundings.out = Box::new(out.clone());
+    console.out = Box::new(out.clone());
     let mut reports = if requests.is_empty() {
         report::files(&arguments.run, &repeat, false)
     } else {
         report::Reports::new()
     };
-    let told = requests.is_empty();
+    let writes_default_reports = requests.is_empty();
     for ReportRequest { kind, path } in requests {
-        let to = match path {
+        let destination = match path {
             Some(path) => Destination::File(path),
             None => Destination::Stream(out.clone()),
         };
-        report::add(&mut reports, kind, to, &repeat);
+        report::add(&mut reports, kind, destination, &repeat);
     }
-    recorded.tell(&mut reports);
+    recorded.replay(&mut reports);
     for error in reports.errors() {
-        surroundings.report(&miette::miette!("{error}"));
+        console.report(&miette::miette!("{error}"));
     }
     if !reports.errors().is_empty() {
-        return Ok(Exit::Broken);
+        return Ok(Exit::HarnessError);
     }
-    if told {
+    if writes_default_reports {
         let page = arguments.run.join("report.html");
-        surroundings.say(&format!("{}\n", page.display()));
+        console.print(&format!("{}\n", page.display()));
     }
     Ok(Exit::Passed)
 }

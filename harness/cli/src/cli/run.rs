@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use clap::Args;
 use rehearsal_gherkin::report::{
-    Keep, Repeat, ReportRequest, Reports, Rerun, Stream, Terminal, TerminalOptions, Wanted,
-    unwritten,
+    Keep, ReportOptions, ReportRequest, Reports, Rerun, RerunCommand, Stream, Terminal,
+    TerminalOptions, describe_errors,
 };
 use rehearsal_gherkin::{Exit, Plan, Project, RunInfo, RunOptions, Scenario, rehearse};
 
 use super::known_failures::KnownFailures;
 use super::options::{GateArguments, SystemArguments};
-use super::selection::{Picked, SelectionArguments, nothing_again};
-use super::{Application, Halt, REPORTS, Surroundings, list};
+use super::selection::{Picked, SelectionArguments, report_empty_rerun_list};
+use super::{Application, CommandError, Console, REPORTS, list};
 
 const DEFAULT_SEED: u64 = 1;
 
@@ -80,21 +80,21 @@ pub(super) struct RunArguments {
 }
 
 /// Parses the values of `--report`.
-pub(super) fn requests(texts: &[String]) -> Result<Vec<ReportRequest>, Halt> {
+pub(super) fn requests(texts: &[String]) -> Result<Vec<ReportRequest>, CommandError> {
     let requests = texts.iter().map(|text| text.parse::<ReportRequest>());
     requests
         .collect::<Result<Vec<_>, _>>()
-        .map_err(|error| Halt::invalid(miette::miette!("{error}")))
+        .map_err(|error| CommandError::invalid(miette::miette!("{error}")))
 }
 
 /// Rejects report paths that are duplicated or unusable.
-fn check_places(requests: &[ReportRequest], reports: &Path) -> Result<(), Halt> {
+fn check_report_paths(requests: &[ReportRequest], reports: &Path) -> Result<(), CommandError> {
     for (index, request) in requests.iter().enumerate() {
         if requests[..index]
             .iter()
             .any(|other| other.path == request.path)
         {
-            return Err(Halt::invalid(miette::miette!(
+            return Err(CommandError::invalid(miette::miette!(
                 help = "use a different path for each report",
                 "two reports would be written to `{}`",
                 request
@@ -109,14 +109,14 @@ fn check_places(requests: &[ReportRequest], reports: &Path) -> Result<(), Halt> 
         .filter_map(|request| request.path.as_ref())
         .find(|path| path.is_dir())
     {
-        return Err(Halt::invalid(miette::miette!(
+        return Err(CommandError::invalid(miette::miette!(
             help = "pass a file path to `--report`",
             "cannot write a report to `{}`: it is a directory",
             path.display()
         )));
     }
     if reports.exists() && !reports.is_dir() {
-        return Err(Halt::invalid(miette::miette!(
+        return Err(CommandError::invalid(miette::miette!(
             help = "pass an existing directory, or a path where one can be created",
             "invalid value `{}` for `--reports`: not a directory",
             reports.display()
@@ -126,13 +126,13 @@ fn check_places(requests: &[ReportRequest], reports: &Path) -> Result<(), Halt> 
 }
 
 /// Checks that the reports directory is writable, so that a long run is not wasted.
-fn writable(reports: &Path) -> Result<(), Halt> {
-    let tried = std::fs::create_dir_all(reports).and_then(|()| {
+fn check_writable(reports: &Path) -> Result<(), CommandError> {
+    let result = std::fs::create_dir_all(reports).and_then(|()| {
         let mut probe = tempfile::tempfile_in(reports)?;
         std::io::Write::write_all(&mut probe, b"write test")
     });
-    tried.map_err(|error| {
-        Halt::broken(miette::miette!(
+    result.map_err(|error| {
+        CommandError::harness_error(miette::miette!(
             help = "check the permissions and free space, or choose another directory with `--reports DIR`",
             "cannot write to the reports directory `{}`: {error}",
             reports.display()
@@ -143,53 +143,55 @@ fn writable(reports: &Path) -> Result<(), Halt> {
 pub(super) fn run<A: Application>(
     application: &A,
     arguments: &RunArguments,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
     let requests = requests(&arguments.report)?;
     let reports_directory = arguments.system.reports();
-    check_places(&requests, &reports_directory)?;
+    check_report_paths(&requests, &reports_directory)?;
     let known_failures = KnownFailures::open(&arguments.gate, &arguments.system.manifest)?;
-    let (scenarios, whole) = match arguments.selection.pick(&arguments.system.manifest)? {
-        Picked::Scenarios(scenarios, whole) => (scenarios, whole),
-        Picked::NothingAgain(path) => return Ok(nothing_again(&path, surroundings)),
+    let (scenarios, is_whole_suite) = match arguments.selection.pick(&arguments.system.manifest)? {
+        Picked::Scenarios(scenarios, is_whole_suite) => (scenarios, is_whole_suite),
+        Picked::EmptyRerunList(path) => return Ok(report_empty_rerun_list(&path, console)),
     };
     if arguments.list {
-        return list::list(&scenarios, arguments.format, surroundings);
+        return list::list(&scenarios, arguments.format, console);
     }
     let project = application
         .load(&arguments.system.manifest.path())
-        .map_err(Halt::invalid)?;
-    let vocabulary = project
-        .vocabulary()
+        .map_err(CommandError::invalid)?;
+    let library = project
+        .step_library()
         .compile()
-        .map_err(|errors| Halt::broken(miette::miette!("{errors}")))?;
+        .map_err(|errors| CommandError::harness_error(miette::miette!("{errors}")))?;
     let run = Arc::new(RunInfo {
-        whole,
+        is_full_suite: is_whole_suite,
         real_time: arguments.real_time,
         ..arguments.system.new_run(&project.system(), arguments.seed)
     });
     let shard = arguments
         .selection
         .shard(&arguments.system.manifest, &run.system)?;
-    let scenarios = fitting(&project, &run, scenarios, surroundings)?;
-    let plan = Plan::new(&scenarios, &vocabulary, arguments.seed)
-        .map_err(Halt::invalid)?
+    let scenarios = runnable(&project, &run, scenarios, console)?;
+    let plan = Plan::new(&scenarios, &library, arguments.seed)
+        .map_err(CommandError::invalid)?
         .repeated(arguments.repeat);
     // The compiled step patterns use megabytes of memory and are no longer needed.
-    drop(vocabulary);
+    drop(library);
     let options = RunOptions {
         fail_fast: arguments.fail_fast,
         ..RunOptions::new(arguments.jobs, project.limits())
     };
     for warning in plan.warnings() {
-        let _ = writeln!(surroundings.err, "warning: {warning}");
+        let _ = writeln!(console.err, "warning: {warning}");
     }
-    writable(&reports_directory)?;
+    check_writable(&reports_directory)?;
     if let Some(shard) = shard {
-        shard.write(&run.directory).map_err(Halt::broken)?;
+        shard
+            .write(&run.directory)
+            .map_err(CommandError::harness_error)?;
     }
-    let mut reports = reports(arguments, &run, (requests, whole), surroundings);
-    let interrupt = surroundings.interrupt.clone();
+    let mut reports = reports(arguments, &run, (requests, is_whole_suite), console);
+    let interrupt = console.interrupt.clone();
     let result = rehearse(
         &Arc::new(project),
         &plan,
@@ -198,108 +200,108 @@ pub(super) fn run<A: Application>(
         &interrupt,
         &mut reports,
     );
-    let mut exit = known_failures.apply(&result, surroundings)?;
+    let mut exit = known_failures.apply(&result, console)?;
     if !reports.errors().is_empty() {
-        exit = exit.max(Exit::Broken);
+        exit = exit.max(Exit::HarnessError);
     }
-    for told in unwritten(reports.errors()) {
+    for message in describe_errors(reports.errors()) {
         let help = "choose another location with `--reports DIR` or `--report KIND=FILE`";
-        surroundings.report(&miette::miette!(help = help, "{told}"));
+        console.report(&miette::miette!(help = help, "{message}"));
     }
     Ok(exit)
 }
 
 /// Returns the scenarios that can run in this configuration, and prints the skipped ones.
-fn fitting<P: Project>(
+fn runnable<P: Project>(
     project: &P,
     run: &RunInfo,
     scenarios: Vec<Arc<Scenario>>,
-    surroundings: &mut Surroundings,
-) -> Result<Vec<Arc<Scenario>>, Halt> {
-    let mut fitting = Vec::with_capacity(scenarios.len());
+    console: &mut Console,
+) -> Result<Vec<Arc<Scenario>>, CommandError> {
+    let mut runnable = Vec::with_capacity(scenarios.len());
     let mut last = None;
     for scenario in scenarios {
-        let Some(reason) = project.leaves_out(run, &scenario.tags) else {
-            fitting.push(scenario);
+        let Some(reason) = project.skip_reason(run, &scenario.tags) else {
+            runnable.push(scenario);
             continue;
         };
         let selector = scenario.selector();
-        surroundings.say(&format!(
+        console.print(&format!(
             "- skipped  {}  {selector}: {reason}\n",
             scenario.name
         ));
         last = Some(reason);
     }
     match last {
-        Some(reason) if fitting.is_empty() => Err(Halt::invalid(miette::miette!(
+        Some(reason) if runnable.is_empty() => Err(CommandError::invalid(miette::miette!(
             "all selected scenarios were skipped: {reason}"
         ))),
-        _ => Ok(fitting),
+        _ => Ok(runnable),
     }
 }
 
 fn reports(
     arguments: &RunArguments,
     run: &RunInfo,
-    (requests, whole): (Vec<ReportRequest>, bool),
-    surroundings: &mut Surroundings,
+    (requests, is_whole_suite): (Vec<ReportRequest>, bool),
+    console: &mut Console,
 ) -> Reports {
-    let repeat = Repeat::Rehearse {
+    let rerun = RerunCommand::Rehearse {
         arguments: repeat(arguments),
     };
     let options = TerminalOptions {
-        colour: surroundings.colours_out(),
-        live: surroundings.live && !arguments.quiet,
-        width: super::surroundings::columns,
+        color: console.use_color_on_out(),
+        live: console.live && !arguments.quiet,
+        width: super::console::columns,
         verbose: arguments.verbose,
         quiet: arguments.quiet,
-        repeat: repeat.clone(),
+        rerun: rerun.clone(),
     };
-    let out = std::mem::replace(&mut surroundings.out, Box::new(std::io::sink()));
+    let out = std::mem::replace(&mut console.out, Box::new(std::io::sink()));
     let out = Stream::new(out);
     // If a report goes to stdout, progress goes to stderr so that the two do not mix.
     let piped = requests.iter().any(|request| request.path.is_none());
-    let wanted = Wanted {
+    let wanted = ReportOptions {
         reports: arguments.system.reports(),
-        repeat,
+        rerun,
         keep: arguments.keep,
-        ci: surroundings.ci.clone(),
+        ci: console.ci.clone(),
         requests,
         out: out.clone(),
     };
-    let to = if piped {
-        let err = std::mem::replace(&mut surroundings.err, Box::new(std::io::sink()));
+    let progress = if piped {
+        let err = std::mem::replace(&mut console.err, Box::new(std::io::sink()));
         Stream::new(err)
     } else {
         out
     };
-    surroundings.out = Box::new(to.clone());
+    console.out = Box::new(progress.clone());
     if piped {
-        surroundings.err = Box::new(to.clone());
+        console.err = Box::new(progress.clone());
     }
     // The terminal report comes last, so that the files exist by the time it prints their paths.
     wanted
-        .of(run)
-        .with(Rerun::new(arguments.system.reports().join("rerun.txt")).of_part(!whole))
-        .with(Terminal::new(to, options))
+        .into_reports(run)
+        .with(Rerun::new(arguments.system.reports().join("rerun.txt")).partial(!is_whole_suite))
+        .with(Terminal::new(progress, options))
 }
 
 /// Returns the arguments needed to rerun one scenario with the same options.
 fn repeat(arguments: &RunArguments) -> Vec<String> {
-    let mut words = arguments.system.manifest.words();
+    let mut args = arguments.system.manifest.to_args();
     if let Some(reports) = &arguments.system.reports
-        && *reports != arguments.system.manifest.beside(REPORTS)
+        && *reports != arguments.system.manifest.sibling(REPORTS)
     {
-        words.extend(["--reports".to_owned(), reports.display().to_string()]);
+        args.extend(["--reports".to_owned(), reports.display().to_string()]);
     }
     if arguments.seed != DEFAULT_SEED {
-        words.extend(["--seed".to_owned(), arguments.seed.to_string()]);
+        args.extend(["--seed".to_owned(), arguments.seed.to_string()]);
     }
     if let Some(driver) = arguments.system.driver {
-        words.extend(["--driver".to_owned(), driver.to_string()]);
+        args.extend(["--driver".to_owned(), driver.to_string()]);
     }
     if arguments.real_time {
-        words.push("--real-time".to_owned());
+        args.push("--real-time".to_owned());
     }
-    words
+    args
 }

@@ -7,7 +7,7 @@ use clap::{Args, CommandFactory as _};
 use regex::Regex;
 use rehearsal_gherkin::{Exit, Order, Scenario, Selection, SelectionError, Selector};
 
-use super::{FEATURES, Halt, ManifestArgument, Surroundings};
+use super::{CommandError, Console, FEATURES, ManifestArgument};
 use crate::mutate::fingerprint;
 use crate::shards::{Command, ShardFile};
 
@@ -33,37 +33,37 @@ pub(super) struct SelectionArguments {
 }
 
 impl SelectionArguments {
-    pub(super) fn pick(&self, manifest: &ManifestArgument) -> Result<Picked, Halt> {
-        let usual = manifest.beside(FEATURES);
-        if self.paths.is_empty() && !usual.exists() {
-            let usual = usual.display();
+    pub(super) fn pick(&self, manifest: &ManifestArgument) -> Result<Picked, CommandError> {
+        let default_dir = manifest.sibling(FEATURES);
+        if self.paths.is_empty() && !default_dir.exists() {
+            let default_dir = default_dir.display();
             if !manifest.path().exists() {
-                return Err(Halt::invalid(miette::miette!(
+                return Err(CommandError::invalid(miette::miette!(
                     help = "change to your project's directory, or create a manifest with `rehearse init`",
-                    "cannot find the manifest `{}` or the directory `{usual}`",
+                    "cannot find the manifest `{}` or the directory `{default_dir}`",
                     manifest.path().display()
                 )));
             }
-            return Err(Halt::invalid(miette::miette!(
+            return Err(CommandError::invalid(miette::miette!(
                 help = "add scenarios there, pass a feature file, or use `rehearse explore`, which \
                      needs no scenarios",
-                "cannot find the features directory `{usual}`"
+                "cannot find the features directory `{default_dir}`"
             )));
         }
-        let selection = self.selection(&usual)?;
-        let whole = !selection.narrows()
-            && matches!(selection.places.as_slice(), [Selector::Path(path)] if *path == usual);
-        match selection.pick() {
-            Ok(scenarios) => Ok(Picked::Scenarios(scenarios, whole)),
-            Err(SelectionError::NothingAgain { path }) => Ok(Picked::NothingAgain(path)),
-            Err(error) => Err(unpicked(error)),
+        let selection = self.selection(&default_dir)?;
+        let is_whole_suite = !selection.has_filters()
+            && matches!(selection.selectors.as_slice(), [Selector::Path(path)] if *path == default_dir);
+        match selection.select() {
+            Ok(scenarios) => Ok(Picked::Scenarios(scenarios, is_whole_suite)),
+            Err(SelectionError::EmptyRerunList { path }) => Ok(Picked::EmptyRerunList(path)),
+            Err(error) => Err(to_command_error(error)),
         }
     }
 
     /// Like [`Self::pick`], but allows a missing features directory, because `explore` needs no
     /// scenarios.
-    pub(super) fn pick_if_any(&self, manifest: &ManifestArgument) -> Result<Picked, Halt> {
-        if self.paths.is_empty() && !manifest.beside(FEATURES).exists() {
+    pub(super) fn pick_if_any(&self, manifest: &ManifestArgument) -> Result<Picked, CommandError> {
+        if self.paths.is_empty() && !manifest.sibling(FEATURES).exists() {
             return Ok(Picked::Scenarios(Vec::new(), true));
         }
         self.pick(manifest)
@@ -74,40 +74,42 @@ impl SelectionArguments {
         &self,
         manifest: &ManifestArgument,
         system: &str,
-    ) -> Result<Option<ShardFile>, Halt> {
-        let mut selection = self.selection(&manifest.beside(FEATURES))?;
+    ) -> Result<Option<ShardFile>, CommandError> {
+        let mut selection = self.selection(&manifest.sibling(FEATURES))?;
         let Some(shard) = selection.shard.take() else {
             return Ok(None);
         };
         selection.order = Order::Defined;
-        let all = selection.pick().map_err(unpicked)?;
+        let all = selection.select().map_err(to_command_error)?;
         let all = all.iter().map(|scenario| fingerprint(scenario));
         Ok(Some(ShardFile::new(Command::Run, system, Some(shard), all)))
     }
 
-    fn selection(&self, usual: &Path) -> Result<Selection, Halt> {
+    fn selection(&self, default_dir: &Path) -> Result<Selection, CommandError> {
         fn all<T: std::str::FromStr<Err = SelectionError>>(
             texts: &[String],
-        ) -> Result<Vec<T>, Halt> {
+        ) -> Result<Vec<T>, CommandError> {
             let parsed = texts.iter().map(|text| text.parse());
-            parsed.collect::<Result<_, _>>().map_err(Halt::invalid)
+            parsed
+                .collect::<Result<_, _>>()
+                .map_err(CommandError::invalid)
         }
         let names = self.name.iter().map(|name| {
             Regex::new(name).map_err(|error| {
                 let help = "use a valid regular expression; escape special characters with `\\`";
-                Halt::invalid(miette::miette!(
+                CommandError::invalid(miette::miette!(
                     help = help,
                     "invalid value `{name}` for `--name`: {error}"
                 ))
             })
         });
-        let places = if self.paths.is_empty() {
-            vec![Selector::Path(usual.to_owned())]
+        let selectors = if self.paths.is_empty() {
+            vec![Selector::Path(default_dir.to_owned())]
         } else {
             all::<Selector>(&self.paths)?
         };
         Ok(Selection {
-            places,
+            selectors,
             tags: all(&self.tags)?,
             names: names.collect::<Result<_, _>>()?,
             shard: self
@@ -115,8 +117,8 @@ impl SelectionArguments {
                 .as_deref()
                 .map(str::parse)
                 .transpose()
-                .map_err(Halt::invalid)?,
-            order: self.order.parse::<Order>().map_err(Halt::invalid)?,
+                .map_err(CommandError::invalid)?,
+            order: self.order.parse::<Order>().map_err(CommandError::invalid)?,
         })
     }
 }
@@ -126,12 +128,12 @@ pub(super) enum Picked {
     /// The selected scenarios, and whether they are the whole suite.
     Scenarios(Vec<Arc<Scenario>>, bool),
     /// The rerun list at this path is empty.
-    NothingAgain(PathBuf),
+    EmptyRerunList(PathBuf),
 }
 
 /// Reports that the rerun list is empty.
-pub(super) fn nothing_again(path: &Path, surroundings: &mut Surroundings) -> Exit {
-    surroundings.say(&format!(
+pub(super) fn report_empty_rerun_list(path: &Path, console: &mut Console) -> Exit {
+    console.print(&format!(
         "nothing to rerun: `{}` is empty because the last run passed\n",
         path.display()
     ));
@@ -139,25 +141,27 @@ pub(super) fn nothing_again(path: &Path, surroundings: &mut Surroundings) -> Exi
 }
 
 /// Converts a selection error, with a hint if the path looks like a command.
-fn unpicked(error: SelectionError) -> Halt {
+fn to_command_error(error: SelectionError) -> CommandError {
     let SelectionError::Missing { path } = &error else {
-        return Halt::invalid(error);
+        return CommandError::invalid(error);
     };
-    match mistyped(path) {
-        Some(command) if path.as_os_str() == command.as_str() => Halt::invalid(miette::miette!(
-            help = format!("put the command before any options: `rehearse {command} …`"),
-            "expected a feature file, found the command `{command}`"
-        )),
-        Some(command) => Halt::invalid(miette::miette!(
+    match similar_command(path) {
+        Some(command) if path.as_os_str() == command.as_str() => {
+            CommandError::invalid(miette::miette!(
+                help = format!("put the command before any options: `rehearse {command} …`"),
+                "expected a feature file, found the command `{command}`"
+            ))
+        }
+        Some(command) => CommandError::invalid(miette::miette!(
             help = format!("did you mean the command `rehearse {command}`?"),
             "{error}"
         )),
-        None => Halt::invalid(error),
+        None => CommandError::invalid(error),
     }
 }
 
 /// Returns the command that `path` is probably a typo of.
-fn mistyped(path: &Path) -> Option<String> {
+fn similar_command(path: &Path) -> Option<String> {
     let word = path.to_str()?;
     let command = super::Arguments::command();
     let names: Vec<String> = command
@@ -165,7 +169,7 @@ fn mistyped(path: &Path) -> Option<String> {
         .map(|command| command.get_name().to_owned())
         .collect();
     // Allow fewer typos in short names, which resemble many words.
-    let slip = |name: &String| if name.len() > 3 { 2 } else { 1 };
-    let near = |name: &String| strsim::damerau_levenshtein(name, word) <= slip(name);
+    let max_distance = |name: &String| if name.len() > 3 { 2 } else { 1 };
+    let near = |name: &String| strsim::damerau_levenshtein(name, word) <= max_distance(name);
     names.into_iter().find(near)
 }

@@ -10,16 +10,16 @@ use rehearsal::internal::serve_queue::ServeQueue;
 use rehearsal_gherkin::Exit;
 
 use super::serve_database::{self, ServeDatabase};
-use super::{Application, Halt, Surroundings};
+use super::{Application, CommandError, Console};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ServeArguments {
     #[command(subcommand)]
-    what: Served,
+    server: Server,
 }
 
 #[derive(Clone, Debug, Subcommand)]
-enum Served {
+enum Server {
     /// Serve SQS standard queues on 127.0.0.1
     Queue(ServeQueue),
     /// Serve a PostgreSQL database on 127.0.0.1
@@ -29,40 +29,40 @@ enum Served {
 pub(super) fn serve<A: Application>(
     application: &A,
     arguments: ServeArguments,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .map_err(|error| {
-            Halt::broken(miette::miette!("cannot start the async runtime: {error}"))
+            CommandError::harness_error(miette::miette!("cannot start the async runtime: {error}"))
         })?;
-    let interrupt = surroundings.interrupt.clone();
-    match arguments.what {
-        Served::Queue(arguments) => {
-            let announce = |line: &str| surroundings.say(&format!("{line}\n"));
+    let interrupt = console.interrupt.clone();
+    match arguments.server {
+        Server::Queue(arguments) => {
+            let announce = |line: &str| console.print(&format!("{line}\n"));
             let serving = serve_queue::run(arguments, announce, interrupt.raised());
             runtime
                 .block_on(serving)
-                .map_err(|error| Halt::broken(miette::miette!("{error}")))?;
+                .map_err(|error| CommandError::harness_error(miette::miette!("{error}")))?;
         }
-        Served::Database(arguments) => {
+        Server::Database(arguments) => {
             let (guard, search) = application
                 .begin_serving()
-                .map_err(|error| Halt::broken(miette::miette!("{error}")))?;
-            let say = Arc::new(|line: &str| {
+                .map_err(|error| CommandError::harness_error(miette::miette!("{error}")))?;
+            let print = Arc::new(|line: &str| {
                 // Keep serving if stdout is closed.
                 let _ = writeln!(io::stdout(), "{line}");
             });
             let served = runtime.block_on(async {
                 let registry = guard.registry().clone();
                 let serving =
-                    serve_database::run(arguments, search, &registry, say, interrupt.raised());
+                    serve_database::run(arguments, search, &registry, print, interrupt.raised());
                 let served = serving.await;
                 guard.finish().await;
                 served
             });
-            served.map_err(|error| Halt::broken(miette::miette!("{error}")))?;
+            served.map_err(|error| CommandError::harness_error(miette::miette!("{error}")))?;
         }
     }
     Ok(Exit::Passed)

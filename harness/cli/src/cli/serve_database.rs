@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use rehearsal_postgres::provider::{DatabaseError, PostgresServer, Search, ServerOptions};
 use rehearsal_process::Registry;
-use rehearsal_proxy::dependency::Tell;
+use rehearsal_proxy::dependency::ProgressFn;
 
 /// Serve a PostgreSQL database on 127.0.0.1
 #[derive(Clone, Debug, clap::Args)]
@@ -24,7 +24,7 @@ pub(super) async fn run(
     arguments: ServeDatabase,
     search: Search,
     registry: &Registry,
-    say: Tell,
+    print: ProgressFn,
     stopped: impl Future<Output = ()>,
 ) -> Result<(), DatabaseError> {
     let options = ServerOptions {
@@ -34,10 +34,10 @@ pub(super) async fn run(
     };
     tokio::pin!(stopped);
     let server = tokio::select! {
-        server = PostgresServer::start(options, registry, say.clone()) => server?,
+        server = PostgresServer::start(options, registry, print.clone()) => server?,
         () = &mut stopped => return Ok(()),
     };
-    say(&format!(
+    print(&format!(
         "PostgreSQL {} is listening on {}; press Ctrl-C to stop\n{}",
         server.version(),
         server.address(),
@@ -46,7 +46,7 @@ pub(super) async fn run(
     let child = server.child();
     tokio::select! {
         outcome = child.exited() => {
-            return Err(DatabaseError::Died { outcome, output: child.logs().last_lines(10) });
+            return Err(DatabaseError::Exited { outcome, output: child.logs().last_lines(10) });
         }
         () = &mut stopped => {}
     }

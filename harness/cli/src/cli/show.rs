@@ -5,20 +5,20 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use rehearsal_checker::check;
+use rehearsal_checker::check::Evidence;
 use rehearsal_checker::history;
 use rehearsal_checker::history::{Entry, Event};
-use rehearsal_checker::judge;
-use rehearsal_checker::judge::Evidence;
 use rehearsal_checker::timeline;
-use rehearsal_checker::timeline::{Line, Mark, Weight};
+use rehearsal_checker::timeline::{Highlight, Importance, Line};
 use rehearsal_core::ids::MessageName;
 use rehearsal_core::redact::printable;
 use rehearsal_gherkin::report::Recorded;
-use rehearsal_gherkin::report::terminal::paint::Paint;
+use rehearsal_gherkin::report::terminal::color::Painter;
 use rehearsal_gherkin::{Exit, ScenarioOutcome};
 use rehearsal_manifest::{Manifest, nearest};
 
-use super::{Halt, ManifestArgument, Surroundings};
+use super::{CommandError, Console, ManifestArgument};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ShowArguments {
@@ -42,56 +42,55 @@ pub(super) struct ShowArguments {
 }
 
 /// The number of entries that `--around` shows on each side.
-const AROUND: u64 = 20;
+const CONTEXT_ENTRIES: u64 = 20;
 
-pub(super) fn show(
-    arguments: &ShowArguments,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
-    let text = match history_in(&arguments.history)? {
-        Shown::History(path) => course(&path, arguments, surroundings)?,
-        Shown::Run(recorded) => of_run(&recorded, arguments, surroundings)?,
+pub(super) fn show(arguments: &ShowArguments, console: &mut Console) -> Result<Exit, CommandError> {
+    let text = match open_source(&arguments.history)? {
+        Source::History(path) => render_timeline(&path, arguments, console)?,
+        Source::Run(recorded) => render_run(&recorded, arguments, console)?,
     };
-    surroundings
+    console
         .out
         .write_all(text.as_bytes())
-        .map_err(|error| Halt::output(&error))?;
+        .map_err(|error| CommandError::from_output_error(&error))?;
     Ok(Exit::Passed)
 }
 
-enum Shown {
+enum Source {
     History(PathBuf),
     Run(Recorded),
 }
 
 /// Finds the history file in a scenario's directory.
-fn history_of(folder: &Path) -> Option<PathBuf> {
+fn find_history(dir: &Path) -> Option<PathBuf> {
     ["history.jsonl", "history.jsonl.gz"]
         .iter()
-        .map(|name| folder.join(name))
+        .map(|name| dir.join(name))
         .find(|path| path.is_file())
 }
 
-fn history_in(path: &Path) -> Result<Shown, Halt> {
+fn open_source(path: &Path) -> Result<Source, CommandError> {
     if !path.is_dir() {
-        return Ok(Shown::History(path.to_owned()));
+        return Ok(Source::History(path.to_owned()));
     }
-    if let Some(history) = history_of(path) {
-        return Ok(Shown::History(history));
+    if let Some(history) = find_history(path) {
+        return Ok(Source::History(history));
     }
-    Recorded::read(path).map(Shown::Run).map_err(Halt::invalid)
+    Recorded::read(path)
+        .map(Source::Run)
+        .map_err(CommandError::invalid)
 }
 
 /// Renders the failures of a run: the full timeline if there is one failure, or else an excerpt of
 /// each.
-fn of_run(
+fn render_run(
     recorded: &Recorded,
     arguments: &ShowArguments,
-    surroundings: &mut Surroundings,
-) -> Result<String, Halt> {
+    console: &mut Console,
+) -> Result<String, CommandError> {
     let with_history = |outcome: &ScenarioOutcome| {
-        let folder = recorded.folder_of(outcome)?;
-        history_of(&folder)
+        let dir = recorded.scenario_directory(outcome)?;
+        find_history(&dir)
     };
     let scenarios = &recorded.result.scenarios;
     let failed: Vec<_> = scenarios
@@ -101,72 +100,72 @@ fn of_run(
     if let [(_, outcome)] = failed[..]
         && let Some(history) = with_history(outcome)
     {
-        return course(&history, arguments, surroundings);
+        return render_timeline(&history, arguments, console);
     }
     let mut text = String::new();
-    let told = if failed.is_empty() {
+    let listed = if failed.is_empty() {
         text += "all scenarios in this run passed; choose one to see its timeline:\n";
         scenarios.iter().collect()
     } else {
         failed
     };
-    for (scenario, outcome) in told {
+    for (scenario, outcome) in listed {
         let _ = writeln!(text, "{} {}", outcome.verdict, scenario.name);
         for line in &outcome.excerpt {
             let _ = writeln!(text, "    {line}");
         }
         if let Some(history) = with_history(outcome) {
-            let folder = history.parent().unwrap_or(&history).display();
-            let _ = writeln!(text, "    full timeline: rehearse show {folder}");
+            let dir = history.parent().unwrap_or(&history).display();
+            let _ = writeln!(text, "    full timeline: rehearse show {dir}");
         }
     }
     Ok(printable(&text))
 }
 
-fn course(
+fn render_timeline(
     path: &Path,
     arguments: &ShowArguments,
-    surroundings: &mut Surroundings,
-) -> Result<String, Halt> {
-    let (entries, broken_off) =
-        history::read_as_far(path).map_err(|error| Halt::invalid(miette::miette!("{error}")))?;
+    console: &mut Console,
+) -> Result<String, CommandError> {
+    let (entries, truncation) = history::read_partial(path)
+        .map_err(|error| CommandError::invalid(miette::miette!("{error}")))?;
     let lines = timeline::lines(&entries);
     let cited = cited(path, &entries, &arguments.manifest.path());
     let chosen = choose(&lines, &cited, arguments)?;
-    let paint = Paint {
-        colour: surroundings.colours_out(),
+    let paint = Painter {
+        color: console.use_color_on_out(),
     };
     let mut text = String::new();
     if let Some(Event::Began {
         scenario,
-        place,
+        location,
         run,
         ..
     }) = entries.first().map(|entry| &entry.event)
     {
         let count = format!("{} of {} entries", chosen.len(), lines.len());
-        text += &printable(&format!("{scenario} ({place}), run {run}, {count}\n"));
+        text += &printable(&format!("{scenario} ({location}), run {run}, {count}\n"));
     }
     let painted = |mark, line: &str| {
         let line = printable(line);
         match mark {
-            Mark::Cited => paint.bold(&paint.failure(&line)),
-            Mark::Grave => paint.failure(&line),
-            Mark::Step => paint.bold(&line),
-            Mark::Notable => line,
-            Mark::Dim => paint.dim(&line),
+            Highlight::Cited => paint.bold(&paint.failure(&line)),
+            Highlight::Critical => paint.failure(&line),
+            Highlight::Step => paint.bold(&line),
+            Highlight::Notable => line,
+            Highlight::Dim => paint.dim(&line),
         }
     };
-    let fits = |line: String| match surroundings.width {
+    let truncate = |line: String| match console.width {
         Some(width) => console::truncate_str(&line, width, "…").into_owned(),
         None => line,
     };
-    for line in timeline::printed(&chosen, |seq| cited.contains(&seq), painted) {
-        text += &fits(line);
+    for line in timeline::format_lines(&chosen, |seq| cited.contains(&seq), painted) {
+        text += &truncate(line);
         text.push('\n');
     }
-    if let Some(why) = broken_off {
-        text += &printable(&format!("the history is truncated here: {why}\n"));
+    if let Some(reason) = truncation {
+        text += &printable(&format!("the history is truncated here: {reason}\n"));
     }
     Ok(text)
 }
@@ -176,7 +175,7 @@ fn choose<'l>(
     lines: &'l [Line],
     cited: &BTreeSet<u64>,
     arguments: &ShowArguments,
-) -> Result<Vec<&'l Line>, Halt> {
+) -> Result<Vec<&'l Line>, CommandError> {
     if let Some(message) = &arguments.message {
         let known = lines.iter().flat_map(|line| &line.messages);
         let known: BTreeSet<&str> = known.map(MessageName::as_str).collect();
@@ -185,7 +184,13 @@ fn choose<'l>(
     if let Some(process) = &arguments.process {
         let known = lines.iter().filter_map(|line| line.process.as_ref());
         let known: BTreeSet<String> = known
-            .flat_map(|of| [of.role.to_string(), of.process(), of.to_string()])
+            .flat_map(|incarnation| {
+                [
+                    incarnation.role.to_string(),
+                    incarnation.process(),
+                    incarnation.to_string(),
+                ]
+            })
             .collect();
         check_known(
             "process",
@@ -196,56 +201,61 @@ fn choose<'l>(
     if let Some(seq) = arguments.around
         && !lines.iter().any(|line| line.seq == seq)
     {
-        return Err(Halt::invalid(miette::miette!(
+        return Err(CommandError::invalid(miette::miette!(
             help = format!("choose an entry from 1 to {}", lines.len()),
             "the history has no entry {seq}"
         )));
     }
     let is_wanted = |line: &&Line| {
         let is_step = line.kind == timeline::LineKind::Step;
-        let of_message = arguments.message.as_ref().is_none_or(|message| {
+        let matches_message = arguments.message.as_ref().is_none_or(|message| {
             is_step || line.messages.iter().any(|name| name.as_str() == message)
         });
-        let of_process = arguments.process.as_ref().is_none_or(|process| {
+        let matches_process = arguments.process.as_ref().is_none_or(|process| {
             is_step
-                || line.process.as_ref().is_some_and(|of| {
-                    [of.role.to_string(), of.process(), of.to_string()].contains(process)
+                || line.process.as_ref().is_some_and(|incarnation| {
+                    [
+                        incarnation.role.to_string(),
+                        incarnation.process(),
+                        incarnation.to_string(),
+                    ]
+                    .contains(process)
                 })
         });
         let around = arguments
             .around
-            .is_none_or(|seq| line.seq.abs_diff(seq) <= AROUND);
+            .is_none_or(|seq| line.seq.abs_diff(seq) <= CONTEXT_ENTRIES);
         // When filtering by message or process, individual calls are useful too.
-        let least = match (&arguments.message, &arguments.process) {
-            (None, None) => Weight::Notable,
-            _ => Weight::Plain,
+        let min_weight = match (&arguments.message, &arguments.process) {
+            (None, None) => Importance::Notable,
+            _ => Importance::Normal,
         };
-        let matters = arguments.all
+        let is_relevant = arguments.all
             || arguments.around.is_some()
-            || line.weight >= least
+            || line.importance >= min_weight
             || cited.contains(&line.seq);
-        of_message && of_process && around && matters
+        matches_message && matches_process && around && is_relevant
     };
     Ok(lines.iter().filter(is_wanted).collect())
 }
 
-fn check_known(what: &str, name: &str, known: BTreeSet<&str>) -> Result<(), Halt> {
+fn check_known(kind: &str, name: &str, known: BTreeSet<&str>) -> Result<(), CommandError> {
     if known.contains(name) {
         return Ok(());
     }
     let names: Vec<&str> = known.iter().copied().collect();
-    let known_are = if names.is_empty() {
-        format!("the history does not mention any {what}")
+    let available = if names.is_empty() {
+        format!("the history does not mention any {kind}")
     } else {
         format!("available: {}", names.join(", "))
     };
     let help = match nearest(name, known) {
-        Some(nearest) => format!("did you mean `{nearest}`? ({known_are})"),
-        None => known_are,
+        Some(nearest) => format!("did you mean `{nearest}`? ({available})"),
+        None => available,
     };
-    Err(Halt::invalid(miette::miette!(
+    Err(CommandError::invalid(miette::miette!(
         help = help,
-        "the history has no {what} `{name}`"
+        "the history has no {kind} `{name}`"
     )))
 }
 
@@ -260,30 +270,30 @@ fn cited(path: &Path, entries: &[Entry], manifest: &Path) -> BTreeSet<u64> {
     };
     match Manifest::load(manifest) {
         Ok(manifest) if *system == manifest.name => {
-            let judgement = judge::judge(Evidence {
+            let check_result = check::check_history(Evidence {
                 manifest: &manifest,
                 entries,
             });
-            let broken = judgement.violations.into_iter().map(|one| one.evidence);
-            let errors = judgement.errors.into_iter().map(|one| one.evidence);
-            broken.chain(errors).flatten().collect()
+            let violations = check_result.violations.into_iter().map(|one| one.evidence);
+            let errors = check_result.errors.into_iter().map(|one| one.evidence);
+            violations.chain(errors).flatten().collect()
         }
         _ => BTreeSet::new(),
     }
 }
 
 fn cited_by_run(history: &Path) -> Option<BTreeSet<u64>> {
-    let folder = history.parent()?;
-    let recorded = Recorded::read(folder.parent()?).ok()?;
-    let of_folder = |outcome: &ScenarioOutcome| {
+    let dir = history.parent()?;
+    let recorded = Recorded::read(dir.parent()?).ok()?;
+    let is_in_dir = |outcome: &ScenarioOutcome| {
         let written = outcome.history.as_ref();
-        written.and_then(|path| path.parent()?.file_name()) == folder.file_name()
+        written.and_then(|path| path.parent()?.file_name()) == dir.file_name()
     };
     let (_, outcome) = recorded
         .result
         .scenarios
         .iter()
-        .find(|(_, outcome)| of_folder(outcome))?;
+        .find(|(_, outcome)| is_in_dir(outcome))?;
     let evidence = outcome.evidence.iter();
     Some(evidence.flat_map(|one| one.entries.clone()).collect())
 }

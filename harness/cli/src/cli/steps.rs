@@ -7,7 +7,7 @@ use clap::Args;
 use rehearsal_gherkin::{Exit, Project as _, Step, StepKind};
 use serde::Serialize;
 
-use super::{Application, Halt, ManifestArgument, Surroundings, glue};
+use super::{Application, CommandError, Console, ManifestArgument, glue};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct StepsArguments {
@@ -40,25 +40,25 @@ struct Entry<'a> {
 pub(super) fn steps<A: Application>(
     application: &A,
     arguments: &StepsArguments,
-    surroundings: &mut Surroundings,
-) -> Result<Exit, Halt> {
-    let nameless = !arguments.manifest.is_there();
-    let project = if nameless {
-        application.general()
+    console: &mut Console,
+) -> Result<Exit, CommandError> {
+    let has_no_manifest = !arguments.manifest.is_available();
+    let project = if has_no_manifest {
+        application.placeholder_project()
     } else {
         application.load(&arguments.manifest.path())
     };
-    let project = project.map_err(Halt::invalid)?;
-    let vocabulary = project
-        .vocabulary()
+    let project = project.map_err(CommandError::invalid)?;
+    let library = project
+        .step_library()
         .compile()
-        .map_err(|errors| Halt::broken(miette::miette!("{errors}")))?;
+        .map_err(|errors| CommandError::harness_error(miette::miette!("{errors}")))?;
     if let Some(directory) = &arguments.glue {
-        let path = glue::write(directory, &vocabulary)?;
-        surroundings.say(&format!(
+        let path = glue::write(directory, &library)?;
+        console.print(&format!(
             "wrote {} with {} steps; add it to your editor's `cucumber.glue` setting\n",
             path.display(),
-            vocabulary.steps().len()
+            library.steps().len()
         ));
         return Ok(Exit::Passed);
     }
@@ -67,58 +67,63 @@ pub(super) fn steps<A: Application>(
         .iter()
         .map(|word| word.to_lowercase())
         .collect();
-    let steps: Vec<&Step<_>> = vocabulary.steps().iter().collect();
+    let steps: Vec<&Step<_>> = library.steps().iter().collect();
     let steps: Vec<&Step<_>> = steps
         .into_iter()
-        .filter(|step| says(step, &words))
+        .filter(|step| matches_all(step, &words))
         .collect();
     let text = if arguments.json {
         let entries: Vec<Entry<'_>> = steps.into_iter().map(entry).collect();
         let text = serde_json::to_string_pretty(&entries);
-        text.map_err(|error| Halt::broken(miette::miette!("{error}")))? + "\n"
+        text.map_err(|error| CommandError::harness_error(miette::miette!("{error}")))? + "\n"
     } else {
         let mut text = list(&steps);
         let mut found = !steps.is_empty();
         // The names in the placeholder manifest would mean nothing to the user.
-        let named = vocabulary.names().filter(|_| !nameless);
+        let named = library.names().filter(|_| !has_no_manifest);
         for (kind, names) in named {
-            let doc = |name: &str| vocabulary.doc_of(kind, name).unwrap_or_default().to_owned();
-            let fits = |name: &String| {
+            let doc = |name: &str| {
+                library
+                    .name_description(kind, name)
+                    .unwrap_or_default()
+                    .to_owned()
+            };
+            let is_match = |name: &String| {
                 let text = format!("{name} {}", doc(name)).to_lowercase();
                 words.iter().all(|word| text.contains(word))
             };
-            let fitting: Vec<&String> = names.iter().filter(|name| fits(name)).collect();
-            if words.is_empty() || !fitting.is_empty() {
+            let matching: Vec<&String> = names.iter().filter(|name| is_match(name)).collect();
+            if words.is_empty() || !matching.is_empty() {
                 found = true;
-                text += &shown(kind, &fitting, doc);
+                text += &format_names(kind, &matching, doc);
             }
         }
         if !found {
             let words = arguments.words.join(" ");
             let help = "run `rehearse steps` to list all steps";
-            return Err(Halt::invalid(miette::miette!(
+            return Err(CommandError::invalid(miette::miette!(
                 help = help,
                 "no step or name matches `{words}`"
             )));
         }
         if words.is_empty() {
-            text += OWN_PARAMETERS;
-            if nameless {
+            text += BUILT_IN_PARAMETERS;
+            if has_no_manifest {
                 text += "\nNo manifest was found, so the names of your processes, stages and queues are \
                  not listed.\n";
             }
         }
         text
     };
-    surroundings
+    console
         .out
         .write_all(text.as_bytes())
-        .map_err(|error| Halt::output(&error))?;
+        .map_err(|error| CommandError::from_output_error(&error))?;
     Ok(Exit::Passed)
 }
 
 /// Formats the names of one parameter type: on one line, or one per line if they have descriptions.
-fn shown(kind: &str, names: &[&String], doc: impl Fn(&str) -> String) -> String {
+fn format_names(kind: &str, names: &[&String], doc: impl Fn(&str) -> String) -> String {
     if names.iter().all(|name| doc(name).is_empty()) {
         let names: Vec<&str> = names.iter().map(|name| name.as_str()).collect();
         return format!("{{{kind}}}: {}\n", names.join(", "));
@@ -135,7 +140,7 @@ fn shown(kind: &str, names: &[&String], doc: impl Fn(&str) -> String) -> String 
     format!("{{{kind}}}:\n{}", lines.collect::<String>())
 }
 
-const OWN_PARAMETERS: &str = "\
+const BUILT_IN_PARAMETERS: &str = "\
 {duration}: 2s, 150 ms, 2 seconds
 {signal}: SIGKILL, SIGTERM, SIGSTOP …
 {message}: M3
@@ -161,7 +166,7 @@ fn entry<W>(step: &Step<W>) -> Entry<'_> {
 }
 
 /// Returns whether every word appears in the step's text, description, example or synonyms.
-fn says<W>(step: &Step<W>, words: &[String]) -> bool {
+fn matches_all<W>(step: &Step<W>, words: &[String]) -> bool {
     let texts = [&step.expression, &step.doc, &step.example, &step.group];
     let texts = texts.into_iter().chain(&step.aliases).chain(&step.synonyms);
     let texts: Vec<String> = texts.map(|text| text.to_lowercase()).collect();

@@ -10,64 +10,64 @@ use std::time::Duration;
 use rehearsal::internal::durability::Mask;
 use rehearsal::internal::durability::{rows, values, writes};
 use rehearsal_core::ids::MessageName;
-use rehearsal_engine::rehearsal::{Durable, Site};
+use rehearsal_engine::rehearsal::{DurableState, SurveyedCall};
 use rehearsal_manifest::{Explore, Manifest, nearest};
 
-use super::difference::{Difference, DurableAt};
-use super::survey::Written;
+use super::call_patterns::WriteCounts;
+use super::difference::{Difference, Store};
 
 /// The expected durable state, and the rules for comparing a test with it.
 #[derive(Clone, Debug)]
 pub(super) struct Baseline {
-    durable: Durable,
+    durable: DurableState,
     /// The columns to compare in each table.
     columns: BTreeMap<String, Mask>,
-    left_out: BTreeSet<DurableAt>,
+    excluded: BTreeSet<Store>,
     ignored: BTreeSet<String>,
     /// Tables that are compared in full, including rows that contain no message ID.
-    whole: BTreeSet<String>,
+    whole_tables: BTreeSet<String>,
     /// The writes of the baseline run.
-    pub(super) written: Written,
+    pub(super) written: WriteCounts,
     /// Tables that hold both message data and a process's own bookkeeping.
-    pub(super) mixed: BTreeSet<String>,
+    pub(super) mixed_tables: BTreeSet<String>,
     /// Whether the durable state changed after the system first appeared idle.
-    pub(super) is_late: bool,
+    pub(super) has_late_writes: bool,
     /// How long a worker that deleted a message must only poll before it counts as idle. `None`
     /// uses the default.
-    pub(super) rest: Option<Duration>,
+    pub(super) idle_after: Option<Duration>,
 }
 
 impl Baseline {
     /// Builds the baseline from two rehearsals without faults.
-    pub(super) fn of(
+    pub(super) fn new(
         explore: &Explore,
-        first: Durable,
-        second: &Durable,
-        whole: BTreeSet<String>,
+        first: DurableState,
+        second: &DurableState,
+        whole_tables: BTreeSet<String>,
     ) -> Self {
         let mut baseline = Self {
-            durable: Durable::default(),
+            durable: DurableState::default(),
             columns: BTreeMap::new(),
-            left_out: BTreeSet::new(),
+            excluded: BTreeSet::new(),
             ignored: explore.ignore.iter().cloned().collect(),
-            whole,
-            written: Written::default(),
-            mixed: BTreeSet::new(),
-            is_late: false,
-            rest: None,
+            whole_tables,
+            written: WriteCounts::default(),
+            mixed_tables: BTreeSet::new(),
+            has_late_writes: false,
+            idle_after: None,
         };
         for table in first.tables.union(&second.tables) {
             let whole = baseline.is_whole(table);
             let (one, other) = (rows(&first, table, whole), rows(second, table, whole));
             if one.len() != other.len() {
-                baseline.left_out.insert(DurableAt::Table(table.clone()));
+                baseline.excluded.insert(Store::Table(table.clone()));
                 continue;
             }
             // Rows without a message ID may need to be compared once a fault is injected.
-            let of = |durable| values(&rows(durable, table, whole || one.is_empty()));
+            let row_values = |durable| values(&rows(durable, table, whole || one.is_empty()));
             let wanted = |column: &str| !baseline.ignored.contains(&format!("{table}.{column}"));
-            let steady = Mask::agreed(&of(&first), &of(second), &wanted);
-            baseline.columns.insert(table.clone(), steady);
+            let mask = Mask::common(&row_values(&first), &row_values(second), &wanted);
+            baseline.columns.insert(table.clone(), mask);
         }
         let services: BTreeSet<String> = first
             .writes
@@ -77,12 +77,12 @@ impl Baseline {
             .collect();
         for service in services {
             if writes(&first, &service, &[]) != writes(second, &service, &[]) {
-                baseline.left_out.insert(DurableAt::Service(service));
+                baseline.excluded.insert(Store::Service(service));
             }
         }
         for queue in first.queues.keys() {
             if first.queues.get(queue) != second.queues.get(queue) {
-                baseline.left_out.insert(DurableAt::Queue(queue.clone()));
+                baseline.excluded.insert(Store::Queue(queue.clone()));
             }
         }
         baseline.durable = first;
@@ -90,69 +90,72 @@ impl Baseline {
     }
 
     pub(super) fn is_whole(&self, table: &str) -> bool {
-        self.whole.contains(table)
+        self.whole_tables.contains(table)
     }
 
     /// Returns the baseline for one test, extended with the tables that only that test wrote to.
-    pub(super) fn beside(&self, durable: &Durable, survey: &[Site]) -> Self {
-        let written = Written::of(survey.iter().filter(|site| site.named));
-        let further = durable.tables.iter().filter(|table| {
-            written.reaches(table)
-                && !self.written.reaches(table)
+    pub(super) fn for_trial(&self, durable: &DurableState, survey: &[SurveyedCall]) -> Self {
+        let written = WriteCounts::from_sites(survey.iter().filter(|site| site.has_id));
+        let extra_tables = durable.tables.iter().filter(|table| {
+            written.writes_to(table)
+                && !self.written.writes_to(table)
                 && rows(durable, table, false).is_empty()
         });
         let mut baseline = self.clone();
-        baseline.whole.extend(further.cloned());
+        baseline.whole_tables.extend(extra_tables.cloned());
         baseline
     }
 
     /// Finds work that was done more often than in the baseline. No allowed terminal state excuses
     /// this.
-    pub(super) fn repetitions(&self, seen: &Durable, survey: &[Site]) -> Vec<Difference> {
-        let written = Written::of(survey.iter());
-        let mut differences = self.differences(seen, &[]);
-        differences.retain(|difference| match &difference.place {
-            DurableAt::Table(table) if self.is_whole(table) => {
-                written.repeats(&self.written, table)
-            }
-            place => self
-                .expected(place)
+    pub(super) fn repetitions(
+        &self,
+        actual: &DurableState,
+        survey: &[SurveyedCall],
+    ) -> Vec<Difference> {
+        let written = WriteCounts::from_sites(survey.iter());
+        let mut differences = self.differences(actual, &[]);
+        differences.retain(|difference| match &difference.store {
+            Store::Table(table) if self.is_whole(table) => written.repeats(&self.written, table),
+            store => self
+                .expected(store)
                 .iter()
-                .any(|line| difference.surplus.contains(line)),
+                .any(|line| difference.unexpected.contains(line)),
         });
         differences
     }
 
     /// Returns whether the compared state is the same as if no message had been processed.
-    pub(super) fn is_blind(&self) -> bool {
-        let nothing = Durable {
+    pub(super) fn is_empty(&self) -> bool {
+        let empty = DurableState {
             queues: self
                 .durable
                 .queues
                 .keys()
                 .map(|queue| (queue.clone(), 0))
                 .collect(),
-            ..Durable::default()
+            ..DurableState::default()
         };
-        self.differences(&nothing, &[]).is_empty()
+        self.differences(&empty, &[]).is_empty()
     }
 
     /// Returns the unknown names in `explore.ignore`, each with the closest known name.
-    pub(super) fn unknown(&self, manifest: &Manifest) -> Vec<(String, Option<String>)> {
+    pub(super) fn unknown_ignores(&self, manifest: &Manifest) -> Vec<(String, Option<String>)> {
         let mut known: BTreeSet<String> = self.durable.tables.clone();
         known.extend(self.durable.queues.keys().cloned());
         known.extend(manifest.dependencies.keys().map(ToString::to_string));
-        for row in self.durable.rows.iter().chain(&self.durable.unnamed) {
+        for row in self.durable.rows.iter().chain(&self.durable.other_rows) {
             let columns = row.columns.keys();
             known.extend(columns.map(|column| format!("{}.{column}", row.table)));
         }
         // The columns of a table are only known if one of its rows contains a message ID.
-        let seen: BTreeSet<&String> = self.durable.rows.iter().map(|row| &row.table).collect();
+        let tables_with_rows: BTreeSet<&String> =
+            self.durable.rows.iter().map(|row| &row.table).collect();
         let unknown = self.ignored.iter().filter(|name| {
-            let of_unseen = name.split_once('.').is_some_and(|(table, _)| {
-                self.durable.tables.contains(table) && !seen.contains(&table.to_owned())
+            let may_be_column = name.split_once('.').is_some_and(|(table, _)| {
+                self.durable.tables.contains(table) && !tables_with_rows.contains(&table.to_owned())
             });
-            !known.contains(*name) && !of_unseen
+            !known.contains(*name) && !may_be_column
         });
         unknown
             .map(|name| {
@@ -165,13 +168,13 @@ impl Baseline {
     }
 
     /// Describes the state that was excluded from the comparison automatically.
-    pub(super) fn left_out(&self) -> Vec<String> {
-        self.left_out
+    pub(super) fn excluded(&self) -> Vec<String> {
+        self.excluded
             .iter()
-            .map(|place| {
-                format!("not comparing {place}: the two baseline runs gave different results")
+            .map(|store| {
+                format!("not comparing {store}: the two baseline runs gave different results")
             })
-            .chain(self.mixed.difference(&self.ignored).map(|table| {
+            .chain(self.mixed_tables.difference(&self.ignored).map(|table| {
                 format!(
                     "not comparing table {table}: its rows contain no message ID, and it is also \
                  written at startup or while idle"
@@ -181,57 +184,61 @@ impl Baseline {
     }
 
     /// Compares durable state with the baseline, ignoring the `excused` messages on both sides.
-    pub(super) fn differences(&self, seen: &Durable, excused: &[MessageName]) -> Vec<Difference> {
+    pub(super) fn differences(
+        &self,
+        actual: &DurableState,
+        excused: &[MessageName],
+    ) -> Vec<Difference> {
         let mut differences = Vec::new();
-        for table in self.durable.tables.union(&seen.tables) {
-            let place = DurableAt::Table(table.clone());
-            if self.left_out.contains(&place) || self.ignored.contains(table) {
+        for table in self.durable.tables.union(&actual.tables) {
+            let store = Store::Table(table.clone());
+            if self.excluded.contains(&store) || self.ignored.contains(table) {
                 continue;
             }
             let expected = self.lines(&self.durable, table, excused);
-            let found = self.lines(seen, table, excused);
-            differences.extend(Difference::between(place, &expected, &found));
+            let found = self.lines(actual, table, excused);
+            differences.extend(Difference::between(store, &expected, &found));
         }
         let services: BTreeSet<String> = self
             .durable
             .writes
             .iter()
-            .chain(&seen.writes)
+            .chain(&actual.writes)
             .map(|write| write.service.to_string())
             .collect();
         for service in services {
-            let place = DurableAt::Service(service.clone());
-            if self.left_out.contains(&place) || self.ignored.contains(&service) {
+            let store = Store::Service(service.clone());
+            if self.excluded.contains(&store) || self.ignored.contains(&service) {
                 continue;
             }
             let expected = writes(&self.durable, &service, excused);
-            let found = writes(seen, &service, excused);
-            differences.extend(Difference::between(place, &expected, &found));
+            let found = writes(actual, &service, excused);
+            differences.extend(Difference::between(store, &expected, &found));
         }
-        for (queue, found) in &seen.queues {
-            let place = DurableAt::Queue(queue.clone());
-            if self.left_out.contains(&place) || self.ignored.contains(queue) || !excused.is_empty()
+        for (queue, found) in &actual.queues {
+            let store = Store::Queue(queue.clone());
+            if self.excluded.contains(&store) || self.ignored.contains(queue) || !excused.is_empty()
             {
                 continue;
             }
             let expected = self.durable.queues.get(queue).copied().unwrap_or_default();
-            let copies =
+            let queue_messages =
                 |count: i64| vec!["a message".to_owned(); usize::try_from(count).unwrap_or(0)];
             differences.extend(Difference::between(
-                place,
-                &copies(expected),
-                &copies(*found),
+                store,
+                &queue_messages(expected),
+                &queue_messages(*found),
             ));
         }
         differences
     }
 
     /// Returns the baseline contents of a table, service or queue as comparable lines.
-    pub(super) fn expected(&self, place: &DurableAt) -> Vec<String> {
-        match place {
-            DurableAt::Table(table) => self.lines(&self.durable, table, &[]),
-            DurableAt::Service(service) => writes(&self.durable, service, &[]),
-            DurableAt::Queue(queue) => {
+    pub(super) fn expected(&self, store: &Store) -> Vec<String> {
+        match store {
+            Store::Table(table) => self.lines(&self.durable, table, &[]),
+            Store::Service(service) => writes(&self.durable, service, &[]),
+            Store::Queue(queue) => {
                 let count = self.durable.queues.get(queue).copied().unwrap_or_default();
                 vec![count.to_string()]
             }
@@ -239,7 +246,7 @@ impl Baseline {
     }
 
     /// Returns the rows of a table as comparable lines.
-    fn lines(&self, durable: &Durable, table: &str, excused: &[MessageName]) -> Vec<String> {
+    fn lines(&self, durable: &DurableState, table: &str, excused: &[MessageName]) -> Vec<String> {
         // If the baseline has no rows, every row is unexpected and is shown in full.
         let whole = self.is_whole(table);
         let known = !rows(&self.durable, table, whole).is_empty();
@@ -256,7 +263,7 @@ mod tests {
     use super::*;
     use rehearsal_engine::rehearsal::{Row, Write};
 
-    fn durable(rows: &[(&str, &[(&str, &str)])], writes: usize) -> Durable {
+    fn durable(rows: &[(&str, &[(&str, &str)])], writes: usize) -> DurableState {
         let rows: Vec<Row> = rows
             .iter()
             .map(|(table, columns)| Row {
@@ -273,10 +280,10 @@ mod tests {
             request: "POST /labels".to_owned(),
             message: Some("M1".into()),
         };
-        Durable {
+        DurableState {
             tables: rows.iter().map(|row| row.table.clone()).collect(),
             rows,
-            unnamed: Vec::new(),
+            other_rows: Vec::new(),
             writes: vec![write; writes],
             queues: BTreeMap::from([("queue/jobs".to_owned(), 0)]),
         }
@@ -289,25 +296,25 @@ mod tests {
         };
         let first = durable(&[("jobs", &[("id", "1"), ("at", "5"), ("tries", "1")])], 1);
         let second = durable(&[("jobs", &[("id", "1"), ("at", "6"), ("tries", "1")])], 1);
-        Baseline::of(&explore, first, &second, BTreeSet::new())
+        Baseline::new(&explore, first, &second, BTreeSet::new())
     }
 
     #[test]
-    fn what_differs_without_faults_is_not_compared() {
-        let seen = durable(&[("jobs", &[("id", "1"), ("at", "9"), ("tries", "1")])], 1);
-        assert!(baseline(&[]).differences(&seen, &[]).is_empty());
+    fn ignores_nondeterministic_columns() {
+        let actual = durable(&[("jobs", &[("id", "1"), ("at", "9"), ("tries", "1")])], 1);
+        assert!(baseline(&[]).differences(&actual, &[]).is_empty());
     }
 
     #[test]
-    fn what_is_the_same_without_faults_must_be_the_same_with_them() {
-        let seen = durable(&[("jobs", &[("id", "1"), ("at", "9"), ("tries", "2")])], 2);
-        let told: Vec<String> = baseline(&[])
-            .differences(&seen, &[])
+    fn compares_deterministic_state() {
+        let actual = durable(&[("jobs", &[("id", "1"), ("at", "9"), ("tries", "2")])], 2);
+        let descriptions: Vec<String> = baseline(&[])
+            .differences(&actual, &[])
             .iter()
             .map(ToString::to_string)
             .collect();
         assert_eq!(
-            told,
+            descriptions,
             [
                 r#"table jobs: missing {"at":"<any>","id":1,"tries":1} unexpected {"at":"<any>","id":1,"tries":2}"#,
                 "writes to partner: unexpected POST /labels of M1",
@@ -316,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_that_is_allowed_excuses_what_is_missing_and_no_repetition() {
+    fn repetitions_include_duplicates_but_not_missing_rows() {
         let row: (&str, &[(&str, &str)]) = ("jobs", &[("id", "1"), ("at", "9"), ("tries", "1")]);
         assert!(baseline(&[]).repetitions(&durable(&[], 0), &[]).is_empty());
         assert_eq!(
@@ -328,26 +335,30 @@ mod tests {
     }
 
     #[test]
-    fn where_nothing_is_compared_nothing_can_be_missed() {
-        assert!(!baseline(&["jobs"]).is_blind());
-        assert!(!baseline(&["partner"]).is_blind());
-        assert!(baseline(&["jobs", "partner"]).is_blind());
+    fn is_empty_when_everything_is_ignored() {
+        assert!(!baseline(&["jobs"]).is_empty());
+        assert!(!baseline(&["partner"]).is_empty());
+        assert!(baseline(&["jobs", "partner"]).is_empty());
     }
 
     #[test]
-    fn a_person_says_what_is_not_compared() {
-        let seen = durable(&[("jobs", &[("id", "1"), ("at", "9"), ("tries", "2")])], 2);
+    fn skips_ignored_state_and_excused_messages() {
+        let actual = durable(&[("jobs", &[("id", "1"), ("at", "9"), ("tries", "2")])], 2);
         let ignoring = baseline(&["jobs.tries", "partner"]);
-        assert!(ignoring.differences(&seen, &[]).is_empty());
-        assert!(baseline(&[]).differences(&seen, &["M1".into()]).is_empty());
+        assert!(ignoring.differences(&actual, &[]).is_empty());
+        assert!(
+            baseline(&[])
+                .differences(&actual, &["M1".into()])
+                .is_empty()
+        );
     }
 
     #[test]
-    fn a_table_that_holds_more_the_second_time_is_left_out_and_that_is_told() {
+    fn excludes_table_with_varying_row_count() {
         let row: (&str, &[(&str, &str)]) = ("log", &[("id", "1")]);
         let (once, twice) = (durable(&[row], 0), durable(&[row, row], 0));
-        let baseline = Baseline::of(&Explore::default(), once, &twice, BTreeSet::new());
+        let baseline = Baseline::new(&Explore::default(), once, &twice, BTreeSet::new());
         assert!(baseline.differences(&durable(&[], 0), &[]).is_empty());
-        insta::assert_snapshot!(baseline.left_out()[0]);
+        insta::assert_snapshot!(baseline.excluded()[0]);
     }
 }

@@ -12,7 +12,7 @@ use rehearsal_gherkin::{Exit, RunResult};
 use serde::{Deserialize, Serialize};
 
 use super::baseline::Baseline;
-use super::difference::{Difference, DurableAt};
+use super::difference::{Difference, Store};
 use super::point::Point;
 use super::results::Outcome;
 
@@ -20,27 +20,27 @@ use super::results::Outcome;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expected {
     /// The kind and name of the store, such as `table parcels`.
-    pub place: String,
+    pub store: String,
     /// The contents in the baseline.
     pub lines: Vec<String>,
 }
 
 impl Expected {
-    pub(super) fn of(baseline: &Baseline, differences: &[Difference]) -> Vec<Self> {
-        let places = differences.iter().map(|difference| &difference.place);
-        places
-            .map(|place| Self {
-                place: match place {
-                    DurableAt::Table(name) if baseline.is_whole(name) => {
+    pub(super) fn from_differences(baseline: &Baseline, differences: &[Difference]) -> Vec<Self> {
+        let stores = differences.iter().map(|difference| &difference.store);
+        stores
+            .map(|store| Self {
+                store: match store {
+                    Store::Table(name) if baseline.is_whole(name) => {
                         format!("whole table {name}")
                     }
-                    DurableAt::Table(name) => format!("table {name}"),
-                    DurableAt::Service(name) => format!("service {name}"),
-                    DurableAt::Queue(name) => format!("queue {name}"),
+                    Store::Table(name) => format!("table {name}"),
+                    Store::Service(name) => format!("service {name}"),
+                    Store::Queue(name) => format!("queue {name}"),
                 },
-                lines: match place {
-                    DurableAt::Table(_) => without_secrets(&baseline.expected(place), redactor()),
-                    _ => baseline.expected(place),
+                lines: match store {
+                    Store::Table(_) => without_secrets(&baseline.expected(store), redactor()),
+                    _ => baseline.expected(store),
                 },
             })
             // A masked secret in a path could never match, because paths have no wildcards.
@@ -52,23 +52,23 @@ impl Expected {
 /// The result of rerunning a counterexample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Proof {
+pub enum RerunResult {
     /// It failed again.
     Confirmed,
     /// It passed, so the failure is not deterministic.
-    Unsteady,
+    Flaky,
     /// It could not run, or its verdict was inconclusive.
-    Unproven,
+    Inconclusive,
 }
 
 /// A counterexample and the result of rerunning it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Proven {
+pub struct Rerun {
     pub feature: PathBuf,
     /// The extra `rehearse` arguments that run it on the same deployment.
     #[serde(default)]
     pub arguments: Vec<String>,
-    pub proof: Proof,
+    pub result: RerunResult,
     /// The history of the rerun.
     pub history: Option<PathBuf>,
 }
@@ -106,8 +106,8 @@ pub fn write<'o>(
 
 /// Generates the feature that reproduces an outcome.
 fn feature(outcome: &Outcome) -> String {
-    let lines: Vec<String> = outcome.point.parts().iter().flat_map(struck).collect();
-    let messages: Vec<String> = match &outcome.alone {
+    let lines: Vec<String> = outcome.point.parts().iter().flat_map(fault_steps).collect();
+    let messages: Vec<String> = match &outcome.only_message {
         Some(message) => vec![message.to_string()],
         None => (1..=outcome.messages)
             .map(|number| format!("M{number}"))
@@ -125,8 +125,8 @@ fn feature(outcome: &Outcome) -> String {
     let _ = writeln!(text, "    Given the {declared}");
     let _ = writeln!(text, "    And database sequences start at a high offset");
     for part in outcome.point.parts() {
-        if part.strike.gives_away() {
-            let process = &part.class.boundary.process;
+        if part.fault.redelivers() {
+            let process = &part.group.crash_point.process;
             let line = format!("    And 2 instances of the {process} run\n");
             if !text.contains(&line) {
                 text += &line;
@@ -157,8 +157,8 @@ fn feature(outcome: &Outcome) -> String {
                 let _ = writeln!(
                     text,
                     "      | {} | {} |",
-                    escaped(&expected.place),
-                    escaped(line)
+                    escape_cell(&expected.store),
+                    escape_cell(line)
                 );
             }
         }
@@ -167,22 +167,24 @@ fn feature(outcome: &Outcome) -> String {
 }
 
 /// Returns the steps that inject the fault of a test.
-fn struck(point: &Point) -> Vec<String> {
-    let boundary = &point.class.boundary;
-    let whose = boundary
+fn fault_steps(point: &Point) -> Vec<String> {
+    let crash_point = &point.group.crash_point;
+    let target = crash_point
         .message
         .as_ref()
         .map_or_else(|| "any message".to_owned(), ToString::to_string);
-    let times = match boundary.nth {
+    let times = match crash_point.nth {
         _ if point.every => "every time".to_owned(),
         1 => "once".to_owned(),
         nth => format!("the {} time", ordinal(nth)),
     };
-    let phrases = point.strike.phrases(boundary.side, point.protocol());
-    let lines = phrases.into_iter().map(|phrase| {
+    let fragments = point
+        .fault
+        .step_fragments(crash_point.side, point.protocol());
+    let lines = fragments.into_iter().map(|fragment| {
         format!(
-            "the {} {phrase} \"{}\" of {whose} {times}",
-            boundary.process, boundary.call
+            "the {} {fragment} \"{}\" of {target} {times}",
+            crash_point.process, crash_point.call
         )
     });
     lines.collect()
@@ -201,12 +203,12 @@ fn ordinal(number: u32) -> String {
 }
 
 /// Escapes text for a Gherkin table cell.
-fn escaped(text: &str) -> String {
+fn escape_cell(text: &str) -> String {
     text.replace('\\', "\\\\").replace('|', "\\|")
 }
 
 /// Extracts the rerun result of each file, in the order of `files`.
-pub fn proofs(files: &[PathBuf], arguments: &[String], result: &RunResult) -> Vec<Proven> {
+pub fn collect_reruns(files: &[PathBuf], arguments: &[String], result: &RunResult) -> Vec<Rerun> {
     files
         .iter()
         .map(|file| {
@@ -214,15 +216,15 @@ pub fn proofs(files: &[PathBuf], arguments: &[String], result: &RunResult) -> Ve
                 .scenarios
                 .iter()
                 .find(|(scenario, _)| Path::new(&scenario.path) == file);
-            let proof = match found.map(|(_, outcome)| outcome.verdict) {
-                Some(Exit::Failed) => Proof::Confirmed,
-                Some(Exit::Passed) => Proof::Unsteady,
-                _ => Proof::Unproven,
+            let rerun_result = match found.map(|(_, outcome)| outcome.verdict) {
+                Some(Exit::Failed) => RerunResult::Confirmed,
+                Some(Exit::Passed) => RerunResult::Flaky,
+                _ => RerunResult::Inconclusive,
             };
-            Proven {
+            Rerun {
                 feature: file.clone(),
                 arguments: arguments.to_vec(),
-                proof,
+                result: rerun_result,
                 history: found.and_then(|(_, outcome)| outcome.history.clone()),
             }
         })

@@ -10,16 +10,16 @@ use super::mark::Mark;
 /// A table, service or queue whose contents differ from the baseline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    pub place: DurableAt,
+    pub store: Store,
     /// Items that are only in the baseline.
     pub missing: Vec<String>,
     /// Items that are only in the test.
-    pub surplus: Vec<String>,
+    pub unexpected: Vec<String>,
 }
 
 /// A store of durable state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum DurableAt {
+pub enum Store {
     /// The rows of a table.
     Table(String),
     /// The writes to an external service.
@@ -30,55 +30,55 @@ pub enum DurableAt {
 
 impl Difference {
     /// Compares two multisets. Returns `None` if they are equal.
-    pub(super) fn between(place: DurableAt, expected: &[String], seen: &[String]) -> Option<Self> {
+    pub(super) fn between(store: Store, expected: &[String], actual: &[String]) -> Option<Self> {
         let mut counts: BTreeMap<&String, i64> = BTreeMap::new();
-        for thing in expected {
-            *counts.entry(thing).or_default() += 1;
+        for item in expected {
+            *counts.entry(item).or_default() += 1;
         }
-        for thing in seen {
-            *counts.entry(thing).or_default() -= 1;
+        for item in actual {
+            *counts.entry(item).or_default() -= 1;
         }
-        let so_often = |thing: &String, times: i64| {
-            std::iter::repeat_n(thing.clone(), usize::try_from(times).unwrap_or_default())
+        let repeat = |item: &String, times: i64| {
+            std::iter::repeat_n(item.clone(), usize::try_from(times).unwrap_or_default())
         };
         let missing: Vec<String> = counts
             .iter()
-            .flat_map(|(thing, times)| so_often(thing, *times))
+            .flat_map(|(item, times)| repeat(item, *times))
             .collect();
-        let surplus: Vec<String> = counts
+        let unexpected: Vec<String> = counts
             .iter()
-            .flat_map(|(thing, times)| so_often(thing, -times))
+            .flat_map(|(item, times)| repeat(item, -times))
             .collect();
-        (!missing.is_empty() || !surplus.is_empty()).then_some(Self {
-            place,
+        (!missing.is_empty() || !unexpected.is_empty()).then_some(Self {
+            store,
             missing,
-            surplus,
+            unexpected,
         })
     }
 
     /// Returns whether an event explains the difference: it wrote to this store, or dropped a
     /// message whose work is missing.
-    pub(super) fn is_shown_by(&self, event: &Event) -> bool {
-        match (&self.place, event) {
+    pub(super) fn is_explained_by(&self, event: &Event) -> bool {
+        match (&self.store, event) {
             (
-                DurableAt::Table(table),
+                Store::Table(table),
                 Event::Called {
-                    shape: Some(shape),
+                    normalized: Some(normalized),
                     messages,
                     ..
                 },
-            ) => !messages.is_empty() && shape.writes_to(table),
+            ) => !messages.is_empty() && normalized.writes_to(table),
             (
-                DurableAt::Service(service),
+                Store::Service(service),
                 Event::Performed {
                     dependency,
                     write: true,
                     ..
                 },
             ) => dependency.as_str() == service,
-            (DurableAt::Queue(_), Event::Sent { .. }) => true,
+            (Store::Queue(_), Event::Sent { .. }) => true,
             // Cite these events so that the excerpt extends to the point where the work was lost.
-            (_, Event::Deleted { .. } | Event::Landed { .. }) => self.surplus.is_empty(),
+            (_, Event::Deleted { .. } | Event::Confirmed { .. }) => self.unexpected.is_empty(),
             _ => false,
         }
     }
@@ -86,32 +86,32 @@ impl Difference {
     /// Classifies this difference on its own.
     pub(super) fn mark(&self) -> Mark {
         match (
-            &self.place,
+            &self.store,
             self.missing.is_empty(),
-            self.surplus.is_empty(),
+            self.unexpected.is_empty(),
         ) {
-            (DurableAt::Queue(_), _, false) => Mark::Stuck,
+            (Store::Queue(_), _, false) => Mark::Stuck,
             (_, false, true) => Mark::Lost,
-            (_, true, _) => Mark::Twice,
-            (_, false, false) => Mark::WrongEnd,
+            (_, true, _) => Mark::Duplicated,
+            (_, false, false) => Mark::WrongState,
         }
     }
 }
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:", self.place)?;
-        for thing in &self.missing {
-            write!(f, " missing {thing}")?;
+        write!(f, "{}:", self.store)?;
+        for item in &self.missing {
+            write!(f, " missing {item}")?;
         }
-        for thing in &self.surplus {
-            write!(f, " unexpected {thing}")?;
+        for item in &self.unexpected {
+            write!(f, " unexpected {item}")?;
         }
         Ok(())
     }
 }
 
-impl fmt::Display for DurableAt {
+impl fmt::Display for Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Table(name) => write!(f, "table {name}"),
@@ -125,47 +125,47 @@ impl fmt::Display for DurableAt {
 mod tests {
     use super::*;
 
-    fn between(expected: &[&str], seen: &[&str]) -> Option<Difference> {
-        let owned = |things: &[&str]| -> Vec<String> {
-            things.iter().map(|thing| (*thing).to_owned()).collect()
+    fn between(expected: &[&str], actual: &[&str]) -> Option<Difference> {
+        let owned = |items: &[&str]| -> Vec<String> {
+            items.iter().map(|item| (*item).to_owned()).collect()
         };
         Difference::between(
-            DurableAt::Table("t".to_owned()),
+            Store::Table("t".to_owned()),
             &owned(expected),
-            &owned(seen),
+            &owned(actual),
         )
     }
 
-    fn mark(expected: &[&str], seen: &[&str]) -> Option<Mark> {
-        between(expected, seen).map(|difference| difference.mark())
+    fn mark(expected: &[&str], actual: &[&str]) -> Option<Mark> {
+        between(expected, actual).map(|difference| difference.mark())
     }
 
     #[test]
-    fn a_difference_is_what_is_missing_and_what_is_too_much() {
+    fn lists_missing_and_unexpected_items() {
         assert_eq!(between(&["a", "b"], &["b", "a"]), None);
         let difference = between(&["a", "b"], &["b", "b", "c"]).unwrap();
         assert_eq!(difference.missing, ["a"]);
-        assert_eq!(difference.surplus, ["b", "c"]);
+        assert_eq!(difference.unexpected, ["b", "c"]);
     }
 
     #[test]
-    fn what_differs_has_a_name() {
+    fn classifies_differences() {
         assert_eq!(mark(&["a"], &["a"]), None);
         assert_eq!(mark(&["a"], &[]), Some(Mark::Lost));
-        assert_eq!(mark(&["a"], &["a", "a"]), Some(Mark::Twice));
-        assert_eq!(mark(&["a"], &["b"]), Some(Mark::WrongEnd));
+        assert_eq!(mark(&["a"], &["a", "a"]), Some(Mark::Duplicated));
+        assert_eq!(mark(&["a"], &["b"]), Some(Mark::WrongState));
     }
 
     #[test]
-    fn what_lies_in_a_queue_is_stuck_unless_something_is_lost_too() {
+    fn leftover_message_is_stuck_unless_data_is_lost() {
         let queue = Difference {
-            place: DurableAt::Queue("queue/jobs".to_owned()),
+            store: Store::Queue("queue/jobs".to_owned()),
             missing: Vec::new(),
-            surplus: vec!["1 message".to_owned()],
+            unexpected: vec!["1 message".to_owned()],
         };
         assert_eq!(queue.mark(), Mark::Stuck);
         let lost = between(&["a"], &[]).unwrap();
         let marks = [queue.mark(), lost.mark()];
-        assert_eq!(Mark::gravest(&marks), Some(Mark::Lost));
+        assert_eq!(Mark::most_serious(&marks), Some(Mark::Lost));
     }
 }

@@ -8,25 +8,25 @@ use std::time::{Duration, Instant};
 
 use rehearsal_checker::timeline;
 use rehearsal_core::ids::{MessageName, RoleName};
-use rehearsal_engine::rehearsal::{Environment, RehearsalError, Title};
+use rehearsal_engine::rehearsal::{Environment, RehearsalError, RehearsalInfo};
 use rehearsal_gherkin::{Interrupt, Scheduler, Slot};
 use rehearsal_manifest::Manifest;
 
 use super::baseline::Baseline;
+use super::call_patterns::{WriteCounts, aggregate_tables, deletes_last};
 use super::counterexample::Expected;
-use super::course::{ExploreError, Request};
 use super::difference::Difference;
+use super::driver::{ExploreError, Request};
 use super::mark::Mark;
-use super::point::{Plan, Point, Wish};
+use super::point::{Plan, PlanOptions, Point};
 use super::results::Outcome;
-use super::survey::{Written, deletes_last, tables_of_work};
-use super::trial::{Ends, Order, Trial, rehearse, rehearse_both};
+use super::trial::{TerminalStates, Trial, TrialConfig, rehearse, rehearse_both};
 
 /// The maximum number of attempts for a test whose fault is not confirmed.
-const TRIES: u32 = 3;
+const MAX_ATTEMPTS: u32 = 3;
 /// The starting values of database sequences in the two baseline runs. They are large so that small
 /// numbers are not mistaken for IDs, and different so that generated IDs are not compared.
-const OFFSETS: [i64; 2] = [700_000, 810_000];
+const SEQUENCE_OFFSETS: [i64; 2] = [700_000, 810_000];
 
 #[derive(Clone)]
 pub(super) struct Explorer {
@@ -34,7 +34,7 @@ pub(super) struct Explorer {
     request: Arc<Request>,
     interrupt: Interrupt,
     /// Whether to submit only the target message.
-    alone: bool,
+    single_message: bool,
 }
 
 impl Explorer {
@@ -47,41 +47,41 @@ impl Explorer {
             environment: Arc::clone(environment),
             request: Arc::new(request.clone()),
             interrupt: interrupt.clone(),
-            alone: false,
+            single_message: false,
         }
     }
 
     fn messages(&self) -> Vec<MessageName> {
-        if self.alone {
-            return vec![self.request.of.clone()];
+        if self.single_message {
+            return vec![self.request.target.clone()];
         }
         let names = (1..=self.request.messages).map(|number| format!("M{number}"));
         names.map(MessageName::new).collect()
     }
 
-    fn order(&self, name: &str, offset: i64, point: Option<&Point>) -> Order {
-        Order {
-            title: Title {
+    fn trial_config(&self, name: &str, offset: i64, point: Option<&Point>) -> TrialConfig {
+        TrialConfig {
+            title: RehearsalInfo {
                 run: self.request.run.clone(),
                 scenario: point.map_or_else(|| "baseline".to_owned(), Point::key),
-                place: name.to_owned(),
+                location: name.to_owned(),
                 seed: self.request.seed,
                 real_time: false,
             },
             messages: self.messages(),
             faults: point.map(Point::faults).unwrap_or_default(),
-            instances: self.company(point.map_or(&[], std::slice::from_ref)),
+            instances: self.instances_for(point.map_or(&[], std::slice::from_ref)),
             offset,
             directory: self.request.directory.join("points").join(name),
             recorded: false,
-            rest: None,
+            idle_after: None,
             kinds: BTreeMap::new(),
-            lingers: Box::new(|_, _| true),
+            should_observe: Box::new(|_, _| true),
         }
     }
 
     /// Returns instance counts that give every consumer at least two instances.
-    fn in_company(&self) -> Vec<(RoleName, u32)> {
+    fn doubled_consumers(&self) -> Vec<(RoleName, u32)> {
         let processes = self.environment.manifest().processes.iter();
         let consumers = processes.filter(|(_, process)| !process.consumes.is_empty());
         consumers
@@ -91,11 +91,11 @@ impl Explorer {
     }
 
     /// Returns instance counts that provide a second instance to receive a redelivered message.
-    fn company(&self, points: &[Point]) -> Vec<(RoleName, u32)> {
+    fn instances_for(&self, points: &[Point]) -> Vec<(RoleName, u32)> {
         let mut roles: BTreeSet<RoleName> = BTreeSet::new();
         for part in points.iter().flat_map(Point::parts) {
-            if part.strike.gives_away() {
-                roles.insert(part.class.boundary.process);
+            if part.fault.redelivers() {
+                roles.insert(part.group.crash_point.process);
             }
         }
         let processes = &self.environment.manifest().processes;
@@ -107,71 +107,74 @@ impl Explorer {
     }
 
     /// Runs two rehearsals without faults, and derives the baseline and the test plan from them.
-    pub(super) fn without_faults(&self) -> Result<(Arc<Baseline>, Plan), ExploreError> {
+    pub(super) fn run_baseline(&self) -> Result<(Arc<Baseline>, Plan), ExploreError> {
         let manifest = self.environment.manifest();
         let name = |number: u32| format!("baseline-{number}-of-{}", self.messages().len());
-        let first = self.order(&name(1), OFFSETS[0], None);
-        let mut company = self.order(&name(2), OFFSETS[1], None);
+        let first = self.trial_config(&name(1), SEQUENCE_OFFSETS[0], None);
+        let mut second_config = self.trial_config(&name(2), SEQUENCE_OFFSETS[1], None);
         if self
             .request
-            .strikes
+            .fault_kinds
             .iter()
-            .any(|strike| strike.gives_away())
+            .any(|fault| fault.redelivers())
         {
             // Run several instances, so that instance-specific values are excluded from the
             // comparison.
-            company.instances = self.in_company();
+            second_config.instances = self.doubled_consumers();
         }
-        let trials = rehearse_both(&self.environment, [first, company], &self.interrupt)?;
+        let trials = rehearse_both(&self.environment, [first, second_config], &self.interrupt)?;
         let [first, second] = trials.ok_or(ExploreError::Interrupted)?;
         for trial in [&first, &second] {
-            let (mark, reasons) = Mark::of(trial, &[]);
+            let (mark, reasons) = Mark::classify(trial, &[]);
             if mark != Mark::Survived {
-                return Err(ExploreError::Unsound { mark, reasons });
+                return Err(ExploreError::BaselineFailed { mark, reasons });
             }
         }
-        let wish = Wish {
-            of: &self.request.of,
+        let options = PlanOptions {
+            target: &self.request.target,
             processes: &self.request.processes,
-            strikes: &self.request.strikes,
+            fault_kinds: &self.request.fault_kinds,
             unmerged: self.request.unmerged,
             every: self.request.every,
-            pairs: self.request.pairs.map(|most| (most, self.request.seed)),
+            pairs: self
+                .request
+                .pairs
+                .map(|max_pairs| (max_pairs, self.request.seed)),
         };
-        let plan = Plan::of(manifest, &first, &wish);
+        let plan = Plan::new(manifest, &first, &options);
         if plan.points.is_empty() {
-            let of = Some(self.request.of.clone());
-            return Err(ExploreError::NoPoints { of });
+            let target = Some(self.request.target.clone());
+            return Err(ExploreError::NoPoints { target });
         }
         let is_done_at_delete = deletes_last(&first) && deletes_last(&second);
-        let (whole, mixed) = tables_of_work([&first, &second]);
-        let mut baseline = Baseline::of(&manifest.explore, first.durable, &second.durable, whole);
-        baseline.written = Written::of(first.survey.iter());
-        baseline.mixed = mixed;
-        baseline.is_late = [&first.first_quiet, &second.first_quiet]
+        let (whole, mixed) = aggregate_tables([&first, &second]);
+        let mut baseline = Baseline::new(&manifest.explore, first.durable, &second.durable, whole);
+        baseline.written = WriteCounts::from_sites(first.sites.iter());
+        baseline.mixed_tables = mixed;
+        baseline.has_late_writes = [&first.first_idle, &second.first_idle]
             .iter()
             .any(|early| !baseline.differences(&early.durable, &[]).is_empty());
-        baseline.rest = is_done_at_delete.then_some(Duration::ZERO);
-        if let Some((name, nearest)) = baseline.unknown(manifest).into_iter().next() {
-            return Err(ExploreError::Ignored { name, nearest });
+        baseline.idle_after = is_done_at_delete.then_some(Duration::ZERO);
+        if let Some((name, nearest)) = baseline.unknown_ignores(manifest).into_iter().next() {
+            return Err(ExploreError::UnknownIgnore { name, nearest });
         }
-        if baseline.is_blind() && manifest.terminal.is_empty() {
-            return Err(ExploreError::Blind);
+        if baseline.is_empty() && manifest.terminal.is_empty() {
+            return Err(ExploreError::NothingToCompare);
         }
         Ok((Arc::new(baseline), plan))
     }
 
     /// Simplifies each failure that can be reproduced with only the target message.
-    pub(super) fn with_one_message(&self, outcomes: &mut [Outcome]) -> Result<(), ExploreError> {
+    pub(super) fn minimize_failures(&self, outcomes: &mut [Outcome]) -> Result<(), ExploreError> {
         if self.request.messages == 1 || !outcomes.iter().any(|outcome| outcome.mark.is_failure()) {
             return Ok(());
         }
-        let alone = Explorer {
-            alone: true,
+        let single_message = Explorer {
+            single_message: true,
             ..self.clone()
         };
         // The baseline may fail with a single message. In that case, keep the original failures.
-        let baseline = match alone.without_faults() {
+        let baseline = match single_message.run_baseline() {
             Ok((baseline, _)) => baseline,
             Err(ExploreError::Interrupted) => return Err(ExploreError::Interrupted),
             Err(_) => return Ok(()),
@@ -180,12 +183,12 @@ impl Explorer {
         for (index, outcome) in failures.filter(|(_, outcome)| outcome.mark.is_failure()) {
             let point = outcome.point.clone();
             let points = [(index, &point)];
-            let again = alone
-                .try_points(&points, &baseline, NonZeroUsize::MIN, None)
+            let retry = single_message
+                .test_points(&points, &baseline, NonZeroUsize::MIN, None)
                 .next();
-            let (_, again) = again.ok_or(ExploreError::Interrupted)?;
-            if again.mark == outcome.mark {
-                *outcome = again;
+            let (_, retry) = retry.ok_or(ExploreError::Interrupted)?;
+            if retry.mark == outcome.mark {
+                *outcome = retry;
             }
         }
         Ok(())
@@ -193,21 +196,22 @@ impl Explorer {
 
     /// Runs tests in parallel and yields each outcome with its index in the plan. No test starts
     /// after `deadline` or an interrupt. An urgent interrupt also cancels running tests.
-    pub(super) fn try_points(
+    pub(super) fn test_points(
         &self,
         points: &[(usize, &Point)],
         baseline: &Arc<Baseline>,
         jobs: NonZeroUsize,
         deadline: Option<Instant>,
     ) -> impl Iterator<Item = (usize, Outcome)> {
-        let due = points.iter().take_while(move |_| {
+        let pending = points.iter().take_while(move |_| {
             !self.interrupt.is_raised() && deadline.is_none_or(|end| Instant::now() < end)
         });
-        let due = due.map(move |&(index, point)| {
+        let pending = pending.map(move |&(index, point)| {
             let (explorer, point, baseline) = (self.clone(), point.clone(), Arc::clone(baseline));
-            move |slot: &Slot| explorer.try_point(index, &point, &baseline, slot)
+            move |slot: &Slot| explorer.test_point(index, &point, &baseline, slot)
         });
-        let results = Scheduler::new(jobs, 0).run(due.enumerate(), || self.interrupt.is_urgent());
+        let results =
+            Scheduler::new(jobs, 0).run(pending.enumerate(), || self.interrupt.is_urgent());
         results.map(move |(position, outcome)| {
             let (index, point) = points[position];
             let outcome = outcome.unwrap_or_else(|error| {
@@ -220,75 +224,75 @@ impl Explorer {
 
     /// Runs one test, and retries it if the fault is not confirmed. A harness error affects only
     /// this test.
-    fn try_point(
+    fn test_point(
         &self,
         index: usize,
         point: &Point,
         baseline: &Arc<Baseline>,
         slot: &Slot,
     ) -> Outcome {
-        let begun = Instant::now();
-        let mut tries = 0;
+        let started = Instant::now();
+        let mut attempts = 0;
         loop {
-            tries += 1;
-            let fewer = if self.alone { "single-" } else { "" };
-            let name = format!("{fewer}{:04}-{tries}", index + 1);
-            let mut order = self.order(&name, OFFSETS[0], Some(point));
+            attempts += 1;
+            let prefix = if self.single_message { "single-" } else { "" };
+            let name = format!("{prefix}{:04}-{attempts}", index + 1);
+            let mut config = self.trial_config(&name, SEQUENCE_OFFSETS[0], Some(point));
             let parts = point.parts();
-            let begins_anew = parts.iter().all(|part| part.strike.ends_its_process());
-            order.rest = baseline.rest;
-            if begins_anew && !baseline.is_late {
+            let restarts = parts.iter().all(|part| part.fault.stops_process());
+            config.idle_after = baseline.idle_after;
+            if restarts && !baseline.has_late_writes {
                 // A restarted process has no memory. If the durable state matches the baseline, the
                 // rest of the run will too, so the observation period can be skipped.
                 let (baseline, manifest) = (
                     Arc::clone(baseline),
                     Arc::clone(self.environment.manifest()),
                 );
-                order.lingers = Box::new(move |durable, ends| {
+                config.should_observe = Box::new(move |durable, terminal_states| {
                     !baseline
-                        .differences(durable, &allowed(&manifest, ends))
+                        .differences(durable, &allowed(&manifest, terminal_states))
                         .is_empty()
                 });
             }
-            let directory = order.directory.clone();
-            let trial = match rehearse(&self.environment, order, slot) {
+            let directory = config.directory.clone();
+            let trial = match rehearse(&self.environment, config, slot) {
                 Ok(trial) => trial,
                 Err(error) => {
-                    return Outcome::error(point, &error.to_string(), tries, begun.elapsed());
+                    return Outcome::error(point, &error.to_string(), attempts, started.elapsed());
                 }
             };
-            let baseline = &baseline.beside(&trial.durable, &trial.survey);
+            let baseline = &baseline.for_trial(&trial.durable, &trial.sites);
             let mut differences = baseline.differences(&trial.durable, &self.excused(&trial));
             if differences.is_empty() {
-                differences = baseline.repetitions(&trial.durable, &trial.survey);
+                differences = baseline.repetitions(&trial.durable, &trial.sites);
             }
-            let (mut mark, reasons) = Mark::of(&trial, &differences);
-            if matches!(mark, Mark::Survived | Mark::Unproven) && trial.unreached {
+            let (mut mark, reasons) = Mark::classify(&trial, &differences);
+            if matches!(mark, Mark::Survived | Mark::Inconclusive) && trial.unreached {
                 mark = Mark::Unreached;
             }
-            let went_well = matches!(mark, Mark::Survived | Mark::Unreached);
-            if went_well {
+            let passed = matches!(mark, Mark::Survived | Mark::Unreached);
+            if passed {
                 // There may be thousands of passing tests, so do not keep their histories.
                 let _ = fs::remove_dir_all(&directory);
             }
-            if mark == Mark::Unproven && tries < TRIES {
+            if mark == Mark::Inconclusive && attempts < MAX_ATTEMPTS {
                 continue;
             }
-            let expected = Expected::of(baseline, &differences);
+            let expected = Expected::from_differences(baseline, &differences);
             return Outcome {
                 point: point.clone(),
                 messages: self.request.messages,
-                alone: self.alone.then(|| self.request.of.clone()),
+                only_message: self.single_message.then(|| self.request.target.clone()),
                 mark,
                 reasons,
-                tries,
-                took: begun.elapsed(),
-                excerpt: if went_well {
+                attempts,
+                duration: started.elapsed(),
+                excerpt: if passed {
                     Vec::new()
                 } else {
                     excerpt(&trial, &differences)
                 },
-                history: (!went_well).then_some(trial.history),
+                history: (!passed).then_some(trial.history),
                 expected,
             };
         }
@@ -298,8 +302,8 @@ impl Explorer {
     /// that gets a fault every time may be dead-lettered.
     fn excused(&self, trial: &Trial) -> Vec<MessageName> {
         let manifest = self.environment.manifest();
-        let mut excused = allowed(manifest, &trial.ends);
-        let aside = || {
+        let mut excused = allowed(manifest, &trial.terminal_states);
+        let has_dead_letters = || {
             let queues = manifest.dead_letter_queues();
             queues.iter().any(|queue| {
                 trial
@@ -309,16 +313,19 @@ impl Explorer {
                     .is_some_and(|count| *count > 0)
             })
         };
-        if trial.for_ever && !excused.contains(&self.request.of) && aside() {
-            excused.push(self.request.of.clone());
+        if trial.has_permanent_fault
+            && !excused.contains(&self.request.target)
+            && has_dead_letters()
+        {
+            excused.push(self.request.target.clone());
         }
         excused
     }
 }
 
 /// Returns the messages whose terminal state is listed in `explore.allowed`.
-fn allowed(manifest: &Manifest, ends: &Ends) -> Vec<MessageName> {
-    let allowed = ends
+fn allowed(manifest: &Manifest, terminal_states: &TerminalStates) -> Vec<MessageName> {
+    let allowed = terminal_states
         .iter()
         .filter(|(_, end)| manifest.explore.allowed.contains(end));
     allowed.map(|(message, _)| message.clone()).collect()
@@ -327,18 +334,25 @@ fn allowed(manifest: &Manifest, ends: &Ends) -> Vec<MessageName> {
 /// Returns the history lines that explain a failure.
 fn excerpt(trial: &Trial, differences: &[Difference]) -> Vec<String> {
     let violated = trial
-        .judgement
+        .check_result
         .violations
         .iter()
         .flat_map(|one| &one.evidence);
-    let doubted = trial.judgement.errors.iter().flat_map(|one| &one.evidence);
+    let ambiguous = trial
+        .check_result
+        .errors
+        .iter()
+        .flat_map(|one| &one.evidence);
     let entries = trial.entries.iter();
-    let causes =
-        entries.filter(|entry| differences.iter().any(|one| one.is_shown_by(&entry.event)));
+    let causes = entries.filter(|entry| {
+        differences
+            .iter()
+            .any(|one| one.is_explained_by(&entry.event))
+    });
     let cited: Vec<u64> = violated
-        .chain(doubted)
+        .chain(ambiguous)
         .copied()
         .chain(causes.map(|entry| entry.seq))
         .collect();
-    timeline::leading_to(&trial.entries, &cited)
+    timeline::failure_excerpt(&trial.entries, &cited)
 }

@@ -6,7 +6,7 @@ use rehearsal_core::ids::RoleName;
 use rehearsal_gherkin::{Exit, Shard};
 use serde::{Deserialize, Serialize};
 
-use super::effect::Strike;
+use super::fault_kind::FaultKind;
 use super::mark::Mark;
 use super::point::{Plan, Point};
 use super::results::Outcome;
@@ -15,7 +15,7 @@ use crate::accepted::{Accepted, Entry, Regression, Subject};
 /// The category of a test in the accepted-results file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PointKind {
-    effect: Strike,
+    fault: FaultKind,
     process: RoleName,
     /// Whether a second fault follows. Pairs are sampled, so a run need not repeat one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -23,19 +23,18 @@ pub struct PointKind {
 }
 
 impl PointKind {
-    fn of(point: &Point) -> Self {
+    fn from_point(point: &Point) -> Self {
         Self {
-            effect: point.strike,
-            process: point.class.boundary.process.clone(),
+            fault: point.fault,
+            process: point.group.crash_point.process.clone(),
             pair: point.then.is_some(),
         }
     }
 
     /// Returns whether the test uses one of these faults and processes. An empty `processes`
     /// selects all.
-    pub fn is_selected(&self, effects: &[Strike], processes: &[RoleName]) -> bool {
-        effects.contains(&self.effect)
-            && (processes.is_empty() || processes.contains(&self.process))
+    pub fn is_selected(&self, faults: &[FaultKind], processes: &[RoleName]) -> bool {
+        faults.contains(&self.fault) && (processes.is_empty() || processes.contains(&self.process))
     }
 }
 
@@ -48,7 +47,7 @@ impl Subject for PointKind {
         match mark {
             Mark::Survived | Mark::Unreached => None,
             // A harness error cannot be accepted, and is not a failure of the system.
-            Mark::Error => Some(Exit::Broken),
+            Mark::Error => Some(Exit::HarnessError),
             _ => (accepted != Some(mark)).then_some(Exit::Failed),
         }
     }
@@ -59,7 +58,7 @@ pub fn found(outcomes: &[Outcome]) -> Accepted<PointKind> {
     let listed = outcomes
         .iter()
         .filter(|outcome| outcome.point.then.is_none() || outcome.mark.is_failure());
-    let entry = |it: &Outcome| Entry::new(PointKind::of(&it.point), it.mark);
+    let entry = |it: &Outcome| Entry::new(PointKind::from_point(&it.point), it.mark);
     listed.map(|it| (it.point.key(), entry(it))).collect()
 }
 
@@ -72,7 +71,7 @@ pub fn regressions(
 ) -> Vec<Regression> {
     let planned: BTreeSet<String> = plan.points.iter().map(Point::key).collect();
     let mut all = accepted.regressions(found, |name, kind| !kind.pair && !planned.contains(name));
-    for (_, point) in plan.share(shard) {
+    for (_, point) in plan.for_shard(shard) {
         if point.then.is_none() && !found.results.contains_key(&point.key()) {
             all.push(accepted.regression(Exit::Failed, &point.key(), "not tested"));
         }
@@ -83,11 +82,11 @@ pub fn regressions(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::explore::{Boundary, Class};
-    use rehearsal_core::boundary::Side;
+    use crate::explore::{CrashPoint, CrashPointGroup};
+    use rehearsal_core::call::Side;
 
     fn point(call: &str) -> Point {
-        let boundary = Boundary {
+        let crash_point = CrashPoint {
             process: "worker".into(),
             side: Side::Before,
             call: call.to_owned(),
@@ -95,19 +94,20 @@ mod tests {
             message: Some("M1".into()),
         };
         Point {
-            class: Class {
-                boundary,
+            group: CrashPointGroup {
+                crash_point,
                 merged: Vec::new(),
                 is_idle: false,
             },
-            strike: Strike::Kill,
+            fault: FaultKind::Kill,
             every: false,
             then: None,
         }
     }
 
     fn list(points: &[(&Point, Mark)]) -> Accepted<PointKind> {
-        let entry = |&(it, mark): &(&Point, Mark)| (it.key(), Entry::new(PointKind::of(it), mark));
+        let entry =
+            |&(it, mark): &(&Point, Mark)| (it.key(), Entry::new(PointKind::from_point(it), mark));
         points.iter().map(entry).collect()
     }
 
@@ -122,12 +122,12 @@ mod tests {
         for (accepted, found, expected) in [
             (Mark::Lost, Mark::Lost, &[][..]),
             (Mark::Lost, Mark::Survived, &[]),
-            (Mark::Survived, Mark::Twice, &[Exit::Failed]),
-            (Mark::Error, Mark::Error, &[Exit::Broken]),
+            (Mark::Survived, Mark::Duplicated, &[Exit::Failed]),
+            (Mark::Error, Mark::Error, &[Exit::HarnessError]),
         ] {
             assert_eq!(exits(&[(a, accepted)], &[(a, found)]), expected);
         }
-        assert_eq!(exits(&[], &[(a, Mark::Unproven)]), [Exit::Failed]);
+        assert_eq!(exits(&[], &[(a, Mark::Inconclusive)]), [Exit::Failed]);
     }
 
     #[test]
@@ -142,16 +142,16 @@ mod tests {
     }
 
     #[test]
-    fn points_are_selected_by_effect_and_process() {
-        let kind = PointKind::of(&point("a"));
-        assert!(kind.is_selected(&Strike::ALL, &[]));
-        assert!(kind.is_selected(&[Strike::Kill], &["worker".into()]));
-        assert!(!kind.is_selected(&[Strike::LostReply], &[]));
-        assert!(!kind.is_selected(&[Strike::Kill], &["worker-2".into()]));
+    fn selects_by_fault_and_process() {
+        let kind = PointKind::from_point(&point("a"));
+        assert!(kind.is_selected(&FaultKind::ALL, &[]));
+        assert!(kind.is_selected(&[FaultKind::Kill], &["worker".into()]));
+        assert!(!kind.is_selected(&[FaultKind::LostReply], &[]));
+        assert!(!kind.is_selected(&[FaultKind::Kill], &["worker-2".into()]));
     }
 
     #[test]
-    fn an_untried_point_is_a_regression_only_in_its_own_shard() {
+    fn untested_point_regresses_only_in_its_shard() {
         let plan = Plan {
             points: vec![point("a")],
             ..Plan::default()

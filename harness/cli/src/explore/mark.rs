@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use rehearsal_checker::judge::{Finding, Rule, Violation};
+use rehearsal_checker::check::{Finding, Rule, Violation};
 use rehearsal_engine::rehearsal::Blame;
 use rehearsal_gherkin::Exit;
 use serde::{Deserialize, Serialize};
@@ -19,41 +19,41 @@ pub enum Mark {
     /// The second fault of a pair was never triggered after the first one.
     Unreached,
     /// The fault was not confirmed, so the test shows nothing.
-    Unproven,
+    Inconclusive,
     /// The harness or its environment failed, or an observation was ambiguous.
     Error,
     /// Durable state is missing.
     Lost,
     /// Work was done more often than in the baseline.
-    Twice,
+    Duplicated,
     /// The system did not become idle, or left a message in a queue.
     Stuck,
     /// The durable state differs in another way, or another checker rule was violated.
-    WrongEnd,
+    WrongState,
 }
 
 impl Mark {
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Survived => "survived",
             Self::Unreached => "not reached",
-            Self::Unproven => "inconclusive",
+            Self::Inconclusive => "inconclusive",
             Self::Error => "error",
             Self::Lost => "lost",
-            Self::Twice => "duplicated",
+            Self::Duplicated => "duplicated",
             Self::Stuck => "stuck",
-            Self::WrongEnd => "wrong state",
+            Self::WrongState => "wrong state",
         }
     }
 
     /// Describes this result for a baseline run, as the predicate of "the system ...".
-    pub(crate) fn without_faults(self) -> &'static str {
+    pub(crate) fn describe_baseline(self) -> &'static str {
         match self {
             Self::Survived | Self::Unreached => "behaves correctly",
-            Self::Unproven => "gives an inconclusive result",
+            Self::Inconclusive => "gives an inconclusive result",
             Self::Error => "cannot be observed reliably",
             Self::Stuck => "does not become idle",
-            Self::Lost | Self::Twice | Self::WrongEnd => "violates an invariant",
+            Self::Lost | Self::Duplicated | Self::WrongState => "violates an invariant",
         }
     }
 
@@ -61,75 +61,78 @@ impl Mark {
     pub fn is_failure(self) -> bool {
         matches!(
             self,
-            Self::Lost | Self::Twice | Self::Stuck | Self::WrongEnd
+            Self::Lost | Self::Duplicated | Self::Stuck | Self::WrongState
         )
     }
 
     pub fn exit(self) -> Exit {
         match self {
             Self::Survived | Self::Unreached => Exit::Passed,
-            Self::Unproven => Exit::Unproven,
-            Self::Error => Exit::Broken,
-            Self::Lost | Self::Twice | Self::Stuck | Self::WrongEnd => Exit::Failed,
+            Self::Inconclusive => Exit::Inconclusive,
+            Self::Error => Exit::HarnessError,
+            Self::Lost | Self::Duplicated | Self::Stuck | Self::WrongState => Exit::Failed,
         }
     }
 
     /// Returns advice on how to fix this kind of failure.
-    pub fn rule(self) -> Option<&'static str> {
+    pub fn hint(self) -> Option<&'static str> {
         match self {
-            Self::Survived | Self::Unreached | Self::Unproven | Self::Error => None,
+            Self::Survived | Self::Unreached | Self::Inconclusive | Self::Error => None,
             Self::Lost => Some("commit the work before you acknowledge the message or request"),
-            Self::Twice => Some(
+            Self::Duplicated => Some(
                 "make the write idempotent, or commit a record of it first so that a retry can \
                  detect it",
             ),
             Self::Stuck => {
                 Some("make sure that another instance or a restart picks up unfinished work")
             }
-            Self::WrongEnd => {
+            Self::WrongState => {
                 Some("make sure that a retry produces the same result as the first attempt")
             }
         }
     }
 
     /// Classifies a rehearsal, and returns the reasons too.
-    pub(crate) fn of(trial: &Trial, differences: &[Difference]) -> (Self, Vec<String>) {
-        let judgement = &trial.judgement;
+    pub(crate) fn classify(trial: &Trial, differences: &[Difference]) -> (Self, Vec<String>) {
+        let check_result = &trial.check_result;
         // After a fault, a process may exit and be restarted. Only the effect on messages matters.
         let violations = || {
-            let all = judgement.violations.iter();
-            all.filter(|violation| !(trial.struck && violation.rule == Rule::UnexpectedExit))
+            let all = check_result.violations.iter();
+            all.filter(|violation| !(trial.has_faults && violation.rule == Rule::UnexpectedExit))
         };
-        let broken: Vec<String> = violations()
+        let violation_texts: Vec<String> = violations()
             .map(|violation| format!("{}: {}", violation.rule, violation.text))
             .collect();
-        if !judgement.errors.is_empty() {
-            return (Self::Error, texts(&judgement.errors));
+        if !check_result.errors.is_empty() {
+            return (Self::Error, texts(&check_result.errors));
         }
         // A test whose fault was not confirmed cannot fail.
-        if !judgement.unproven.is_empty() {
-            return (Self::Unproven, texts(&judgement.unproven));
+        if !check_result.inconclusive.is_empty() {
+            return (Self::Inconclusive, texts(&check_result.inconclusive));
         }
-        let mut reasons = broken;
+        let mut reasons = violation_texts;
         reasons.extend(differences.iter().map(ToString::to_string));
-        if let Some(unrest) = &trial.unrest {
-            reasons.push(unrest.text.clone());
+        if let Some(not_idle) = &trial.not_idle {
+            reasons.push(not_idle.text.clone());
             // If a fault is injected every time, a system that never gives up retries forever.
-            let mark = match unrest.blame {
+            let mark = match not_idle.blame {
                 Blame::Harness => Self::Error,
-                Blame::Scenario if !trial.for_ever => Self::Unproven,
+                Blame::Scenario if !trial.has_permanent_fault => Self::Inconclusive,
                 Blame::Scenario | Blame::System => Self::Stuck,
             };
             return (mark, reasons);
         }
         let mut marks: Vec<Self> = violations().map(by_rule).collect();
         marks.extend(differences.iter().map(Difference::mark));
-        (Self::gravest(&marks).unwrap_or(Self::Survived), reasons)
+        (
+            Self::most_serious(&marks).unwrap_or(Self::Survived),
+            reasons,
+        )
     }
 
     /// Returns the most serious failure: lost, then duplicated, then wrong state, then stuck.
-    pub(super) fn gravest(marks: &[Self]) -> Option<Self> {
-        let order = [Self::Lost, Self::Twice, Self::WrongEnd, Self::Stuck];
+    pub(super) fn most_serious(marks: &[Self]) -> Option<Self> {
+        let order = [Self::Lost, Self::Duplicated, Self::WrongState, Self::Stuck];
         order.into_iter().find(|mark| marks.contains(mark))
     }
 }
@@ -141,7 +144,7 @@ fn texts(findings: &[Finding]) -> Vec<String> {
 fn by_rule(violation: &Violation) -> Mark {
     match violation.rule {
         Rule::MessageLost | Rule::EarlyDelete => Mark::Lost,
-        Rule::DuplicateWrite => Mark::Twice,
+        Rule::DuplicateWrite => Mark::Duplicated,
         Rule::DuplicateTerminalState
         | Rule::MissingWrite
         | Rule::UnattributedWrite
@@ -164,12 +167,12 @@ fn by_rule(violation: &Violation) -> Mark {
         | Rule::FinishedDeadLetter
         | Rule::UnexpectedExit
         | Rule::TotalMismatch
-        | Rule::StepFailed => Mark::WrongEnd,
+        | Rule::StepFailed => Mark::WrongState,
     }
 }
 
 impl fmt::Display for Mark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.word())
+        f.pad(self.label())
     }
 }

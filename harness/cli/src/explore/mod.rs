@@ -9,27 +9,29 @@
 //!                                                              └─▶ counterexamples
 //! ```
 
-mod answer;
 mod baseline;
+mod call_patterns;
 mod counterexample;
-mod course;
 mod difference;
-mod effect;
+mod driver;
 mod explorer;
+mod fault_kind;
 pub mod gate;
 mod mark;
 mod pairs;
 mod point;
 mod results;
-mod survey;
+mod summary;
 mod trial;
 
-pub use answer::Answer;
-pub use counterexample::{Expected, Proof, Proven, proofs, write as write_counterexamples};
-pub use course::{Course, ExploreError, Progress, Request, explore};
+pub use counterexample::{
+    Expected, Rerun, RerunResult, collect_reruns, write as write_counterexamples,
+};
 pub use difference::Difference;
-pub use effect::Strike;
+pub use driver::{Exploration, ExploreError, Progress, Request, explore};
+pub use fault_kind::FaultKind;
 pub use mark::Mark;
-pub use point::{Boundary, Class, Plan, Point};
-pub use results::{Outcome, keep_report, merge, read_outcomes};
-pub(crate) use trial::{Order, Trial, rehearse_both};
+pub use point::{CrashPoint, CrashPointGroup, Plan, Point};
+pub use results::{Outcome, merge, read_outcomes, save_report};
+pub use summary::Summary;
+pub(crate) use trial::{Trial, TrialConfig, rehearse_both};

@@ -10,12 +10,12 @@ use super::point::Point;
 ///
 /// After the first fault, the process starts over, so it reaches that crash point and all earlier
 /// ones a second time. Other processes reach their crash points only once.
-pub(super) fn of(points: &[Point]) -> Vec<Point> {
+pub(super) fn all_pairs(points: &[Point]) -> Vec<Point> {
     let mut pairs = Vec::new();
     for (first, one) in points.iter().enumerate() {
         for (second, other) in points.iter().enumerate() {
-            let same_process = one.class.boundary.process == other.class.boundary.process;
-            let named = other.class.boundary.message.is_some();
+            let same_process = one.group.crash_point.process == other.group.crash_point.process;
+            let named = other.group.crash_point.message.is_some();
             let earlier = second <= first;
             // Without a message ID, a retried call cannot be distinguished from the original.
             if earlier && !(same_process && named) {
@@ -23,7 +23,7 @@ pub(super) fn of(points: &[Point]) -> Vec<Point> {
             }
             let mut then = other.clone();
             if earlier {
-                then.class.boundary.nth += 1;
+                then.group.crash_point.nth += 1;
             }
             pairs.push(Point {
                 then: Some(Box::new(then)),
@@ -35,57 +35,57 @@ pub(super) fn of(points: &[Point]) -> Vec<Point> {
 }
 
 /// Returns a random sample in random order, so that a run that stops early is still unbiased.
-pub(super) fn some(mut pairs: Vec<Point>, most: usize, seed: u64) -> Vec<Point> {
+pub(super) fn sample(mut pairs: Vec<Point>, max_pairs: usize, seed: u64) -> Vec<Point> {
     pairs.sort_by_cached_key(Point::key);
     pairs.shuffle(&mut StdRng::seed_from_u64(seed));
-    pairs.truncate(most);
+    pairs.truncate(max_pairs);
     pairs
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::explore::{Boundary, Class, Strike};
-    use rehearsal_core::boundary::Side;
+    use crate::explore::{CrashPoint, CrashPointGroup, FaultKind};
+    use rehearsal_core::call::Side;
 
-    fn point(process: &str, call: &str, of: Option<&str>) -> Point {
+    fn point(process: &str, call: &str, message: Option<&str>) -> Point {
         Point {
-            class: Class {
-                boundary: Boundary {
+            group: CrashPointGroup {
+                crash_point: CrashPoint {
                     process: process.into(),
                     side: Side::After,
                     call: call.to_owned(),
                     nth: 1,
-                    message: of.map(Into::into),
+                    message: message.map(Into::into),
                 },
                 merged: Vec::new(),
                 is_idle: false,
             },
-            strike: Strike::Kill,
+            fault: FaultKind::Kill,
             every: false,
             then: None,
         }
     }
 
     /// Formats each pair as `first, second`, adding `again` if the second fault is in a retry.
-    fn told(points: &[Point]) -> Vec<String> {
-        let pairs = of(points).into_iter().map(|pair| {
-            let then = pair.then.expect("a second fault").class.boundary;
+    fn describe_pairs(points: &[Point]) -> Vec<String> {
+        let pairs = all_pairs(points).into_iter().map(|pair| {
+            let then = pair.then.expect("a second fault").group.crash_point;
             let time = if then.nth > 1 { " again" } else { "" };
-            format!("{}, {}{time}", pair.class.boundary.call, then.call)
+            format!("{}, {}{time}", pair.group.crash_point.call, then.call)
         });
         pairs.collect()
     }
 
     #[test]
-    fn behind_a_fault_its_process_passes_all_again_and_others_go_on() {
+    fn pairs_include_retries_only_in_same_process() {
         let points = [
             point("worker", "insert into a", Some("M1")),
             point("worker", "insert into b", Some("M1")),
             point("sender", "SendMessage", Some("M1")),
         ];
         assert_eq!(
-            told(&points),
+            describe_pairs(&points),
             [
                 "insert into a, insert into a again",
                 "insert into a, insert into b",
@@ -99,13 +99,13 @@ mod tests {
     }
 
     #[test]
-    fn what_names_nobody_is_no_repetition() {
+    fn anonymous_calls_are_not_retry_targets() {
         let points = [
             point("worker", "ReceiveMessage", None),
             point("worker", "insert into a", Some("M1")),
         ];
         assert_eq!(
-            told(&points),
+            describe_pairs(&points),
             [
                 "ReceiveMessage, insert into a",
                 "insert into a, insert into a again",
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sample_is_the_same_for_the_same_seed() {
+    fn sample_is_deterministic() {
         let names: Vec<String> = (0..9)
             .map(|number| format!("insert into t{number}"))
             .collect();
@@ -122,14 +122,14 @@ mod tests {
             .iter()
             .map(|name| point("worker", name, Some("M1")))
             .collect();
-        let all = of(&points);
+        let all = all_pairs(&points);
         assert_eq!(all.len(), 81);
-        let unlimited = some(all.clone(), usize::MAX, 1);
+        let unlimited = sample(all.clone(), usize::MAX, 1);
         assert!(all.iter().all(|pair| unlimited.contains(pair)));
-        let first_ten = some(all.clone(), 10, 1);
+        let first_ten = sample(all.clone(), 10, 1);
         assert_eq!(unlimited[..10], first_ten);
         assert_eq!(first_ten.len(), 10);
-        assert_eq!(some(all.clone(), 10, 1), first_ten);
-        assert_ne!(some(all, 10, 2), first_ten);
+        assert_eq!(sample(all.clone(), 10, 1), first_ten);
+        assert_ne!(sample(all, 10, 2), first_ten);
     }
 }

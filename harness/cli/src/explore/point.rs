@@ -8,24 +8,24 @@ mod calls;
 
 use std::fmt;
 
-use rehearsal_core::boundary::Side;
+use rehearsal_core::call::Side;
 use rehearsal_core::ids::{MessageName, RoleName};
-use rehearsal_core::whose::Whose;
+use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_engine::fault::{Fault, Point as FaultPoint, Times};
 use rehearsal_gherkin::Shard;
 use rehearsal_manifest::Manifest;
-use rehearsal_manifest::protocol::{Protocol, Wanted};
+use rehearsal_manifest::protocol::{CallPattern, Protocol};
 use serde::{Deserialize, Serialize};
 
-use self::calls::{calls_of, each, each_alive, in_hand, merged};
-use super::effect::Strike;
+use self::calls::{calls_of, for_nonfatal_faults, in_flight, merged, unmerged};
+use super::call_patterns::QueueCalls;
+use super::fault_kind::FaultKind;
 use super::pairs;
-use super::survey::QueueCalls;
 use super::trial::Trial;
 
 /// One side of a call, identified in a way that is stable across rehearsals.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Boundary {
+pub struct CrashPoint {
     /// The process that makes the call.
     pub process: RoleName,
     pub side: Side,
@@ -39,11 +39,11 @@ pub struct Boundary {
 
 /// A group of equivalent crash points.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Class {
+pub struct CrashPointGroup {
     /// The crash point that is tested.
-    pub boundary: Boundary,
+    pub crash_point: CrashPoint,
     /// The other crash points in the group.
-    pub merged: Vec<Boundary>,
+    pub merged: Vec<CrashPoint>,
     /// Whether the group is the two sides of a poll, a timer or a startup call.
     #[serde(default)]
     pub is_idle: bool,
@@ -52,8 +52,8 @@ pub struct Class {
 /// One test: a fault to inject at a crash point.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Point {
-    pub class: Class,
-    pub strike: Strike,
+    pub group: CrashPointGroup,
+    pub fault: FaultKind,
     /// Whether to inject the fault every time the message reaches the crash point.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub every: bool,
@@ -68,36 +68,36 @@ pub struct Plan {
     pub points: Vec<Point>,
     /// All crash points, in call order.
     #[serde(default)]
-    pub order: Vec<Boundary>,
+    pub order: Vec<CrashPoint>,
     /// The number of possible fault pairs. A sample of them is at the end of `points`.
     #[serde(default)]
     pub pairs: usize,
 }
 
-impl Boundary {
+impl CrashPoint {
     fn fault_point(&self) -> FaultPoint {
         FaultPoint::Call {
             role: self.process.clone(),
             instance: None,
             side: self.side,
-            wanted: Wanted::parse(&self.call).expect("a normalized call is a valid pattern"),
+            pattern: CallPattern::parse(&self.call).expect("a normalized call is a valid pattern"),
         }
     }
 
     /// Describes the crash point without its process, such as `after "DeleteMessage" of M1`.
-    pub fn place(&self) -> String {
+    pub fn location(&self) -> String {
         let side = match self.side {
             Side::Before => "before",
             Side::After => "after",
         };
-        let whose = self
+        let target = self
             .message
             .as_ref()
             .map_or_else(|| "any message".to_owned(), ToString::to_string);
-        format!("{side} \"{}\" of {whose}{}", self.call, self.time())
+        format!("{side} \"{}\" of {target}{}", self.call, self.call_number())
     }
 
-    fn time(&self) -> String {
+    fn call_number(&self) -> String {
         match self.nth {
             1 => String::new(),
             nth => format!(" (call {nth})"),
@@ -105,9 +105,9 @@ impl Boundary {
     }
 }
 
-impl fmt::Display for Boundary {
+impl fmt::Display for CrashPoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.process, self.place())
+        write!(f, "{} {}", self.process, self.location())
     }
 }
 
@@ -115,7 +115,7 @@ impl Point {
     /// Returns the name of the test in results: its fault, process and crash point.
     pub fn key(&self) -> String {
         let every = if self.every { " every time" } else { "" };
-        let own = format!("{} {}{every}", self.strike, self.class.boundary);
+        let own = format!("{} {}{every}", self.fault, self.group.crash_point);
         match &self.then {
             None => own,
             Some(then) => format!("{own}, and {}", then.key()),
@@ -124,13 +124,13 @@ impl Point {
 
     /// Splits a pair into two single-fault tests. A single-fault test is returned unchanged.
     pub fn parts(&self) -> Vec<Self> {
-        let alone = |point: &Self| Self {
+        let single = |point: &Self| Self {
             then: None,
             ..point.clone()
         };
         std::iter::once(self)
             .chain(self.then.as_deref())
-            .map(alone)
+            .map(single)
             .collect()
     }
 
@@ -144,41 +144,41 @@ impl Point {
         faults
     }
 
-    fn own_faults(&self, may: bool) -> Vec<Fault> {
-        let boundary = &self.class.boundary;
-        let effects = self.strike.effects(self.protocol()).into_iter();
+    fn own_faults(&self, is_optional: bool) -> Vec<Fault> {
+        let crash_point = &self.group.crash_point;
+        let effects = self.fault.effects(self.protocol()).into_iter();
         effects
             .map(|effect| {
                 Fault::new(
                     effect,
-                    boundary.fault_point(),
-                    match &boundary.message {
-                        Some(message) => Whose::These(vec![message.clone()]),
-                        None => Whose::Any,
+                    crash_point.fault_point(),
+                    match &crash_point.message {
+                        Some(message) => MessageFilter::Only(vec![message.clone()]),
+                        None => MessageFilter::Any,
                     },
-                    match boundary.nth {
+                    match crash_point.nth {
                         _ if self.every => Times::Every,
                         1 => Times::First(1),
                         nth => Times::Nth(nth),
                     },
                 )
-                .optional(may)
+                .with_optional(is_optional)
             })
             .collect()
     }
 
     pub fn protocol(&self) -> &'static dyn Protocol {
-        Wanted::parse(&self.class.boundary.call)
+        CallPattern::parse(&self.group.crash_point.call)
             .expect("a normalized call is a valid pattern")
             .protocol()
     }
 }
 
 /// The options that determine the test plan.
-pub(super) struct Wish<'a> {
-    pub(super) of: &'a MessageName,
+pub(super) struct PlanOptions<'a> {
+    pub(super) target: &'a MessageName,
     pub(super) processes: &'a [RoleName],
-    pub(super) strikes: &'a [Strike],
+    pub(super) fault_kinds: &'a [FaultKind],
     /// Whether to test equivalent crash points separately.
     pub(super) unmerged: bool,
     /// Whether to inject a fault every time its crash point is reached.
@@ -189,75 +189,75 @@ pub(super) struct Wish<'a> {
 
 impl Plan {
     /// Builds the plan from the calls of a baseline run.
-    pub(super) fn of(manifest: &Manifest, trial: &Trial, wish: &Wish<'_>) -> Self {
+    pub(super) fn new(manifest: &Manifest, trial: &Trial, options: &PlanOptions<'_>) -> Self {
         let mut plan = Self::default();
-        let queue_calls = QueueCalls::of(trial);
+        let queue_calls = QueueCalls::from_trial(trial);
         for (role, process) in &manifest.processes {
-            if !wish.processes.is_empty() && !wish.processes.contains(role) {
+            if !options.processes.is_empty() && !options.processes.contains(role) {
                 continue;
             }
             // An API that crashes on every attempt never accepts the message, so it cannot lose it.
             let only_accepts =
                 manifest.messages.submit.role() == Some(role) && process.consumes.is_empty();
-            if wish.every
+            if options.every
                 && only_accepts
-                && wish.processes.is_empty()
+                && options.processes.is_empty()
                 && manifest.processes.len() > 1
             {
                 continue;
             }
-            let calls = calls_of(role, &trial.survey, wish.of);
-            let can_lose = process.consumes.iter().all(|(dependency, queue)| {
+            let calls = calls_of(role, &trial.sites, options.target);
+            let can_redeliver = process.consumes.iter().all(|(dependency, queue)| {
                 manifest.dependencies[dependency]
                     .config
                     .has_visibility(queue)
             });
             plan.order
-                .extend(each(&calls).into_iter().map(|class| class.boundary));
-            for strike in wish.strikes {
-                let classes = match (strike.ends_its_process(), wish.unmerged) {
-                    _ if strike.gives_away() && !can_lose => Vec::new(),
-                    _ if strike.gives_away() => in_hand(&calls, &queue_calls),
+                .extend(unmerged(&calls).into_iter().map(|group| group.crash_point));
+            for fault in options.fault_kinds {
+                let groups = match (fault.stops_process(), options.unmerged) {
+                    _ if fault.redelivers() && !can_redeliver => Vec::new(),
+                    _ if fault.redelivers() => in_flight(&calls, &queue_calls),
                     (true, false) => merged(&calls),
-                    (true, true) => each(&calls),
-                    (false, _) => each_alive(&calls),
+                    (true, true) => unmerged(&calls),
+                    (false, _) => for_nonfatal_faults(&calls),
                 };
-                let suitable = classes.into_iter().filter(|class| {
-                    let side = class.boundary.side;
-                    let wanted = Wanted::parse(&class.boundary.call);
-                    if *strike == Strike::Twice
-                        && wanted.is_ok_and(|it| it.check_repetition().is_err())
+                let suitable = groups.into_iter().filter(|group| {
+                    let side = group.crash_point.side;
+                    let wanted = CallPattern::parse(&group.crash_point.call);
+                    if *fault == FaultKind::Duplicated
+                        && wanted.is_ok_and(|it| it.check_duplication().is_err())
                     {
                         return false;
                     }
                     // Failing a call every time for any message would prevent all work from
                     // starting.
-                    strike.side().is_none_or(|only| only == side)
-                        && (!wish.every || class.boundary.message.is_some())
+                    fault.side().is_none_or(|only| only == side)
+                        && (!options.every || group.crash_point.message.is_some())
                 });
-                let points = suitable.map(|class| Point {
-                    class,
-                    strike: *strike,
-                    every: wish.every,
+                let points = suitable.map(|group| Point {
+                    group,
+                    fault: *fault,
+                    every: options.every,
                     then: None,
                 });
                 plan.points
-                    .extend(points.filter(|point| strike.suits(point.protocol())));
+                    .extend(points.filter(|point| fault.supports(point.protocol())));
             }
         }
-        if let Some((most, seed)) = wish.pairs {
-            let all = pairs::of(&plan.points);
+        if let Some((max_pairs, seed)) = options.pairs {
+            let all = pairs::all_pairs(&plan.points);
             plan.pairs = all.len();
-            plan.points.extend(pairs::some(all, most, seed));
+            plan.points.extend(pairs::sample(all, max_pairs, seed));
         }
         plan
     }
 
     /// Returns the position of a crash point in call order. Later polls sort with the first one.
-    pub(super) fn position(&self, wanted: &Boundary) -> Option<usize> {
-        let find = |wanted: &Boundary| self.order.iter().position(|one| one == wanted);
+    pub(super) fn position(&self, wanted: &CrashPoint) -> Option<usize> {
+        let find = |wanted: &CrashPoint| self.order.iter().position(|one| one == wanted);
         find(wanted).or_else(|| {
-            find(&Boundary {
+            find(&CrashPoint {
                 nth: 1,
                 ..wanted.clone()
             })
@@ -266,12 +266,12 @@ impl Plan {
 
     /// Returns the tests of a shard with their indexes. Tests are assigned by name, because the
     /// order of timer calls differs between machines.
-    pub fn share(&self, shard: Option<Shard>) -> Vec<(usize, &Point)> {
+    pub fn for_shard(&self, shard: Option<Shard>) -> Vec<(usize, &Point)> {
         let mut points: Vec<(usize, &Point)> = self.points.iter().enumerate().collect();
         if let Some(shard) = shard {
             points.sort_by_cached_key(|(_, point)| (point.then.is_some(), point.key()));
-            let dealt = points.into_iter().skip(shard.number - 1).step_by(shard.of);
-            points = dealt.collect();
+            let assigned = points.into_iter().skip(shard.number - 1).step_by(shard.of);
+            points = assigned.collect();
             points.sort_by_key(|(index, _)| *index);
         }
         points
@@ -279,8 +279,8 @@ impl Plan {
 
     /// Counts the crash points that the single-fault tests cover, including merged ones.
     pub fn covered(points: &[&Point]) -> usize {
-        let alone = points.iter().filter(|point| point.then.is_none());
-        alone.map(|point| 1 + point.class.merged.len()).sum()
+        let single = points.iter().filter(|point| point.then.is_none());
+        single.map(|point| 1 + point.group.merged.len()).sum()
     }
 }
 

@@ -11,14 +11,14 @@ use rehearsal_core::redact::{printable, redactor};
 use rehearsal_gherkin::Shard;
 use serde::{Deserialize, Serialize};
 
-use super::counterexample::{Expected, Proven};
+use super::counterexample::{Expected, Rerun};
 use super::mark::Mark;
 use super::point::{Plan, Point};
 use crate::accepted::{FileError, read_json, write_file, write_redacted_json};
 use crate::shards::{Command, ShardFile};
 
 const PLAN: &str = "plan.json";
-const PROVEN: &str = "counterexamples.json";
+const COUNTEREXAMPLES: &str = "counterexamples.json";
 const REPORT: &str = "report.txt";
 const POINTS: &str = "points.jsonl";
 
@@ -31,14 +31,14 @@ pub struct Outcome {
     pub messages: u32,
     /// The target message, if the failure was reproduced with that message alone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub alone: Option<MessageName>,
+    pub only_message: Option<MessageName>,
     pub mark: Mark,
     /// The violations and differences that led to the mark.
     pub reasons: Vec<String>,
     /// The number of attempts until the fault was confirmed.
-    pub tries: u32,
+    pub attempts: u32,
     /// The duration of all attempts.
-    pub took: Duration,
+    pub duration: Duration,
     /// The path of the history. It is not kept for passing tests.
     pub history: Option<PathBuf>,
     /// The history lines that explain the mark.
@@ -50,7 +50,7 @@ pub struct Outcome {
 
 impl Outcome {
     /// Creates the outcome of a pair that is skipped because `part` already fails alone.
-    pub(super) fn known(point: &Point, part: &Point) -> Self {
+    pub(super) fn skipped(point: &Point, part: &Point) -> Self {
         Self {
             mark: Mark::Unreached,
             reasons: vec![format!("skipped: {} already fails on its own", part.key())],
@@ -59,15 +59,15 @@ impl Outcome {
     }
 
     /// Creates the outcome of a test that hit a harness error.
-    pub(super) fn error(point: &Point, reason: &str, tries: u32, took: Duration) -> Self {
+    pub(super) fn error(point: &Point, reason: &str, attempts: u32, duration: Duration) -> Self {
         Self {
             point: point.clone(),
             messages: 0,
-            alone: None,
+            only_message: None,
             mark: Mark::Error,
             reasons: vec![reason.to_owned()],
-            tries,
-            took,
+            attempts,
+            duration,
             history: None,
             excerpt: Vec::new(),
             expected: Vec::new(),
@@ -111,12 +111,12 @@ impl Journal {
 ///
 /// # Errors
 /// If a file cannot be written.
-pub fn keep_report(
+pub fn save_report(
     directory: &Path,
     report: &str,
-    proven: &BTreeMap<String, Proven>,
+    reruns: &BTreeMap<String, Rerun>,
 ) -> Result<PathBuf, FileError> {
-    write_redacted_json(&directory.join(PROVEN), proven)?;
+    write_redacted_json(&directory.join(COUNTEREXAMPLES), reruns)?;
     let path = directory.join(REPORT);
     write_file(&path, &printable(report))?;
     Ok(path)
@@ -129,8 +129,8 @@ pub fn keep_report(
 pub fn read_outcomes(directory: &Path) -> Result<BTreeMap<String, Outcome>, FileError> {
     let path = directory.join(POINTS);
     let text = fs::read_to_string(&path).map_err(|error| FileError::new("read", &path, error))?;
-    let whole = text.rfind('\n').map_or("", |end| &text[..end]);
-    let outcomes = serde_json::Deserializer::from_str(whole).into_iter::<Outcome>();
+    let complete_lines = text.rfind('\n').map_or("", |end| &text[..end]);
+    let outcomes = serde_json::Deserializer::from_str(complete_lines).into_iter::<Outcome>();
     let outcomes = outcomes.map(|outcome| outcome.map(|it| (it.point.key(), it)));
     let outcomes: Result<_, _> = outcomes.collect();
     outcomes.map_err(|error| FileError::new("read", &path, error))
@@ -143,7 +143,7 @@ pub struct Merged {
     /// The outcomes, in plan order.
     pub outcomes: Vec<Outcome>,
     /// Counterexamples by [`Point::key`].
-    pub proven: BTreeMap<String, Proven>,
+    pub reruns: BTreeMap<String, Rerun>,
 }
 
 /// Combines the results in these run directories.
@@ -161,9 +161,9 @@ pub fn merge(runs: &[&Path]) -> Result<Merged, FileError> {
             }
         }
         // A run that was killed has no counterexamples.
-        if run.join(PROVEN).exists() {
-            let proven: BTreeMap<String, Proven> = read_json(&run.join(PROVEN))?;
-            merged.proven.extend(proven);
+        if run.join(COUNTEREXAMPLES).exists() {
+            let reruns: BTreeMap<String, Rerun> = read_json(&run.join(COUNTEREXAMPLES))?;
+            merged.reruns.extend(reruns);
         }
     }
     if let Some(first) = runs.first() {

@@ -7,23 +7,23 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rehearsal_checker::check::CheckResult;
 use rehearsal_checker::history::{Conclusion, Entry};
-use rehearsal_checker::judge::Judgement;
 use rehearsal_core::ids::{MessageName, RoleName};
 use rehearsal_engine::fault::{Fault, Times};
 use rehearsal_engine::rehearsal::{
-    Blame, Durable, Environment, Passed, Plan, Refusal, Rehearsal, RehearsalError, Site,
-    Submission, Title, Unrest,
+    Blame, DurableState, Environment, PendingWork, Plan, RecordedCall, Rehearsal, RehearsalError,
+    RehearsalInfo, RejectionCause, Submission, SurveyedCall,
 };
 use rehearsal_gherkin::{Interrupt, Scheduler, Slot};
 
 /// The maximum number of times that the client submits a message without getting a job ID.
-const TRIES: u32 = 20;
-const BETWEEN_TRIES: Duration = Duration::from_millis(50);
+const MAX_SUBMIT_ATTEMPTS: u32 = 20;
+const SUBMIT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The configuration of one rehearsal.
-pub(crate) struct Order {
-    pub(crate) title: Title,
+pub(crate) struct TrialConfig {
+    pub(crate) title: RehearsalInfo,
     pub(crate) messages: Vec<MessageName>,
     pub(crate) faults: Vec<Fault>,
     /// The starting offset of database sequences.
@@ -35,53 +35,53 @@ pub(crate) struct Order {
     pub(crate) recorded: bool,
     /// How long a worker that deleted a message must only poll before it counts as idle. `None`
     /// uses the default.
-    pub(crate) rest: Option<Duration>,
+    pub(crate) idle_after: Option<Duration>,
     /// The kinds of specific messages. Other messages use the first kind in the manifest.
     pub(crate) kinds: BTreeMap<MessageName, String>,
     /// Called once the system is idle, to decide whether to keep observing it for `limits.observe`.
-    pub(crate) lingers: Lingers,
+    pub(crate) should_observe: ObservePredicate,
 }
 
 /// Decides from the durable state and the terminal states whether an observation period is needed.
-pub(crate) type Lingers = Box<dyn Fn(&Durable, &Ends) -> bool + Send>;
+pub(crate) type ObservePredicate = Box<dyn Fn(&DurableState, &TerminalStates) -> bool + Send>;
 
 /// The last terminal state of each finished message, once per subscriber.
-pub(crate) type Ends = Vec<(MessageName, String)>;
+pub(crate) type TerminalStates = Vec<(MessageName, String)>;
 
 /// The state when the system first became idle.
 #[derive(Default)]
-pub(crate) struct FirstQuiet {
-    pub(crate) durable: Durable,
+pub(crate) struct FirstIdle {
+    pub(crate) durable: DurableState,
     /// The number of calls so far.
     pub(crate) calls: usize,
 }
 
 /// The results of one rehearsal.
 pub(crate) struct Trial {
-    pub(crate) judgement: Judgement,
-    pub(crate) durable: Durable,
+    pub(crate) check_result: CheckResult,
+    pub(crate) durable: DurableState,
     /// All calls.
-    pub(crate) survey: Vec<Site>,
+    pub(crate) sites: Vec<SurveyedCall>,
     /// Empty unless there was an observation period.
-    pub(crate) first_quiet: FirstQuiet,
-    pub(crate) ends: Ends,
+    pub(crate) first_idle: FirstIdle,
+    pub(crate) terminal_states: TerminalStates,
     /// The history, excluding the shutdown of the processes.
     pub(crate) entries: Vec<Entry>,
     /// The reason that the system did not become idle.
-    pub(crate) unrest: Option<Restless>,
+    pub(crate) not_idle: Option<IdleFailure>,
     pub(crate) history: PathBuf,
     /// Whether any fault was armed.
-    pub(crate) struck: bool,
+    pub(crate) has_faults: bool,
     /// Whether a fault is injected every time.
-    pub(crate) for_ever: bool,
+    pub(crate) has_permanent_fault: bool,
     /// Whether an optional fault was never reached.
     pub(crate) unreached: bool,
     /// The recorded calls, if requested, and all known IDs.
-    pub(crate) recording: (Vec<Passed>, BTreeMap<String, MessageName>),
+    pub(crate) recording: (Vec<RecordedCall>, BTreeMap<String, MessageName>),
 }
 
 /// The reason that a system did not become idle.
-pub(crate) struct Restless {
+pub(crate) struct IdleFailure {
     pub(crate) text: String,
     pub(crate) blame: Blame,
 }
@@ -89,12 +89,12 @@ pub(crate) struct Restless {
 /// Runs two rehearsals in parallel. Returns `None` if they are interrupted.
 pub(crate) fn rehearse_both(
     environment: &Arc<Environment>,
-    orders: [Order; 2],
+    configs: [TrialConfig; 2],
     interrupt: &Interrupt,
 ) -> Result<Option<[Trial; 2]>, RehearsalError> {
-    let jobs = orders.map(|order| {
+    let jobs = configs.map(|config| {
         let environment = Arc::clone(environment);
-        move |slot: &Slot| rehearse(&environment, order, slot)
+        move |slot: &Slot| rehearse(&environment, config, slot)
     });
     let scheduler = Scheduler::new(NonZeroUsize::MIN.saturating_add(1), 0);
     let results = scheduler.run(jobs.into_iter().enumerate(), || interrupt.is_raised());
@@ -108,91 +108,92 @@ pub(crate) fn rehearse_both(
 /// Runs one rehearsal on a fresh deployment.
 pub(super) fn rehearse(
     environment: &Arc<Environment>,
-    order: Order,
+    config: TrialConfig,
     slot: &Slot,
 ) -> Result<Trial, RehearsalError> {
-    slot.block_on(rehearse_here(environment, order, slot))
+    slot.block_on(rehearse_async(environment, config, slot))
         .map_err(RehearsalError::Thread)?
 }
 
-async fn rehearse_here(
+async fn rehearse_async(
     environment: &Arc<Environment>,
-    order: Order,
+    config: TrialConfig,
     slot: &Slot,
 ) -> Result<Trial, RehearsalError> {
     let mut plan = Plan::default();
     let kinds = &environment.manifest().messages.kinds;
     let kind = kinds.keys().next().map_or("plain", String::as_str);
-    for message in &order.messages {
+    for message in &config.messages {
         plan.declare(
             message,
-            order.kinds.get(message).map_or(kind, String::as_str),
+            config.kinds.get(message).map_or(kind, String::as_str),
         );
     }
-    plan.survey(order.offset);
-    for (role, instances) in order.instances {
-        plan.run(role, instances);
+    plan.enable_survey(config.offset);
+    for (role, instances) in config.instances {
+        plan.set_instances(role, instances);
     }
-    let for_ever = order
+    let has_permanent_fault = config
         .faults
         .iter()
         .any(|fault| fault.scope.times == Times::Every);
-    let struck = !order.faults.is_empty();
-    if let Some(rest) = order.rest {
-        plan.rest_after(rest);
+    let has_faults = !config.faults.is_empty();
+    if let Some(idle_after) = config.idle_after {
+        plan.set_idle_after(idle_after);
     }
-    if order.recorded {
-        plan.record();
+    if config.recorded {
+        plan.enable_recording();
     }
-    for fault in order.faults {
+    for fault in config.faults {
         plan.arm(fault)
             .expect("faults only target declared messages");
     }
-    let directory = order.directory;
-    let mut rehearsal = Rehearsal::start(environment, &plan, &order.title, directory).await?;
-    let mut done = drive(&mut rehearsal, &order.messages).await;
-    let mut first_quiet = FirstQuiet::default();
+    let directory = config.directory;
+    let mut rehearsal = Rehearsal::start(environment, &plan, &config.title, directory).await?;
+    let mut done = drive(&mut rehearsal, &config.messages).await;
+    let mut first_idle = FirstIdle::default();
     if let Ok((durable, None)) = &mut done
-        && (rehearsal.awaits_fault() || (order.lingers)(durable, &ends(&rehearsal)))
+        && (rehearsal.has_untriggered_fault()
+            || (config.should_observe)(durable, &terminal_states(&rehearsal)))
     {
-        first_quiet.durable = std::mem::take(durable);
-        first_quiet.calls = rehearsal.survey().len();
+        first_idle.durable = std::mem::take(durable);
+        first_idle.calls = rehearsal.survey().len();
         slot.release();
-        rehearsal.linger().await;
+        rehearsal.wait_observation_period().await;
         done = drive(&mut rehearsal, &[]).await;
     }
     let entries = rehearsal.history().entries();
     let concluded = match &done {
         Ok((_, None)) => (Conclusion::Passed, Vec::new()),
-        Ok((_, Some(restless))) => (Conclusion::Failed, vec![restless.text.clone()]),
+        Ok((_, Some(failure))) => (Conclusion::Failed, vec![failure.text.clone()]),
         Err(error) => (Conclusion::Error, vec![error.to_string()]),
     };
     rehearsal.conclude(concluded.0, concluded.1);
-    let survey = rehearsal.survey();
+    let sites = rehearsal.survey();
     rehearsal.end().await;
     let recording = rehearsal.recording();
-    let (durable, unrest) = done?;
+    let (durable, not_idle) = done?;
     Ok(Trial {
-        judgement: rehearsal.judgement(),
-        first_quiet,
+        check_result: rehearsal.check(),
+        first_idle,
         entries,
         durable,
-        survey,
-        ends: ends(&rehearsal),
-        unrest,
+        sites,
+        terminal_states: terminal_states(&rehearsal),
+        not_idle,
         history: rehearsal.history().path().to_owned(),
         recording,
-        struck,
-        for_ever,
-        unreached: rehearsal.lacks_what_may_be(),
+        has_faults,
+        has_permanent_fault,
+        unreached: rehearsal.has_only_optional_unconfirmed(),
     })
 }
 
-fn ends(rehearsal: &Rehearsal) -> Ends {
+fn terminal_states(rehearsal: &Rehearsal) -> TerminalStates {
     rehearsal.ledger(|ledger| {
-        let last = ledger.shares().filter_map(|share| {
-            let (_, end) = share.account.ends.last()?;
-            Some((share.message.clone(), end.clone()))
+        let last = ledger.subscriber_accounts().filter_map(|subscriber| {
+            let (_, state) = subscriber.account.terminals.last()?;
+            Some((subscriber.message.clone(), state.clone()))
         });
         last.collect()
     })
@@ -201,55 +202,57 @@ fn ends(rehearsal: &Rehearsal) -> Ends {
 async fn drive(
     rehearsal: &mut Rehearsal,
     messages: &[MessageName],
-) -> Result<(Durable, Option<Restless>), RehearsalError> {
+) -> Result<(DurableState, Option<IdleFailure>), RehearsalError> {
     let limit = rehearsal.manifest().limits.scenario;
-    let driven = tokio::time::timeout(limit, settle(rehearsal, messages)).await;
-    let unrest = match driven {
-        Ok(unrest) => unrest?,
-        Err(_) => Some(Restless {
+    let driven = tokio::time::timeout(limit, submit_and_wait(rehearsal, messages)).await;
+    let not_idle = match driven {
+        Ok(not_idle) => not_idle?,
+        Err(_) => Some(IdleFailure {
             text: format!("the rehearsal exceeded `limits.scenario` ({limit:?})"),
             blame: Blame::Harness,
         }),
     };
-    Ok((rehearsal.durable().await?, unrest))
+    Ok((rehearsal.durable().await?, not_idle))
 }
 
 /// Submits all messages and waits until the system is idle.
-async fn settle(
+async fn submit_and_wait(
     rehearsal: &mut Rehearsal,
     messages: &[MessageName],
-) -> Result<Option<Restless>, RehearsalError> {
+) -> Result<Option<IdleFailure>, RehearsalError> {
     for message in messages {
-        let mut refusal = None;
-        for _ in 0..TRIES {
+        let mut rejection = None;
+        for _ in 0..MAX_SUBMIT_ATTEMPTS {
             match rehearsal.submit(message).await? {
                 Submission::Accepted { .. } => {
-                    refusal = None;
+                    rejection = None;
                     break;
                 }
-                Submission::Refused { reason, status } => {
-                    refusal = Some((reason, rehearsal.refusal(message, status)));
-                    tokio::time::sleep(BETWEEN_TRIES).await;
+                Submission::Rejected { reason, status } => {
+                    rejection = Some((reason, rehearsal.rejection_cause(message, status)));
+                    tokio::time::sleep(SUBMIT_RETRY_DELAY).await;
                 }
             }
         }
-        if let Some((reason, refusal)) = refusal {
-            return Ok(Some(Restless {
+        if let Some((reason, rejection)) = rejection {
+            return Ok(Some(IdleFailure {
                 text: format!("the client never received a job ID for {message}: {reason}"),
-                blame: match refusal {
-                    Refusal::System => Blame::System,
-                    Refusal::Scenario => Blame::Scenario,
-                    Refusal::Harness | Refusal::Manifest | Refusal::Request => Blame::Harness,
+                blame: match rejection {
+                    RejectionCause::System => Blame::System,
+                    RejectionCause::Scenario => Blame::Scenario,
+                    RejectionCause::Harness
+                    | RejectionCause::Manifest
+                    | RejectionCause::Request => Blame::Harness,
                 },
             }));
         }
     }
-    let quiet = rehearsal.snapshot().await?;
-    Ok(quiet.err().map(|unrest| Restless {
-        blame: match &unrest {
-            Unrest::NotQuiet(not_quiet) => not_quiet.blame(),
-            Unrest::Stopped(_) => Blame::System,
+    let snapshot = rehearsal.snapshot().await?;
+    Ok(snapshot.err().map(|not_idle| IdleFailure {
+        blame: match &not_idle {
+            PendingWork::NotIdle(timeout) => timeout.blame(),
+            PendingWork::Stopped(_) => Blame::System,
         },
-        text: unrest.to_string(),
+        text: not_idle.to_string(),
     }))
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use indexmap::IndexMap;
 use serde_json::Value;
 
-use super::substitute::{Variables, substitute, variables_of};
+use super::substitute::{Variables, parse_env_file, substitute};
 
 /// A Compose file with its variables substituted.
 #[derive(Clone, Debug)]
@@ -32,9 +32,9 @@ pub(super) struct Service {
     pub(super) ports: Vec<String>,
     /// Bind mounts, as (container path, host path).
     pub(super) volumes: Vec<(String, String)>,
-    pub(super) after: Vec<String>,
+    pub(super) depends_on: Vec<String>,
     /// Whether the service runs to completion, like a migration.
-    pub(super) ends: bool,
+    pub(super) is_one_shot: bool,
     pub(super) health: Option<String>,
     pub(super) instances: Option<u32>,
 }
@@ -51,13 +51,13 @@ pub(super) struct Build {
 /// An unreadable or unsupported Compose file.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {reason}", .path.display())]
-pub struct Unreadable {
+pub struct ComposeError {
     pub path: PathBuf,
     pub reason: String,
 }
 
 /// Service keys that do not affect a rehearsal and are silently ignored.
-const WITHOUT_EFFECT: &[&str] = &[
+const IGNORED_KEYS: &[&str] = &[
     "container_name",
     "hostname",
     "networks",
@@ -81,7 +81,7 @@ const WITHOUT_EFFECT: &[&str] = &[
     "develop",
     "annotations",
 ];
-const KEPT: &[&str] = &[
+const SUPPORTED_KEYS: &[&str] = &[
     "image",
     "build",
     "entrypoint",
@@ -103,31 +103,31 @@ impl Compose {
     ///
     /// # Errors
     /// If the file cannot be read or is not a supported Compose file.
-    pub fn read(path: &Path, ambient: &BTreeMap<String, String>) -> Result<Self, Unreadable> {
-        let refused = |reason: String| Unreadable {
+    pub fn read(path: &Path, env_vars: &BTreeMap<String, String>) -> Result<Self, ComposeError> {
+        let to_error = |reason: String| ComposeError {
             path: path.to_owned(),
             reason,
         };
-        let text = fs::read_to_string(path).map_err(|error| refused(error.to_string()))?;
+        let text = fs::read_to_string(path).map_err(|error| to_error(error.to_string()))?;
         let directory = match path.parent() {
             Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
             _ => PathBuf::from("."),
         };
-        let beside = fs::read_to_string(directory.join(".env")).unwrap_or_default();
-        let mut variables = variables_of(&beside);
-        variables.extend(ambient.clone());
+        let dotenv = fs::read_to_string(directory.join(".env")).unwrap_or_default();
+        let mut variables = parse_env_file(&dotenv);
+        variables.extend(env_vars.clone());
         let file: Value =
-            serde_yaml::from_str(&text).map_err(|error| refused(error.to_string()))?;
-        let file = merged(&filled(&file, &variables).map_err(refused)?);
+            serde_yaml::from_str(&text).map_err(|error| to_error(error.to_string()))?;
+        let file = resolve_merge_keys(&substitute_all(&file, &variables).map_err(to_error)?);
         let services = file.get("services").and_then(Value::as_object);
         let services = services.ok_or_else(|| {
-            refused("not a Compose file: the `services` key is missing".to_owned())
+            to_error("not a Compose file: the `services` key is missing".to_owned())
         })?;
         let absolute = fs::canonicalize(&directory).unwrap_or_else(|_| directory.clone());
-        let folder = absolute
+        let dir = absolute
             .file_name()
             .map_or("system".into(), |name| name.to_string_lossy());
-        let name = file.get("name").and_then(Value::as_str).unwrap_or(&folder);
+        let name = file.get("name").and_then(Value::as_str).unwrap_or(&dir);
         let mut compose = Self {
             name: name.to_owned(),
             directory,
@@ -135,20 +135,20 @@ impl Compose {
             notes: Vec::new(),
         };
         if file.get("include").is_some() {
-            return Err(refused(
+            return Err(to_error(
                 "`include` is not supported; use the output of `docker compose config` instead"
                     .to_owned(),
             ));
         }
         for (name, service) in services {
-            compose.add(name, service).map_err(refused)?;
+            compose.add(name, service).map_err(to_error)?;
         }
         Ok(compose)
     }
 
     /// Overrides the project name.
     #[must_use]
-    pub fn named(mut self, name: &str) -> Self {
+    pub fn with_name(mut self, name: &str) -> Self {
         name.clone_into(&mut self.name);
         self
     }
@@ -168,24 +168,24 @@ impl Compose {
         }
         for key in service.as_object().into_iter().flat_map(|keys| keys.keys()) {
             let known = |list: &[&str]| list.contains(&key.as_str()) || key.starts_with("x-");
-            if !known(KEPT) && !known(WITHOUT_EFFECT) {
+            if !known(SUPPORTED_KEYS) && !known(IGNORED_KEYS) {
                 self.notes
                     .push(format!("ignored `{key}` in service `{name}`"));
             }
         }
         let mut environment = IndexMap::new();
-        for file in texts(service.get("env_file")) {
+        for file in strings(service.get("env_file")) {
             let path = self.directory.join(&file);
             let text = fs::read_to_string(&path).map_err(|error| {
                 format!("cannot read the `env_file` {file} of service `{name}`: {error}")
             })?;
-            environment.extend(variables_of(&text));
+            environment.extend(parse_env_file(&text));
         }
         environment.extend(pairs(service.get("environment")));
-        let deployed = service.pointer("/deploy/replicas").or(service.get("scale"));
-        let after = match service.get("depends_on") {
+        let replicas = service.pointer("/deploy/replicas").or(service.get("scale"));
+        let depends_on = match service.get("depends_on") {
             Some(Value::Object(services)) => services.keys().cloned().collect(),
-            other => texts(other),
+            other => strings(other),
         };
         let read = Service {
             image: service
@@ -193,15 +193,15 @@ impl Compose {
                 .and_then(Value::as_str)
                 .map(str::to_owned),
             build: service.get("build").map(|build| self.build(build)),
-            entrypoint: words(service.get("entrypoint"))?,
-            command: words(service.get("command"))?,
+            entrypoint: parse_command(service.get("entrypoint"))?,
+            command: parse_command(service.get("command"))?,
             environment,
             ports: ports(service.get("ports")),
             volumes: volumes(service.get("volumes"), &self.directory),
-            after,
-            ends: false,
+            depends_on,
+            is_one_shot: false,
             health: health(service.get("healthcheck")),
-            instances: deployed
+            instances: replicas
                 .and_then(Value::as_u64)
                 .and_then(|count| u32::try_from(count).ok()),
         };
@@ -214,7 +214,7 @@ impl Compose {
                 if waits == Some("service_completed_successfully")
                     && let Some(other) = self.services.get_mut(other)
                 {
-                    other.ends = true;
+                    other.is_one_shot = true;
                 }
             }
         }
@@ -224,7 +224,7 @@ impl Compose {
                 .any(|word| name.contains(word))
             && let Some(own) = self.services.get_mut(name)
         {
-            own.ends = true;
+            own.is_one_shot = true;
         }
         Ok(())
     }
@@ -245,18 +245,20 @@ impl Compose {
 }
 
 /// Substitutes variables in all strings, recursively.
-fn filled(value: &Value, variables: &Variables) -> Result<Value, String> {
+fn substitute_all(value: &Value, variables: &Variables) -> Result<Value, String> {
     Ok(match value {
         Value::String(text) => Value::String(substitute(text, variables)?),
         Value::Array(items) => {
-            let items: Result<Vec<_>, _> =
-                items.iter().map(|item| filled(item, variables)).collect();
+            let items: Result<Vec<_>, _> = items
+                .iter()
+                .map(|item| substitute_all(item, variables))
+                .collect();
             Value::Array(items?)
         }
         Value::Object(members) => {
             let members: Result<serde_json::Map<_, _>, String> = members
                 .iter()
-                .map(|(key, member)| Ok((key.clone(), filled(member, variables)?)))
+                .map(|(key, member)| Ok((key.clone(), substitute_all(member, variables)?)))
                 .collect();
             Value::Object(members?)
         }
@@ -265,25 +267,25 @@ fn filled(value: &Value, variables: &Variables) -> Result<Value, String> {
 }
 
 /// Resolves YAML merge keys (`<<`), recursively.
-fn merged(value: &Value) -> Value {
+fn resolve_merge_keys(value: &Value) -> Value {
     match value {
         Value::Object(members) => {
-            let mut whole = serde_json::Map::new();
+            let mut result = serde_json::Map::new();
             let bases = match members.get("<<") {
-                Some(Value::Array(bases)) => bases.iter().rev().map(merged).collect(),
-                Some(base) => vec![merged(base)],
+                Some(Value::Array(bases)) => bases.iter().rev().map(resolve_merge_keys).collect(),
+                Some(base) => vec![resolve_merge_keys(base)],
                 None => Vec::new(),
             };
             for base in bases {
                 if let Value::Object(base) = base {
-                    whole.extend(base);
+                    result.extend(base);
                 }
             }
             let own = members.iter().filter(|(key, _)| *key != "<<");
-            whole.extend(own.map(|(key, member)| (key.clone(), merged(member))));
-            Value::Object(whole)
+            result.extend(own.map(|(key, member)| (key.clone(), resolve_merge_keys(member))));
+            Value::Object(result)
         }
-        Value::Array(items) => Value::Array(items.iter().map(merged).collect()),
+        Value::Array(items) => Value::Array(items.iter().map(resolve_merge_keys).collect()),
         other => other.clone(),
     }
 }
@@ -297,7 +299,7 @@ fn scalar(value: &Value) -> String {
 }
 
 /// Reads a string, or a list of strings or of mappings with a `path`.
-fn texts(value: Option<&Value>) -> Vec<String> {
+fn strings(value: Option<&Value>) -> Vec<String> {
     match value {
         Some(Value::Array(items)) => items
             .iter()
@@ -328,12 +330,12 @@ fn pairs(value: Option<&Value>) -> IndexMap<String, String> {
 }
 
 /// Reads a command given as a list or as a single string.
-fn words(value: Option<&Value>) -> Result<Option<Vec<String>>, String> {
+fn parse_command(value: Option<&Value>) -> Result<Option<Vec<String>>, String> {
     match value {
         Some(Value::Array(items)) => Ok(Some(items.iter().map(scalar).collect())),
         Some(Value::String(line)) => rehearsal_manifest::split_command(line)
             .map(Some)
-            .map_err(|fault| format!("invalid command `{line}`: {fault}")),
+            .map_err(|error| format!("invalid command `{line}`: {error}")),
         _ => Ok(None),
     }
 }
@@ -344,8 +346,8 @@ fn ports(value: Option<&Value>) -> Vec<String> {
     let items = items.into_iter().flatten();
     items
         .map(|item| {
-            let written = scalar(item.get("target").unwrap_or(item));
-            let inner = written.rsplit(':').next().unwrap_or_default();
+            let mapping = scalar(item.get("target").unwrap_or(item));
+            let inner = mapping.rsplit(':').next().unwrap_or_default();
             inner.split('/').next().unwrap_or_default().to_owned()
         })
         .collect()
@@ -360,8 +362,8 @@ fn volumes(value: Option<&Value>, directory: &Path) -> Vec<(String, String)> {
             let text = |key: &str| item.get(key).map(scalar).unwrap_or_default();
             (text("source"), text("target"))
         } else {
-            let written = scalar(item);
-            let mut parts = written.split(':').map(str::to_owned);
+            let mapping = scalar(item);
+            let mut parts = mapping.split(':').map(str::to_owned);
             (
                 parts.next().unwrap_or_default(),
                 parts.next().unwrap_or_default(),
@@ -379,7 +381,7 @@ fn volumes(value: Option<&Value>, directory: &Path) -> Vec<(String, String)> {
 
 /// Extracts the URL path from an HTTP health check.
 fn health(check: Option<&Value>) -> Option<String> {
-    let test = texts(check?.get("test")).join(" ");
+    let test = strings(check?.get("test")).join(" ");
     let at = test.find("http://")?;
     let address = test[at..].split([' ', '"', '\'']).next()?;
     let path = address.trim_start_matches("http://").find('/')?;

@@ -22,7 +22,7 @@ pub struct Draft {
 /// A command and its environment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Program {
-    pub(super) words: Vec<String>,
+    pub(super) args: Vec<String>,
     pub(super) environment: Vec<(String, String)>,
 }
 
@@ -34,7 +34,7 @@ pub(super) struct Dependency {
     /// The container image, or `None` for the embedded server.
     pub(super) image: Option<String>,
     /// A comment that explains how the dependency is provided.
-    pub(super) why: Option<String>,
+    pub(super) comment: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,20 +47,20 @@ pub(super) enum DependencyKind {
     /// An AMQP broker, with its queue names.
     Amqp(Vec<String>),
     /// An external HTTP service, replaced by a stub.
-    Outside,
+    External,
     /// Another protocol. The user has to add its queues, if it has any.
     Other(&'static dyn Protocol),
 }
 
 impl DependencyKind {
     /// Returns the kind for a protocol, with no queues yet.
-    pub(super) fn of(protocol: &'static dyn Protocol) -> Self {
+    pub(super) fn from_protocol(protocol: &'static dyn Protocol) -> Self {
         match protocol.key() {
             "postgres" => Self::Postgres,
             "sqs" => Self::Sqs(Vec::new()),
             "redis" => Self::Redis(Vec::new()),
             "amqp" => Self::Amqp(Vec::new()),
-            "http" => Self::Outside,
+            "http" => Self::External,
             _ => Self::Other(protocol),
         }
     }
@@ -77,15 +77,15 @@ pub(super) struct RedisQueue {
 
 impl RedisQueue {
     /// Parses `jobs`, `jobs+processing` or `jobs@workers`.
-    pub(super) fn read(written: &str) -> Self {
+    pub(super) fn parse(spec: &str) -> Self {
         let mut queue = Self {
-            key: written.to_owned(),
+            key: spec.to_owned(),
             processing: None,
             group: None,
         };
-        if let Some((key, group)) = written.split_once('@') {
+        if let Some((key, group)) = spec.split_once('@') {
             (queue.key, queue.group) = (key.to_owned(), Some(group.to_owned()));
-        } else if let Some((key, processing)) = written.split_once('+') {
+        } else if let Some((key, processing)) = spec.split_once('+') {
             (queue.key, queue.processing) = (key.to_owned(), Some(processing.to_owned()));
         }
         queue
@@ -97,7 +97,7 @@ impl RedisQueue {
         self.key.chars().map(plain).collect()
     }
 
-    fn value(&self) -> String {
+    fn to_yaml(&self) -> String {
         let key = quoted(&self.key);
         match (&self.group, &self.processing) {
             (Some(group), _) => format!("{{ stream: {key}, group: {} }}", quoted(group)),
@@ -124,30 +124,30 @@ pub(super) struct Process {
 
 impl Draft {
     /// Renders the manifest as YAML.
-    pub fn text(&self) -> String {
+    pub fn to_yaml(&self) -> String {
         let mut text = format!("version: 1\nname: {}\n", quoted(&self.name));
         if self.in_containers {
             text += "driver: containers\n";
         }
         if !self.build.is_empty() {
             text += "\nbuild:\n";
-            for words in &self.build {
-                let _ = writeln!(text, "  - {}", list(words));
+            for args in &self.build {
+                let _ = writeln!(text, "  - {}", list(args));
             }
         }
         if !self.prepare.is_empty() {
             text += "\nprepare:\n";
             for program in &self.prepare {
-                let _ = writeln!(text, "  - command: {}", list(&program.words));
+                let _ = writeln!(text, "  - command: {}", list(&program.args));
                 environment(&mut text, &program.environment, 4);
             }
         }
         text += "\ndependencies:\n";
         for dependency in &self.dependencies {
-            if let Some(why) = &dependency.why {
-                let _ = writeln!(text, "  # {why}");
+            if let Some(comment) = &dependency.comment {
+                let _ = writeln!(text, "  # {comment}");
             }
-            let _ = writeln!(text, "  {}: {}", dependency.name, dependency.value());
+            let _ = writeln!(text, "  {}: {}", dependency.name, dependency.to_yaml());
         }
         text += "\nprocesses:\n";
         for process in &self.processes {
@@ -164,7 +164,7 @@ impl Draft {
 }
 
 impl Dependency {
-    fn value(&self) -> String {
+    fn to_yaml(&self) -> String {
         let provide = match &self.image {
             Some(image) => format!("provide: container, image: {}", quoted(image)),
             None => "provide: embedded".to_owned(),
@@ -177,7 +177,7 @@ impl Dependency {
             DependencyKind::Redis(queues) => {
                 let queues = queues.iter();
                 let queues: Vec<String> = queues
-                    .map(|queue| format!("{}: {}", queue.name(), queue.value()))
+                    .map(|queue| format!("{}: {}", queue.name(), queue.to_yaml()))
                     .collect();
                 format!(
                     "{{ protocol: redis, {provide}, queues: {{ {} }} }}",
@@ -205,7 +205,7 @@ impl Dependency {
             DependencyKind::Other(protocol) => {
                 format!("{{ protocol: {}, {provide} }}", protocol.key())
             }
-            DependencyKind::Outside => "{ protocol: http, provide: stub, routes: [] }".to_owned(),
+            DependencyKind::External => "{ protocol: http, provide: stub, routes: [] }".to_owned(),
         }
     }
 }
@@ -216,7 +216,7 @@ impl Process {
             let _ = writeln!(text, "  # {doc}");
         }
         let _ = writeln!(text, "  {}:", self.name);
-        let _ = writeln!(text, "    command: {}", list(&self.program.words));
+        let _ = writeln!(text, "    command: {}", list(&self.program.args));
         environment(text, &self.program.environment, 4);
         if let Some(image) = &self.image {
             let _ = writeln!(text, "    container: {{ image: {} }}", quoted(image));
@@ -247,20 +247,23 @@ fn environment(text: &mut String, variables: &[(String, String)], column: usize)
     }
 }
 
-fn list(words: &[String]) -> String {
-    let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
-    format!("[{}]", words.join(", "))
+fn list(args: &[String]) -> String {
+    let args: Vec<String> = args.iter().map(|word| quoted(word)).collect();
+    format!("[{}]", args.join(", "))
 }
 
 /// Quotes a string for YAML, unless it is safe as a plain scalar in any context.
 pub(super) fn quoted(text: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_-./".contains(c);
-    let begins = text
+    let has_safe_start = text
         .chars()
         .next()
         .is_some_and(|c| c.is_ascii_alphabetic() || c == '/');
     let reserved = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
-    if begins && text.chars().all(plain) && !reserved.contains(&text.to_lowercase().as_str()) {
+    if has_safe_start
+        && text.chars().all(plain)
+        && !reserved.contains(&text.to_lowercase().as_str())
+    {
         return text.to_owned();
     }
     serde_json::Value::from(text).to_string()

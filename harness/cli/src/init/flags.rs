@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use rehearsal_manifest::split_command;
 
 use super::draft::{Dependency, DependencyKind, Draft, Process, Program, RedisQueue};
-use super::values::{note, outside_name};
-use super::{Refused, scan, submit};
+use super::values::{add_queue, external_service_name};
+use super::{InitError, scan, submit};
 
 /// The options of `rehearse init`.
 #[derive(Clone, Debug, Default)]
@@ -21,7 +21,7 @@ pub struct Flags {
     /// The database kind. Only `postgres` is supported.
     pub database: Option<String>,
     /// The names of external services.
-    pub outside: Vec<String>,
+    pub external: Vec<String>,
     /// Commands that prepare the database.
     pub prepare: Vec<String>,
     /// Variables for all processes, each as `NAME=VALUE`.
@@ -31,29 +31,29 @@ pub struct Flags {
 }
 
 /// Words in a variable name that indicate an address.
-const ADDRESSES: &[&str] = &["URL", "URI", "ENDPOINT", "BASE", "ADDRESS"];
+const ADDRESS_WORDS: &[&str] = &["URL", "URI", "ENDPOINT", "BASE", "ADDRESS"];
 
 /// Generates a manifest from the options.
 ///
 /// # Errors
 /// If an option is invalid, or it is unclear how messages are submitted.
-pub fn of_flags(flags: &Flags) -> Result<Draft, Refused> {
+pub fn from_flags(flags: &Flags) -> Result<Draft, InitError> {
     let mut draft = Draft {
         name: flags.name.clone(),
         ..Draft::default()
     };
-    declare(&mut draft, flags)?;
-    let given = given(flags)?;
+    add_dependencies(&mut draft, flags)?;
+    let explicit_env = explicit_env(flags)?;
     for command in &flags.prepare {
-        let words = split(command)?;
+        let args = split(command)?;
         // Only the database is running when `prepare` commands run.
-        let is_there =
+        let is_available =
             |(_, value): &&(String, String)| !value.contains("${") || value.contains("${database.");
         let mut program = Program {
-            environment: given.iter().filter(is_there).cloned().collect(),
-            words,
+            environment: explicit_env.iter().filter(is_available).cloned().collect(),
+            args,
         };
-        for variable in scan::variables(&flags.root, &program.words) {
+        for variable in scan::variables(&flags.root, &program.args) {
             if program
                 .environment
                 .iter()
@@ -61,20 +61,20 @@ pub fn of_flags(flags: &Flags) -> Result<Draft, Refused> {
             {
                 continue;
             }
-            let value = meaning(&mut draft, &variable, false);
+            let value = guess_value(&mut draft, &variable, false);
             if let Some(value) = value.filter(|value| value.contains("${database.")) {
                 program.environment.push((variable, value));
             }
         }
-        usual(&draft, &mut program.environment);
+        add_default_database_url(&draft, &mut program.environment);
         draft.prepare.push(program);
     }
     for process in &flags.processes {
-        let process = read_process(&mut draft, flags, &given, process)?;
+        let process = read_process(&mut draft, flags, &explicit_env, process)?;
         draft.processes.push(process);
     }
     if draft.processes.is_empty() {
-        return Err(Refused::new(
+        return Err(InitError::new(
             "no processes were given",
             "add `--process 'worker=python3 worker.py'` for each program, or use `--from \
              compose.yaml`",
@@ -89,24 +89,24 @@ pub fn of_flags(flags: &Flags) -> Result<Draft, Refused> {
     };
     draft.dependencies.iter_mut().for_each(default_queue);
     if draft.dependencies.is_empty() {
-        return Err(Refused::new(
+        return Err(InitError::new(
             "no dependencies were given",
             "add at least one, such as `--queue sqs:NAME`, `--queue redis`, `--database \
              postgres` or `--external NAME`",
         ));
     }
-    name_consumers(&mut draft);
-    let (submit, door) = submit::read(&draft, flags.submit.as_deref())?;
+    assign_consumers(&mut draft);
+    let (submit, entry_process) = submit::parse(&draft, flags.submit.as_deref())?;
     draft.submit = submit;
-    if let Some(door) = door {
-        close_others(&mut draft, &door);
+    if let Some(entry_process) = entry_process {
+        remove_other_listeners(&mut draft, &entry_process);
     }
     Ok(draft)
 }
 
 /// Assigns the Redis and AMQP queues to the only process, or asks the user if there are several. A
 /// recording cannot reliably find these consumers.
-fn name_consumers(draft: &mut Draft) {
+fn assign_consumers(draft: &mut Draft) {
     let named = |one: &Dependency| match &one.kind {
         DependencyKind::Amqp(queues) => queues
             .iter()
@@ -137,11 +137,14 @@ fn name_consumers(draft: &mut Draft) {
 
 /// Removes the port variables from all processes except the one that accepts submissions. Programs
 /// that share a source file appear to read the same variables.
-fn close_others(draft: &mut Draft, door: &str) {
+fn remove_other_listeners(draft: &mut Draft, entry_process: &str) {
     let Draft {
         processes, notes, ..
     } = draft;
-    for process in processes.iter_mut().filter(|process| process.name != door) {
+    for process in processes
+        .iter_mut()
+        .filter(|process| process.name != entry_process)
+    {
         let is_port = |value: &str| value == "${port}" || value == "${listen}";
         let environment = &mut process.program.environment;
         let ports: Vec<String> = environment
@@ -156,7 +159,7 @@ fn close_others(draft: &mut Draft, door: &str) {
         process.listens = false;
         notes.push(format!(
             "assuming that `{}` does not listen on a port, although its source reads {} like \
-             `{door}`; if it does, add `listens: true` and set that variable",
+             `{entry_process}`; if it does, add `listens: true` and set that variable",
             process.name,
             ports.join(" and ")
         ));
@@ -164,25 +167,25 @@ fn close_others(draft: &mut Draft, door: &str) {
 }
 
 /// Adds `DATABASE_URL` if no other variable points to the database.
-fn usual(draft: &Draft, environment: &mut Vec<(String, String)>) {
-    let has_one = draft
+fn add_default_database_url(draft: &Draft, environment: &mut Vec<(String, String)>) {
+    let has_database = draft
         .dependencies
         .iter()
         .any(|one| one.kind == DependencyKind::Postgres);
     let named = environment
         .iter()
         .any(|(_, value)| value.contains("${database."));
-    if has_one && !named {
+    if has_database && !named {
         environment.push(("DATABASE_URL".to_owned(), "${database.url}".to_owned()));
     }
 }
 
-fn declare(draft: &mut Draft, flags: &Flags) -> Result<(), Refused> {
+fn add_dependencies(draft: &mut Draft, flags: &Flags) -> Result<(), InitError> {
     let dependency = |name: &str, kind: DependencyKind| Dependency {
         name: name.to_owned(),
         kind,
         image: None,
-        why: None,
+        comment: None,
     };
     match flags.database.as_deref() {
         None => {}
@@ -192,7 +195,7 @@ fn declare(draft: &mut Draft, flags: &Flags) -> Result<(), Refused> {
                 .push(dependency("database", DependencyKind::Postgres));
         }
         Some(other) => {
-            return Err(Refused::new(
+            return Err(InitError::new(
                 format!("unsupported database `{other}`"),
                 "use `--database postgres`",
             ));
@@ -210,13 +213,13 @@ fn declare(draft: &mut Draft, flags: &Flags) -> Result<(), Refused> {
                 .dependencies
                 .push(dependency("broker", DependencyKind::Amqp(names))),
             "redis" => {
-                let queues = names.iter().map(|name| RedisQueue::read(name)).collect();
+                let queues = names.iter().map(|name| RedisQueue::parse(name)).collect();
                 draft
                     .dependencies
                     .push(dependency("redis", DependencyKind::Redis(queues)));
             }
             other => {
-                return Err(Refused::new(
+                return Err(InitError::new(
                     format!("unsupported queue kind `{other}`"),
                     "use sqs, redis or amqp, followed by the queue names, as in `--queue \
                      sqs:orders,shipping`; see `rehearse init --help`",
@@ -224,18 +227,18 @@ fn declare(draft: &mut Draft, flags: &Flags) -> Result<(), Refused> {
             }
         }
     }
-    for name in &flags.outside {
+    for name in &flags.external {
         draft
             .dependencies
-            .push(dependency(name, DependencyKind::Outside));
+            .push(dependency(name, DependencyKind::External));
     }
     Ok(())
 }
 
-fn given(flags: &Flags) -> Result<Vec<(String, String)>, Refused> {
+fn explicit_env(flags: &Flags) -> Result<Vec<(String, String)>, InitError> {
     let pairs = flags.environment.iter().map(|pair| {
         let split = pair.split_once('=').ok_or_else(|| {
-            Refused::new(
+            InitError::new(
                 format!("`--env {pair}` has no value"),
                 "use `--env NAME=VALUE`",
             )
@@ -245,11 +248,11 @@ fn given(flags: &Flags) -> Result<Vec<(String, String)>, Refused> {
     pairs.collect()
 }
 
-fn split(command: &str) -> Result<Vec<String>, Refused> {
+fn split(command: &str) -> Result<Vec<String>, InitError> {
     let words = split_command(command);
-    words.map_err(|fault| {
-        Refused::new(
-            format!("invalid command `{command}`: {fault}"),
+    words.map_err(|error| {
+        InitError::new(
+            format!("invalid command `{command}`: {error}"),
             "use shell quoting rules",
         )
     })
@@ -258,26 +261,26 @@ fn split(command: &str) -> Result<Vec<String>, Refused> {
 fn read_process(
     draft: &mut Draft,
     flags: &Flags,
-    given: &[(String, String)],
-    written: &str,
-) -> Result<Process, Refused> {
-    let (name, command) = written.split_once('=').ok_or_else(|| {
-        Refused::new(
-            format!("`--process {written}` has no command"),
+    explicit_env: &[(String, String)],
+    spec: &str,
+) -> Result<Process, InitError> {
+    let (name, command) = spec.split_once('=').ok_or_else(|| {
+        InitError::new(
+            format!("`--process {spec}` has no command"),
             "use NAME=COMMAND, as in `--process 'worker=python3 worker.py'`",
         )
     })?;
-    let words = split(command)?;
+    let args = split(command)?;
     let mut process = Process {
         name: name.to_owned(),
         ..Process::default()
     };
-    let mut environment: Vec<(String, String)> = given.to_vec();
-    for variable in scan::variables(&flags.root, &words) {
+    let mut environment: Vec<(String, String)> = explicit_env.to_vec();
+    for variable in scan::variables(&flags.root, &args) {
         if environment.iter().any(|(known, _)| *known == variable) {
             continue;
         }
-        match meaning(draft, &variable, true) {
+        match guess_value(draft, &variable, true) {
             Some(value) => {
                 process.listens |= value == "${port}" || value == "${listen}";
                 environment.push((variable, value));
@@ -287,17 +290,17 @@ fn read_process(
             )),
         }
     }
-    usual(draft, &mut environment);
-    process.program = Program { words, environment };
+    add_default_database_url(draft, &mut environment);
+    process.program = Program { args, environment };
     Ok(process)
 }
 
 /// Guesses the value of a variable from its name. With `may_add`, an unknown address adds a stub.
-fn meaning(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
+fn guess_value(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
     let upper = variable.to_uppercase();
     let words: Vec<&str> = upper.split('_').collect();
     let has = |any: &[&str]| words.iter().any(|word| any.contains(word));
-    let is_address = has(ADDRESSES) || has(&["DSN"]);
+    let is_address = has(ADDRESS_WORDS) || has(&["DSN"]);
     let database = draft
         .dependencies
         .iter()
@@ -320,7 +323,7 @@ fn meaning(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
         .dependencies
         .iter()
         .any(|one| matches!(one.kind, DependencyKind::Amqp(_)))
-        && let Some(part) = super::values::part_of_broker(&upper)
+        && let Some(part) = super::values::broker_placeholder(&upper)
     {
         return Some(format!("${{broker.{part}}}"));
     }
@@ -336,7 +339,7 @@ fn meaning(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
         };
         return Some(format!("${{redis.{part}}}"));
     }
-    if let Some(value) = of_queue(draft, &upper, &words) {
+    if let Some(value) = guess_queue_value(draft, &upper, &words) {
         return Some(value);
     }
     match words.last().copied().unwrap_or_default() {
@@ -344,9 +347,9 @@ fn meaning(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
         "LISTEN" | "BIND" | "ADDR" => return Some("${listen}".to_owned()),
         _ => {}
     }
-    let name = outside_name(variable, "");
+    let name = external_service_name(variable, "");
     let declared = draft.dependencies.iter().any(|one| {
-        one.kind == DependencyKind::Outside
+        one.kind == DependencyKind::External
             && (one.name == name || one.name.to_uppercase() == upper)
     });
     if declared {
@@ -357,9 +360,9 @@ fn meaning(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
     if is_address && may_add && !upper.starts_with("AWS") {
         draft.dependencies.push(Dependency {
             name: name.clone(),
-            kind: DependencyKind::Outside,
+            kind: DependencyKind::External,
             image: None,
-            why: Some(format!("Stub for the external service in ${variable}.")),
+            comment: Some(format!("Stub for the external service in ${variable}.")),
         });
         return Some(format!("${{{name}.url}}"));
     }
@@ -367,7 +370,7 @@ fn meaning(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
 }
 
 /// Guesses the value of a variable that refers to the SQS endpoint or to a queue.
-fn of_queue(draft: &mut Draft, upper: &str, words: &[&str]) -> Option<String> {
+fn guess_queue_value(draft: &mut Draft, upper: &str, words: &[&str]) -> Option<String> {
     let found = draft
         .dependencies
         .iter_mut()
@@ -376,10 +379,10 @@ fn of_queue(draft: &mut Draft, upper: &str, words: &[&str]) -> Option<String> {
             _ => None,
         });
     let (name, queues) = found?;
-    let about = words
+    let mentions_queue = words
         .iter()
         .any(|word| ["QUEUE", "SQS", "QUEUES"].contains(word));
-    if (about && words.contains(&"ENDPOINT")) || upper.starts_with("AWS_ENDPOINT_URL") {
+    if (mentions_queue && words.contains(&"ENDPOINT")) || upper.starts_with("AWS_ENDPOINT_URL") {
         return Some(format!("${{{name}.url}}"));
     }
     let named = |queue: &String| queue.to_uppercase().replace('-', "_");
@@ -393,12 +396,12 @@ fn of_queue(draft: &mut Draft, upper: &str, words: &[&str]) -> Option<String> {
     let known = queues.iter().find(|queue| named(queue) == rest).cloned();
     let queue = match known {
         Some(queue) => queue,
-        None if !about => return None,
+        None if !mentions_queue => return None,
         None if rest.is_empty() => queues.first().cloned().unwrap_or_else(|| "jobs".to_owned()),
         None if queues.len() == 1 => queues[0].clone(),
         None => rest.to_lowercase().replace('_', "-"),
     };
-    note(queues, &queue);
+    add_queue(queues, &queue);
     let part = if words.last() == Some(&"NAME") {
         "name"
     } else {

@@ -11,13 +11,13 @@ use super::compose::Build;
 
 /// The entry point and the command of an image.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Start {
+pub(super) struct ImageCommand {
     pub(super) entrypoint: Vec<String>,
     pub(super) command: Vec<String>,
 }
 
 /// Inspects a local image with `docker image inspect`.
-pub(super) fn inspected(image: &str) -> Option<Start> {
+pub(super) fn inspect(image: &str) -> Option<ImageCommand> {
     let output = Command::new("docker")
         .args(["image", "inspect", "--format", "{{json .Config}}", image])
         .output()
@@ -31,22 +31,22 @@ pub(super) fn inspected(image: &str) -> Option<Start> {
             .filter_map(|word| word.as_str().map(str::to_owned))
             .collect()
     };
-    Some(Start {
+    Some(ImageCommand {
         entrypoint: words("Entrypoint"),
         command: words("Cmd"),
     })
 }
 
 /// Reads the entry point and command from the last stage of a Dockerfile.
-pub(super) fn of_dockerfile(build: &Build) -> Option<Start> {
+pub(super) fn from_dockerfile(build: &Build) -> Option<ImageCommand> {
     let file = build.dockerfile.as_deref().unwrap_or("Dockerfile");
     let text = fs::read_to_string(Path::new(&build.context).join(file)).ok()?;
-    let mut start = Start::default();
+    let mut start = ImageCommand::default();
     let joined = text.replace("\\\r\n", " ").replace("\\\n", " ");
     for line in joined.lines().map(str::trim) {
         let (instruction, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
         match instruction.to_ascii_uppercase().as_str() {
-            "FROM" => start = Start::default(),
+            "FROM" => start = ImageCommand::default(),
             "ENTRYPOINT" => start.entrypoint = words(rest),
             "CMD" => start.command = words(rest),
             _ => {}
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_stage_of_a_dockerfile_tells() {
+    fn reads_last_dockerfile_stage() {
         let directory = tempfile::tempdir().unwrap();
         let text = "FROM a\nCMD [\"no\"]\nFROM b\nRUN x \\\n  && CMD\nENTRYPOINT [\"python3\"]\nCMD worker.py --fast\n";
         fs::write(directory.path().join("Dockerfile"), text).unwrap();
@@ -85,7 +85,7 @@ mod tests {
             context: directory.path().to_owned(),
             ..Build::default()
         };
-        let start = of_dockerfile(&build).unwrap();
+        let start = from_dockerfile(&build).unwrap();
         assert_eq!(start.entrypoint, ["python3"]);
         assert_eq!(start.command, ["worker.py", "--fast"]);
         assert_eq!(words("a && b"), ["/bin/sh", "-c", "a && b"]);

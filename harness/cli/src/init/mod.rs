@@ -11,24 +11,24 @@ mod submit;
 mod substitute;
 mod values;
 
-pub use compose::{Compose, Unreadable};
+pub use compose::{Compose, ComposeError};
 pub use draft::Draft;
-pub use flags::{Flags, of_flags};
-pub use services::of_compose;
+pub use flags::{Flags, from_flags};
+pub use services::from_compose;
 
 /// The reason that a manifest cannot be generated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{what}")]
-pub struct Refused {
-    pub what: String,
+#[error("{message}")]
+pub struct InitError {
+    pub message: String,
     /// A hint on how to fix the problem. May be empty.
     pub help: String,
 }
 
-impl Refused {
-    fn new(what: impl Into<String>, help: impl Into<String>) -> Self {
+impl InitError {
+    fn new(message: impl Into<String>, help: impl Into<String>) -> Self {
         Self {
-            what: what.into(),
+            message: message.into(),
             help: help.into(),
         }
     }

@@ -8,11 +8,11 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 /// Larger source files are skipped.
-const MOST_BYTES: u64 = 1 << 20;
-const MOST_FILES: usize = 200;
+const MAX_FILE_BYTES: u64 = 1 << 20;
+const MAX_FILES: usize = 200;
 
 /// Matches an environment lookup in Python, JavaScript, Rust, Ruby, Go or Java.
-static READS: LazyLock<Regex> = LazyLock::new(|| {
+static ENV_LOOKUP: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(concat!(
         r#"(?:environ(?:\.get)?\s*[\[(]|[gG]etenv\s*\(|env::var(?:_os)?\s*\(|ENV(?:\.fetch)?\s*[\[(]|"#,
         r#"process\.env\s*\[|Deno\.env\.get\s*\(|System\.getenv\s*\()\s*["']([A-Za-z_][A-Za-z0-9_]*)["']"#,
@@ -20,15 +20,15 @@ static READS: LazyLock<Regex> = LazyLock::new(|| {
     ))
     .expect("the pattern is valid")
 });
-static SHELL: LazyLock<Regex> =
+static SHELL_VARIABLE: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\$\{?([A-Z][A-Z0-9_]{2,})").expect("the pattern is valid"));
-static ASSIGNS: LazyLock<Regex> = LazyLock::new(|| {
+static SHELL_ASSIGNMENT: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"(?m)(?:^|[;\s])([A-Z][A-Z0-9_]*)=|\bread\b[^\n;|]*?\b([A-Z][A-Z0-9_]*)")
         .expect("the pattern is valid")
 });
 
 /// Variables that the shell defines itself.
-const OF_THE_SHELL: &[&str] = &[
+const SHELL_BUILTINS: &[&str] = &[
     "PATH",
     "HOME",
     "PWD",
@@ -62,38 +62,40 @@ pub(super) fn variables(root: &Path, words: &[String]) -> BTreeSet<String> {
         let path = root.join(word);
         let module = index > 0 && words[index - 1] == "-m";
         if module {
-            let folder = root.join(word.replace('.', "/"));
-            named.extend([folder.join("__main__.py"), folder.with_extension("py")]);
+            let dir = root.join(word.replace('.', "/"));
+            named.extend([dir.join("__main__.py"), dir.with_extension("py")]);
         } else if index < 3 && path.is_file() {
             named.push(path);
         }
     }
     let mut files: BTreeSet<PathBuf> = BTreeSet::new();
     for file in named.into_iter().filter(|file| file.is_file()) {
-        let ending = file.extension().map(ToOwned::to_owned);
-        let is_shell = ending
+        let extension = file.extension().map(ToOwned::to_owned);
+        let is_shell = extension
             .as_deref()
             .is_none_or(|end| end == "sh" || end == "bash");
-        if let (false, Some(folder)) = (is_shell, file.parent()) {
-            let beside = fs::read_dir(folder).into_iter().flatten().flatten();
-            let alike = beside
+        if let (false, Some(dir)) = (is_shell, file.parent()) {
+            let siblings = fs::read_dir(dir).into_iter().flatten().flatten();
+            let same_language = siblings
                 .map(|entry| entry.path())
-                .filter(|path| path.extension().map(ToOwned::to_owned) == ending);
-            files.extend(alike.take(MOST_FILES));
+                .filter(|path| path.extension().map(ToOwned::to_owned) == extension);
+            files.extend(same_language.take(MAX_FILES));
         }
         files.insert(file);
     }
-    let own = files.iter().filter_map(|file| text(file));
-    own.flat_map(|(file, text)| read_in(file, &text)).collect()
+    let sources = files.iter().filter_map(|file| text(file));
+    sources
+        .flat_map(|(file, text)| variables_in(file, &text))
+        .collect()
 }
 
 fn text(file: &Path) -> Option<(&Path, String)> {
     let size = fs::metadata(file).ok()?.len();
-    let text = (size <= MOST_BYTES).then(|| fs::read_to_string(file).ok())??;
+    let text = (size <= MAX_FILE_BYTES).then(|| fs::read_to_string(file).ok())??;
     Some((file, text))
 }
 
-fn read_in(file: &Path, text: &str) -> Vec<String> {
+fn variables_in(file: &Path, text: &str) -> Vec<String> {
     let first = text.lines().next().unwrap_or_default();
     let is_shell = file
         .extension()
@@ -109,12 +111,12 @@ fn read_in(file: &Path, text: &str) -> Vec<String> {
             .collect()
     };
     if !is_shell {
-        return names(&READS).into_iter().collect();
+        return names(&ENV_LOOKUP).into_iter().collect();
     }
-    let assigned = names(&ASSIGNS);
-    names(&SHELL)
+    let assigned = names(&SHELL_ASSIGNMENT);
+    names(&SHELL_VARIABLE)
         .into_iter()
-        .filter(|name| !assigned.contains(name) && !OF_THE_SHELL.contains(&name.as_str()))
+        .filter(|name| !assigned.contains(name) && !SHELL_BUILTINS.contains(&name.as_str()))
         .collect()
 }
 
@@ -123,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn variables_are_found_in_each_language() {
+    fn finds_variables_in_each_language() {
         for (file, text, names) in [
             (
                 "a.py",
@@ -140,7 +142,7 @@ mod tests {
                 vec!["DATABASE_URL", "QUEUE_URL"],
             ),
         ] {
-            let found = read_in(Path::new(file), text);
+            let found = variables_in(Path::new(file), text);
             assert_eq!(found, names, "{file}");
         }
     }

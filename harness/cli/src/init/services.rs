@@ -7,40 +7,40 @@ use rehearsal_manifest::protocol;
 
 use super::compose::{Build, Compose, Service};
 use super::draft::{Dependency, DependencyKind, Draft, Process, Program};
-use super::image::{Start, inspected, of_dockerfile};
-use super::values::{Address, Became, Known};
-use super::{Refused, submit};
+use super::image::{ImageCommand, from_dockerfile, inspect};
+use super::values::{Address, Converted, Services};
+use super::{InitError, submit};
 
 /// The directory of scripts that the PostgreSQL image runs on its first start.
-const FIRST_START: &str = "/docker-entrypoint-initdb.d";
+const INITDB_DIR: &str = "/docker-entrypoint-initdb.d";
 
 /// The role of a service in a rehearsal.
-enum Part {
+enum ServiceRole {
     Dependency(DependencyKind),
     /// A job that runs once before the processes start.
     Preparation,
     Process,
     /// A server with an unsupported protocol.
-    Unknown(&'static str),
+    Unsupported(&'static str),
 }
 
 /// Generates a manifest from a Compose file.
 ///
 /// # Errors
 /// If a service is unsupported, or it is unclear how messages are submitted.
-pub fn of_compose(compose: &Compose, how: Option<&str>) -> Result<Draft, Refused> {
-    let mut making = Making::of(compose)?;
-    for name in in_order(&compose.services) {
+pub fn from_compose(compose: &Compose, submit_spec: Option<&str>) -> Result<Draft, InitError> {
+    let mut converter = Converter::new(compose)?;
+    for name in dependency_order(&compose.services) {
         let service = &compose.services[&name];
-        match part_of(service) {
-            Part::Process => making.process(&name, service)?,
-            Part::Preparation => making.preparation(&name, service)?,
-            Part::Dependency(_) | Part::Unknown(_) => {}
+        match role_of(service) {
+            ServiceRole::Process => converter.add_process(&name, service)?,
+            ServiceRole::Preparation => converter.add_preparation(&name, service)?,
+            ServiceRole::Dependency(_) | ServiceRole::Unsupported(_) => {}
         }
     }
-    let Making {
+    let Converter {
         known, mut draft, ..
-    } = making;
+    } = converter;
     draft.dependencies = known.hosts.into_values().collect();
     for dependency in &draft.dependencies {
         if matches!(&dependency.kind, DependencyKind::Amqp(queues) if queues.is_empty()) {
@@ -51,7 +51,7 @@ pub fn of_compose(compose: &Compose, how: Option<&str>) -> Result<Draft, Refused
             ));
         }
         if matches!(&dependency.kind, DependencyKind::Sqs(queues) if queues.is_empty()) {
-            return Err(Refused::new(
+            return Err(InitError::new(
                 format!(
                     "found no queue names for `{}` in the services' environment variables",
                     dependency.name
@@ -61,24 +61,24 @@ pub fn of_compose(compose: &Compose, how: Option<&str>) -> Result<Draft, Refused
         }
     }
     if draft.processes.is_empty() {
-        return Err(Refused::new(
+        return Err(InitError::new(
             "the Compose file has no application services to test",
             "",
         ));
     }
-    (draft.submit, _) = submit::read(&draft, how)?;
+    (draft.submit, _) = submit::parse(&draft, submit_spec)?;
     Ok(draft)
 }
 
-struct Making<'c> {
+struct Converter<'c> {
     compose: &'c Compose,
-    known: Known,
+    known: Services,
     draft: Draft,
 }
 
-impl<'c> Making<'c> {
-    fn of(compose: &'c Compose) -> Result<Self, Refused> {
-        let mut known = Known::default();
+impl<'c> Converter<'c> {
+    fn new(compose: &'c Compose) -> Result<Self, InitError> {
+        let mut known = Services::default();
         let mut draft = Draft {
             name: compose.name.clone(),
             in_containers: true,
@@ -86,18 +86,18 @@ impl<'c> Making<'c> {
             ..Draft::default()
         };
         for (name, service) in &compose.services {
-            match part_of(service) {
-                Part::Process => known.processes.push(name.clone()),
-                Part::Preparation => {}
-                Part::Unknown(what) => {
-                    return Err(Refused::new(
-                        format!("cannot test service `{name}`: {what} is not supported"),
+            match role_of(service) {
+                ServiceRole::Process => known.processes.push(name.clone()),
+                ServiceRole::Preparation => {}
+                ServiceRole::Unsupported(protocol_name) => {
+                    return Err(InitError::new(
+                        format!("cannot test service `{name}`: {protocol_name} is not supported"),
                         "the harness has no proxy for it; see docs/reference/queues.md for the \
                          supported servers",
                     ));
                 }
-                Part::Dependency(kind) => {
-                    draft.prepare.extend(first_start(name, &kind, service));
+                ServiceRole::Dependency(kind) => {
+                    draft.prepare.extend(initdb_commands(name, &kind, service));
                     let dependency = dependency(name, kind, service);
                     known.hosts.insert(name.clone(), dependency);
                 }
@@ -110,8 +110,8 @@ impl<'c> Making<'c> {
         })
     }
 
-    fn process(&mut self, name: &str, service: &Service) -> Result<(), Refused> {
-        let (mut words, image) = self.program(name, service)?;
+    fn add_process(&mut self, name: &str, service: &Service) -> Result<(), InitError> {
+        let (mut args, image) = self.program(name, service)?;
         let mut process = Process {
             name: name.to_owned(),
             instances: service.instances.filter(|count| *count != 1),
@@ -119,16 +119,18 @@ impl<'c> Making<'c> {
         };
         let mut environment = Vec::new();
         for (variable, value) in &service.environment {
-            if let Some(port) = listening(variable, value, &service.ports) {
+            if let Some(port) = listen_placeholder(variable, value, &service.ports) {
                 process.listens = true;
                 environment.push((variable.clone(), port.to_owned()));
             } else {
-                environment.push((variable.clone(), self.value(variable, value)));
+                environment.push((variable.clone(), self.convert_value(variable, value)));
             }
         }
-        for word in &mut words {
-            *word = self.known.argument(word);
-            if let Some(port) = listening("", word, &service.ports).filter(|_| !process.listens) {
+        for word in &mut args {
+            *word = self.known.convert_argument(word);
+            if let Some(port) =
+                listen_placeholder("", word, &service.ports).filter(|_| !process.listens)
+            {
                 process.listens = true;
                 port.clone_into(word);
             }
@@ -141,28 +143,31 @@ impl<'c> Making<'c> {
             ));
         }
         process.health = service.health.clone().filter(|_| process.listens);
-        process.program = Program { words, environment };
+        process.program = Program { args, environment };
         process.image = image;
         self.draft.processes.push(process);
         Ok(())
     }
 
     /// Adds a one-shot service as a `prepare` command, which sets up the template database.
-    fn preparation(&mut self, name: &str, service: &Service) -> Result<(), Refused> {
+    fn add_preparation(&mut self, name: &str, service: &Service) -> Result<(), InitError> {
         let (words, image) = self.program(name, service)?;
-        let words: Vec<String> = words.iter().map(|word| self.known.argument(word)).collect();
+        let words: Vec<String> = words
+            .iter()
+            .map(|word| self.known.convert_argument(word))
+            .collect();
         let mut environment = Vec::new();
         for (variable, value) in &service.environment {
-            let value = self.value(variable, value);
-            let of_other = self.known.hosts.values().any(|one| {
+            let value = self.convert_value(variable, value);
+            let needs_other_server = self.known.hosts.values().any(|one| {
                 !matches!(one.kind, DependencyKind::Postgres)
                     && value.contains(&format!("${{{}", one.name))
             });
-            if !of_other && !value.contains("${process.") {
+            if !needs_other_server && !value.contains("${process.") {
                 environment.push((variable.clone(), value));
             }
         }
-        let words = match image {
+        let args = match image {
             None => words,
             Some(image) => {
                 let mut run: Vec<String> = ["docker", "run", "--rm", "--network", "host"]
@@ -177,16 +182,16 @@ impl<'c> Making<'c> {
                 run
             }
         };
-        self.draft.prepare.push(Program { words, environment });
+        self.draft.prepare.push(Program { args, environment });
         Ok(())
     }
 
     /// Converts the value of a variable, and adds a stub if it points to an unknown service.
-    fn value(&mut self, variable: &str, value: &str) -> String {
-        match self.known.value(variable, value) {
-            Became::Value(value) => value,
-            Became::Outside(name) => {
-                let url = Address::read(value);
+    fn convert_value(&mut self, variable: &str, value: &str) -> String {
+        match self.known.convert_value(variable, value) {
+            Converted::Value(value) => value,
+            Converted::External(name) => {
+                let url = Address::parse(value);
                 let host = url.as_ref().map_or(value, |url| url.host);
                 let path = url
                     .as_ref()
@@ -196,9 +201,9 @@ impl<'c> Making<'c> {
                     host.to_owned(),
                     Dependency {
                         name,
-                        kind: DependencyKind::Outside,
+                        kind: DependencyKind::External,
                         image: None,
-                        why: Some(format!("Stub for {host}.")),
+                        comment: Some(format!("Stub for {host}.")),
                     },
                 );
                 text
@@ -212,7 +217,7 @@ impl<'c> Making<'c> {
         &mut self,
         name: &str,
         service: &Service,
-    ) -> Result<(Vec<String>, Option<String>), Refused> {
+    ) -> Result<(Vec<String>, Option<String>), InitError> {
         let image = match (&service.image, &service.build) {
             (Some(image), _) => image.clone(),
             (None, _) => format!("{}-{name}:rehearsal", self.compose.name),
@@ -223,17 +228,17 @@ impl<'c> Making<'c> {
                 self.draft.build.push(command);
             }
         }
-        let whole = service.entrypoint.is_some() && service.command.is_some();
-        let of_image = match &service.build {
-            _ if whole => Some(Start::default()),
-            Some(build) => of_dockerfile(build),
-            None => inspected(&image),
+        let overrides_image = service.entrypoint.is_some() && service.command.is_some();
+        let image_command = match &service.build {
+            _ if overrides_image => Some(ImageCommand::default()),
+            Some(build) => from_dockerfile(build),
+            None => inspect(&image),
         };
-        let start = match (of_image, &service.entrypoint, &service.command) {
+        let start = match (image_command, &service.entrypoint, &service.command) {
             (Some(start), ..) => start,
-            (None, Some(_), _) => Start::default(),
+            (None, Some(_), _) => ImageCommand::default(),
             (None, None, Some(_) | None) => {
-                return Err(Refused::new(
+                return Err(InitError::new(
                     format!(
                         "cannot determine the command of `{name}`: the image {image} is not \
                      available locally"
@@ -250,22 +255,25 @@ impl<'c> Making<'c> {
             (None, None) => [start.entrypoint, start.command].concat(),
         };
         let Some(program) = words.first().cloned() else {
-            return Err(Refused::new(
+            return Err(InitError::new(
                 format!("service `{name}` has no command"),
                 "set its `command` in the Compose file",
             ));
         };
-        let mounted = service.volumes.iter().find_map(|(inside, outside)| {
-            let rest = program.strip_prefix(inside.as_str())?;
-            (rest.is_empty() || rest.starts_with('/')).then(|| format!("{outside}{rest}"))
-        });
+        let mounted = service
+            .volumes
+            .iter()
+            .find_map(|(container_path, host_path)| {
+                let rest = program.strip_prefix(container_path.as_str())?;
+                (rest.is_empty() || rest.starts_with('/')).then(|| format!("{host_path}{rest}"))
+            });
         if let Some(path) = mounted {
             words[0] = path;
             return Ok((words, None));
         }
-        for (inside, _) in &service.volumes {
+        for (container_path, _) in &service.volumes {
             self.draft.notes.push(format!(
-                "ignored the mount at {inside} in service `{name}`; copy its contents into the image"
+                "ignored the mount at {container_path} in service `{name}`; copy its contents into the image"
             ));
         }
         Ok((words, Some(image)))
@@ -273,9 +281,9 @@ impl<'c> Making<'c> {
 }
 
 /// Returns the placeholder to use if this value sets the service's own port or listen address.
-fn listening(variable: &str, value: &str, ports: &[String]) -> Option<&'static str> {
+fn listen_placeholder(variable: &str, value: &str, ports: &[String]) -> Option<&'static str> {
     let upper = variable.to_uppercase();
-    let means = |words: &[&str]| {
+    let has_suffix = |words: &[&str]| {
         words
             .iter()
             .any(|word| upper == *word || upper.ends_with(&format!("_{word}")))
@@ -286,14 +294,14 @@ fn listening(variable: &str, value: &str, ports: &[String]) -> Option<&'static s
         return (ports.iter().any(|port| port == value) || own).then_some("${port}");
     }
     let bare = value.strip_prefix(':').filter(|port| is_port(port));
-    let address = Address::read(value).filter(|_| !value.contains("://"));
+    let address = Address::parse(value).filter(|_| !value.contains("://"));
     let (host, port) = match (bare, &address) {
         (Some(port), _) => ("", port),
         (None, Some(address)) => (address.host, address.port?),
         (None, None) => return None,
     };
     let own = ["", "0.0.0.0", "127.0.0.1", "localhost"].contains(&host);
-    let named = means(&["LISTEN", "BIND", "ADDR", "ADDRESS"]);
+    let named = has_suffix(&["LISTEN", "BIND", "ADDR", "ADDRESS"]);
     (own && (named || ports.iter().any(|known| known == port))).then_some("${listen}")
 }
 
@@ -316,16 +324,16 @@ fn build_command(build: &Build, image: &str) -> Vec<String> {
 }
 
 /// Returns commands for the SQL scripts that the PostgreSQL image would run on its first start.
-fn first_start(name: &str, kind: &DependencyKind, service: &Service) -> Vec<Program> {
+fn initdb_commands(name: &str, kind: &DependencyKind, service: &Service) -> Vec<Program> {
     if !matches!(kind, DependencyKind::Postgres) {
         return Vec::new();
     }
     let mut files = BTreeSet::new();
-    for (inside, outside) in &service.volumes {
-        if inside.starts_with(FIRST_START) {
-            let entries = std::fs::read_dir(outside).into_iter().flatten().flatten();
+    for (container_path, host_path) in &service.volumes {
+        if container_path.starts_with(INITDB_DIR) {
+            let entries = std::fs::read_dir(host_path).into_iter().flatten().flatten();
             let inner = entries.map(|entry| entry.path().display().to_string());
-            files.extend(inner.chain([outside.clone()]));
+            files.extend(inner.chain([host_path.clone()]));
         }
     }
     files.retain(|file| {
@@ -334,7 +342,7 @@ fn first_start(name: &str, kind: &DependencyKind, service: &Service) -> Vec<Prog
             .is_some_and(|end| end == "sql")
     });
     let programs = files.into_iter().map(|file| Program {
-        words: vec![
+        args: vec![
             "psql".to_owned(),
             "--quiet".to_owned(),
             "--set=ON_ERROR_STOP=1".to_owned(),
@@ -348,7 +356,7 @@ fn first_start(name: &str, kind: &DependencyKind, service: &Service) -> Vec<Prog
 
 fn dependency(name: &str, kind: DependencyKind, service: &Service) -> Dependency {
     let image = service.image.clone();
-    let (image, why) = match &kind {
+    let (image, comment) = match &kind {
         DependencyKind::Postgres
         | DependencyKind::Redis(_)
         | DependencyKind::Amqp(_)
@@ -360,7 +368,7 @@ fn dependency(name: &str, kind: DependencyKind, service: &Service) -> Dependency
                 image.unwrap_or_default()
             )),
         ),
-        DependencyKind::Outside => (
+        DependencyKind::External => (
             None,
             Some(format!("Stub for {}.", image.unwrap_or_default())),
         ),
@@ -369,11 +377,11 @@ fn dependency(name: &str, kind: DependencyKind, service: &Service) -> Dependency
         name: name.to_owned(),
         kind,
         image,
-        why,
+        comment,
     }
 }
 
-fn part_of(service: &Service) -> Part {
+fn role_of(service: &Service) -> ServiceRole {
     let image = service.image.clone().unwrap_or_default();
     let stem = image.rsplit('/').next().unwrap_or_default();
     let stem = stem
@@ -384,23 +392,23 @@ fn part_of(service: &Service) -> Part {
     let is = |words: &[&str]| words.iter().any(|word| stem.starts_with(word));
     if service.build.is_some() {
     } else if let Some(protocol) = protocol::all().find(|protocol| is(protocol.images())) {
-        return Part::Dependency(DependencyKind::of(protocol));
+        return ServiceRole::Dependency(DependencyKind::from_protocol(protocol));
     } else if is(&["kafka", "cp-kafka", "redpanda"]) {
-        return Part::Unknown("Kafka");
+        return ServiceRole::Unsupported("Kafka");
     } else if is(&["mysql", "mariadb"]) {
-        return Part::Unknown("MySQL");
+        return ServiceRole::Unsupported("MySQL");
     } else if is(&["mongo", "nats", "cassandra", "elasticsearch", "memcached"]) {
-        return Part::Unknown("its protocol");
+        return ServiceRole::Unsupported("its protocol");
     }
-    if service.ends {
-        Part::Preparation
+    if service.is_one_shot {
+        ServiceRole::Preparation
     } else {
-        Part::Process
+        ServiceRole::Process
     }
 }
 
 /// Sorts the services so that each comes after its dependencies.
-fn in_order(services: &IndexMap<String, Service>) -> Vec<String> {
+fn dependency_order(services: &IndexMap<String, Service>) -> Vec<String> {
     fn visit(
         name: &str,
         services: &IndexMap<String, Service>,
@@ -413,7 +421,7 @@ fn in_order(services: &IndexMap<String, Service>) -> Vec<String> {
         if order.iter().any(|known| known == name) || depth > services.len() {
             return;
         }
-        for other in &service.after {
+        for other in &service.depends_on {
             visit(other, services, order, depth + 1);
         }
         if !order.iter().any(|known| known == name) {

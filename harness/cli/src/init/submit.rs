@@ -3,44 +3,47 @@
 
 use serde_json::Value;
 
-use super::Refused;
+use super::InitError;
 use super::draft::{DependencyKind, Draft, RedisQueue, quoted};
 
-const HOW: &str = "use --submit 'POST /orders {\"item\": \"${message.name}\"}' for an HTTP request, \
+const SUBMIT_HELP: &str = "use --submit 'POST /orders {\"item\": \"${message.name}\"}' for an HTTP request, \
     or --submit 'orders {\"id\": \"${message.key}\"}' for a queue";
 
 /// Returns the YAML value of `messages.submit`, and the process that receives the request, if any.
 /// Without `--submit`, uses the only queue, provided that no process listens.
-pub(super) fn read(draft: &Draft, said: Option<&str>) -> Result<(String, Option<String>), Refused> {
+pub(super) fn parse(
+    draft: &Draft,
+    spec: Option<&str>,
+) -> Result<(String, Option<String>), InitError> {
     let queues: Vec<(String, String)> = queues(draft);
-    let doors: Vec<&String> = draft
+    let listeners: Vec<&String> = draft
         .processes
         .iter()
         .filter(|process| process.listens)
         .map(|process| &process.name)
         .collect();
-    let Some(said) = said else {
-        return match (queues.as_slice(), doors.as_slice()) {
+    let Some(spec) = spec else {
+        return match (queues.as_slice(), listeners.as_slice()) {
             ([(dependency, queue)], []) => Ok((
                 format!("{{ queue: {dependency}/{queue}, body: {{ id: \"${{message.key}}\" }} }}"),
                 None,
             )),
-            _ => Err(Refused::new(
+            _ => Err(InitError::new(
                 "cannot determine how messages are submitted",
-                HOW,
+                SUBMIT_HELP,
             )),
         };
     };
-    let (target, body) = match said.find('{') {
-        Some(at) => (said[..at].trim(), Some(&said[at..])),
-        None => (said.trim(), None),
+    let (target, body) = match spec.find('{') {
+        Some(at) => (spec[..at].trim(), Some(&spec[at..])),
+        None => (spec.trim(), None),
     };
     let body = match body.map(serde_json::from_str::<Value>) {
         Some(Ok(body)) => Some(body),
         Some(Err(error)) => {
-            return Err(Refused::new(
+            return Err(InitError::new(
                 format!("the body in `--submit` is not valid JSON: {error}"),
-                HOW,
+                SUBMIT_HELP,
             ));
         }
         None => None,
@@ -48,16 +51,16 @@ pub(super) fn read(draft: &Draft, said: Option<&str>) -> Result<(String, Option<
     let words: Vec<&str> = target.split_whitespace().collect();
     match words.as_slice() {
         [method, path] if path.starts_with('/') => {
-            let process = match doors.as_slice() {
+            let process = match listeners.as_slice() {
                 [only] => *only,
                 [] => {
-                    return Err(Refused::new(
+                    return Err(InitError::new(
                         format!("cannot submit {method} {path}: no process listens on a port"),
                         "make the process read its port from an environment variable such as \
                          PORT or LISTEN",
                     ));
                 }
-                many => sounding_like_a_door(many).ok_or_else(|| ambiguous(many))?,
+                many => guess_api(many).ok_or_else(|| ambiguous(many))?,
             };
             let submit = request(process, method, path, body);
             Ok((submit, Some(process.clone())))
@@ -75,9 +78,9 @@ pub(super) fn read(draft: &Draft, said: Option<&str>) -> Result<(String, Option<
                 } else {
                     format!("available queues: {}", known.join(", "))
                 };
-                return Err(Refused::new(
+                return Err(InitError::new(
                     format!("unknown queue `{queue}` in `--submit`"),
-                    format!("{known}; {HOW}"),
+                    format!("{known}; {SUBMIT_HELP}"),
                 ));
             };
             let body = body.unwrap_or_else(|| serde_json::json!({ "id": "${message.key}" }));
@@ -85,33 +88,33 @@ pub(super) fn read(draft: &Draft, said: Option<&str>) -> Result<(String, Option<
             let submit = format!("{{ queue: {dependency}/{queue}, body: {body} }}");
             Ok((submit, None))
         }
-        _ => Err(Refused::new(
-            format!("invalid value `{said}` for `--submit`: expected a request or a queue name"),
-            HOW,
+        _ => Err(InitError::new(
+            format!("invalid value `{spec}` for `--submit`: expected a request or a queue name"),
+            SUBMIT_HELP,
         )),
     }
 }
 
 /// Returns the process whose name suggests an API, if there is exactly one.
-fn sounding_like_a_door<'d>(doors: &[&'d String]) -> Option<&'d String> {
+fn guess_api<'d>(listeners: &[&'d String]) -> Option<&'d String> {
     let words = ["api", "web", "http", "server", "front", "gateway", "door"];
-    let mut found = doors
+    let mut found = listeners
         .iter()
-        .filter(|door| words.iter().any(|word| door.contains(word)));
+        .filter(|listener| words.iter().any(|word| listener.contains(word)));
     let first = found.next()?;
     found.next().is_none().then_some(*first)
 }
 
-fn ambiguous(doors: &[&String]) -> Refused {
-    let doors: Vec<&str> = doors.iter().map(|door| door.as_str()).collect();
-    Refused::new(
+fn ambiguous(listeners: &[&String]) -> InitError {
+    let listeners: Vec<&str> = listeners.iter().map(|listener| listener.as_str()).collect();
+    InitError::new(
         format!(
             "`--submit` is ambiguous, because several processes listen: {}",
-            doors.join(", ")
+            listeners.join(", ")
         ),
         format!(
             "put the process name before the method, as in --submit '{} POST /…'",
-            doors[0]
+            listeners[0]
         ),
     )
 }

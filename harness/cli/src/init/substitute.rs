@@ -19,8 +19,8 @@ pub(super) fn substitute(text: &str, variables: &Variables) -> Result<String, St
             out.push('$');
             rest = after;
         } else if let Some(after) = rest.strip_prefix('{') {
-            let end =
-                closing(after).ok_or_else(|| format!("missing closing brace in `${{{after}`"))?;
+            let end = closing_brace(after)
+                .ok_or_else(|| format!("missing closing brace in `${{{after}`"))?;
             out += &expression(&after[..end], variables)?;
             rest = &after[end + 1..];
         } else {
@@ -48,7 +48,7 @@ fn name_end(text: &str) -> usize {
 }
 
 /// Finds the brace that closes an opening brace just before `text`.
-fn closing(text: &str) -> Option<usize> {
+fn closing_brace(text: &str) -> Option<usize> {
     let mut depth = 1;
     for (at, c) in text.char_indices() {
         match c {
@@ -86,7 +86,7 @@ fn expression(text: &str, variables: &Variables) -> Result<String, String> {
 }
 
 /// Parses the `NAME=value` lines of a `.env` file.
-pub(super) fn variables_of(text: &str) -> Variables {
+pub(super) fn parse_env_file(text: &str) -> Variables {
     let mut variables = Variables::new();
     for line in text.lines() {
         let line = line.trim();
@@ -111,8 +111,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_stand_in_the_place_of_variables() {
-        let variables = variables_of("A=1\n# C=2\nexport EMPTY=\nB=\"x y\" # z\nD=it # that\n");
+    fn substitutes_variables() {
+        let variables = parse_env_file("A=1\n# C=2\nexport EMPTY=\nB=\"x y\" # z\nD=it # that\n");
         for (text, value) in [
             ("$A-${B}", "1-x y"),
             ("${D}", "it"),

@@ -6,59 +6,66 @@ use super::draft::{Dependency, DependencyKind};
 
 /// The system's services, indexed by host name.
 #[derive(Default)]
-pub(super) struct Known {
+pub(super) struct Services {
     pub(super) hosts: IndexMap<String, Dependency>,
     /// The names of the processes, which are also their host names.
     pub(super) processes: Vec<String>,
 }
 
 /// A converted value.
-pub(super) enum Became {
+pub(super) enum Converted {
     /// A value for the manifest.
     Value(String),
     /// The address of an unknown service, which needs a stub with this name.
-    Outside(String),
+    External(String),
 }
 
-impl Known {
+impl Services {
     /// Converts the value of a variable.
-    pub(super) fn value(&mut self, variable: &str, value: &str) -> Became {
-        let kept = || Became::Value(value.replace('$', "$$"));
-        if let Some(url) = Address::read(value) {
-            return self.address(variable, value, &url).unwrap_or_else(kept);
+    pub(super) fn convert_value(&mut self, variable: &str, value: &str) -> Converted {
+        let unchanged = || Converted::Value(value.replace('$', "$$"));
+        if let Some(url) = Address::parse(value) {
+            return self
+                .convert_address(variable, value, &url)
+                .unwrap_or_else(unchanged);
         }
         let upper = variable.to_uppercase();
         if let Some(dependency) = self.hosts.get(value) {
             let wants_name = upper.contains("NAME");
             if !wants_name {
-                return Became::Value(format!("${{{}.host}}", dependency.name));
+                return Converted::Value(format!("${{{}.host}}", dependency.name));
             }
         }
         if self.processes.iter().any(|process| process == value) && upper.contains("HOST") {
-            return Became::Value(format!("${{process.{value}.host}}"));
+            return Converted::Value(format!("${{process.{value}.host}}"));
         }
-        self.part(&upper, value).unwrap_or_else(kept)
+        self.convert_part(&upper, value).unwrap_or_else(unchanged)
     }
 
     /// Replaces the URL of a known service in a command-line argument.
-    pub(super) fn argument(&mut self, word: &str) -> String {
+    pub(super) fn convert_argument(&mut self, word: &str) -> String {
         let option = word.find('=').filter(|_| word.starts_with("--"));
         let (option, value) = word.split_at(option.map_or(0, |at| at + 1));
         let is_url = value.contains("://") && !value.contains(char::is_whitespace);
-        let url = Address::read(value).filter(|_| is_url);
-        match url.and_then(|url| self.address("", value, &url)) {
-            Some(Became::Value(value)) => format!("{option}{value}"),
+        let url = Address::parse(value).filter(|_| is_url);
+        match url.and_then(|url| self.convert_address("", value, &url)) {
+            Some(Converted::Value(value)) => format!("{option}{value}"),
             _ => word.replace('$', "$$"),
         }
     }
 
-    fn address(&mut self, variable: &str, value: &str, url: &Address<'_>) -> Option<Became> {
+    fn convert_address(
+        &mut self,
+        variable: &str,
+        value: &str,
+        url: &Address<'_>,
+    ) -> Option<Converted> {
         let scheme = value.split_once("://").map(|(scheme, _)| scheme);
         if let Some(dependency) = self.hosts.get_mut(url.host) {
             let name = dependency.name.clone();
             let at = format!("${{{name}.host}}:${{{name}.port}}");
             let Some(scheme) = scheme else {
-                return Some(Became::Value(at));
+                return Some(Converted::Value(at));
             };
             // Keep the scheme: it selects the driver, and SQLAlchemy rejects `postgres://`.
             if dependency.kind == DependencyKind::Postgres && scheme != "postgres" {
@@ -68,33 +75,33 @@ impl Known {
                 } else {
                     ""
                 };
-                return Some(Became::Value(format!(
+                return Some(Converted::Value(format!(
                     "{scheme}://{login}{at}/${{{name}.name}}"
                 )));
             }
             if let DependencyKind::Sqs(queues) = &mut dependency.kind {
                 let queue = url.path.rsplit('/').next().unwrap_or_default();
                 if queue.is_empty() {
-                    return Some(Became::Value(format!("${{{name}.url}}")));
+                    return Some(Converted::Value(format!("${{{name}.url}}")));
                 }
-                note(queues, queue);
-                return Some(Became::Value(format!("${{{name}.{queue}.url}}")));
+                add_queue(queues, queue);
+                return Some(Converted::Value(format!("${{{name}.{queue}.url}}")));
             }
             let rest = match dependency.kind {
-                DependencyKind::Outside => url.path.trim_end_matches('/'),
+                DependencyKind::External => url.path.trim_end_matches('/'),
                 _ => "",
             };
-            return Some(Became::Value(format!("${{{name}.url}}{rest}")));
+            return Some(Converted::Value(format!("${{{name}.url}}{rest}")));
         }
         if self.processes.iter().any(|process| process == url.host) {
             let path = url.path;
             let scheme = scheme.map(|it| format!("{it}://")).unwrap_or_default();
-            return Some(Became::Value(format!(
+            return Some(Converted::Value(format!(
                 "{scheme}${{process.{}.address}}{path}",
                 url.host
             )));
         }
-        let own = ["localhost", "127.0.0.1", "0.0.0.0", "::"].contains(&url.host);
+        let is_local = ["localhost", "127.0.0.1", "0.0.0.0", "::"].contains(&url.host);
         let amazon = url.host.ends_with("amazonaws.com");
         if amazon && url.host.contains("sqs") {
             let queue = url.path.rsplit('/').next().unwrap_or_default().to_owned();
@@ -103,25 +110,26 @@ impl Known {
                 _ => None,
             });
             let (name, queues) = found?;
-            note(queues, &queue);
-            return Some(Became::Value(format!("${{{name}.{queue}.url}}")));
+            add_queue(queues, &queue);
+            return Some(Converted::Value(format!("${{{name}.{queue}.url}}")));
         }
         let http = value.starts_with("http://") || value.starts_with("https://");
-        (http && !own && !amazon).then(|| Became::Outside(outside_name(variable, url.host)))
+        (http && !is_local && !amazon)
+            .then(|| Converted::External(external_service_name(variable, url.host)))
     }
 
     /// Converts a variable that holds one part of an address, such as `PGUSER`, `DB_PORT` or
     /// `QUEUE_NAME`.
-    fn part(&mut self, variable: &str, value: &str) -> Option<Became> {
+    fn convert_part(&mut self, variable: &str, value: &str) -> Option<Converted> {
         let is_database = ["PG", "POSTGRES", "DB_", "DATABASE_"]
             .iter()
             .any(|word| variable.contains(word));
-        let of = |kind: fn(&DependencyKind) -> bool| {
+        let find_dependency = |kind: fn(&DependencyKind) -> bool| {
             let mut found = self.hosts.values().filter(|one| kind(&one.kind));
             found.next().map(|one| one.name.clone())
         };
         if is_database {
-            let database = of(|kind| matches!(kind, DependencyKind::Postgres))?;
+            let database = find_dependency(|kind| matches!(kind, DependencyKind::Postgres))?;
             let part = match variable {
                 _ if variable.ends_with("HOST") => "host",
                 _ if variable.ends_with("PORT") => "port",
@@ -135,16 +143,16 @@ impl Known {
                 }
                 _ => return None,
             };
-            return Some(Became::Value(format!("${{{database}.{part}}}")));
+            return Some(Converted::Value(format!("${{{database}.{part}}}")));
         }
         if variable.contains("REDIS") && variable.ends_with("PORT") {
-            let redis = of(|kind| matches!(kind, DependencyKind::Redis(_)))?;
-            return Some(Became::Value(format!("${{{redis}.port}}")));
+            let redis = find_dependency(|kind| matches!(kind, DependencyKind::Redis(_)))?;
+            return Some(Converted::Value(format!("${{{redis}.port}}")));
         }
-        if let Some(broker) = of(|kind| matches!(kind, DependencyKind::Amqp(_)))
-            && let Some(part) = part_of_broker(variable).filter(|part| *part != "url")
+        if let Some(broker) = find_dependency(|kind| matches!(kind, DependencyKind::Amqp(_)))
+            && let Some(part) = broker_placeholder(variable).filter(|part| *part != "url")
         {
-            return Some(Became::Value(format!("${{{broker}.{part}}}")));
+            return Some(Converted::Value(format!("${{{broker}.{part}}}")));
         }
         let queue = variable.contains("QUEUE") && !value.is_empty();
         let is_name = value
@@ -154,7 +162,7 @@ impl Known {
         if queue && is_name && (variable.ends_with("NAME") || variable.ends_with("QUEUE")) {
             for dependency in self.hosts.values_mut() {
                 if let DependencyKind::Amqp(queues) = &mut dependency.kind {
-                    note(queues, value);
+                    add_queue(queues, value);
                 }
             }
             let found = self.hosts.values_mut().find_map(|one| match &mut one.kind {
@@ -162,15 +170,15 @@ impl Known {
                 _ => None,
             });
             let (name, queues) = found?;
-            note(queues, value);
-            return Some(Became::Value(format!("${{{name}.{value}.name}}")));
+            add_queue(queues, value);
+            return Some(Converted::Value(format!("${{{name}.{value}.name}}")));
         }
         None
     }
 }
 
 /// Guesses from a variable's name which placeholder of an AMQP broker it needs.
-pub(super) fn part_of_broker(variable: &str) -> Option<&'static str> {
+pub(super) fn broker_placeholder(variable: &str) -> Option<&'static str> {
     if !["AMQP", "RABBIT", "BROKER"]
         .iter()
         .any(|word| variable.contains(word))
@@ -195,16 +203,16 @@ pub(super) fn part_of_broker(variable: &str) -> Option<&'static str> {
 }
 
 /// Adds a queue name unless it is already listed.
-pub(super) fn note(queues: &mut Vec<String>, queue: &str) {
+pub(super) fn add_queue(queues: &mut Vec<String>, queue: &str) {
     if !queues.iter().any(|known| known == queue) {
         queues.push(queue.to_owned());
     }
 }
 
 /// Derives the name of an external service from its variable, or else from its host.
-pub(super) fn outside_name(variable: &str, host: &str) -> String {
+pub(super) fn external_service_name(variable: &str, host: &str) -> String {
     let lower = variable.to_lowercase();
-    let ends = [
+    let suffixes = [
         "_base_url",
         "_api_url",
         "_service_url",
@@ -213,7 +221,9 @@ pub(super) fn outside_name(variable: &str, host: &str) -> String {
         "_address",
         "_uri",
     ];
-    let stem = ends.iter().find_map(|end| lower.strip_suffix(end));
+    let stem = suffixes
+        .iter()
+        .find_map(|suffix| lower.strip_suffix(suffix));
     let name = stem.unwrap_or_else(|| host.split('.').next().unwrap_or(host));
     let name: String = name
         .chars()
@@ -237,7 +247,7 @@ pub(super) struct Address<'t> {
 
 impl<'t> Address<'t> {
     /// Parses `scheme://user:password@host:port/path` or `host:port`.
-    pub(super) fn read(value: &'t str) -> Option<Self> {
+    pub(super) fn parse(value: &'t str) -> Option<Self> {
         let Some((_, rest)) = value.split_once("://") else {
             let (host, port) = value.split_once(':')?;
             let digits = !port.is_empty() && port.chars().all(|c| c.is_ascii_digit());
@@ -247,8 +257,8 @@ impl<'t> Address<'t> {
                 path: "",
             });
         };
-        let end = rest.find(['/', '?']).unwrap_or(rest.len());
-        let (authority, path) = rest.split_at(end);
+        let suffix = rest.find(['/', '?']).unwrap_or(rest.len());
+        let (authority, path) = rest.split_at(suffix);
         let authority = authority.rsplit('@').next().unwrap_or(authority);
         let (host, port) = match authority.split_once(':') {
             Some((host, port)) => (host, Some(port)),
@@ -262,14 +272,14 @@ impl<'t> Address<'t> {
 mod tests {
     use super::*;
 
-    fn known() -> Known {
+    fn known() -> Services {
         let dependency = |name: &str, kind| Dependency {
             name: name.to_owned(),
             kind,
             image: None,
-            why: None,
+            comment: None,
         };
-        Known {
+        Services {
             hosts: IndexMap::from([
                 ("db".to_owned(), dependency("db", DependencyKind::Postgres)),
                 (
@@ -286,9 +296,9 @@ mod tests {
     }
 
     #[test]
-    fn addresses_of_what_is_known_become_placeholders() {
+    fn converts_known_addresses_to_placeholders() {
         let mut known = known();
-        for (variable, value, became) in [
+        for (variable, value, expected) in [
             ("DATABASE_URL", "postgres://a:b@db:5432/app", "${db.url}"),
             (
                 "QUEUE_URL",
@@ -314,15 +324,18 @@ mod tests {
             ),
             ("PRICE", "5$", "5$$"),
         ] {
-            let Became::Value(value) = known.value(variable, value) else {
+            let Converted::Value(value) = known.convert_value(variable, value) else {
                 panic!("{variable}")
             };
-            assert_eq!(value, became);
+            assert_eq!(value, expected);
         }
-        assert_eq!(known.argument("--url=redis://cache"), "--url=${cache.url}");
-        assert_eq!(known.argument("db"), "db");
-        let outside = known.value("PARTNER_URL", "https://api.partner.example/v2");
-        assert!(matches!(outside, Became::Outside(name) if name == "partner"));
+        assert_eq!(
+            known.convert_argument("--url=redis://cache"),
+            "--url=${cache.url}"
+        );
+        assert_eq!(known.convert_argument("db"), "db");
+        let external = known.convert_value("PARTNER_URL", "https://api.partner.example/v2");
+        assert!(matches!(external, Converted::External(name) if name == "partner"));
         let DependencyKind::Sqs(queues) = &known.hosts["aws"].kind else {
             panic!()
         };

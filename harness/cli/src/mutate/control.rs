@@ -3,68 +3,76 @@
 
 use std::sync::Arc;
 
-use rehearsal_gherkin::{Compiled, Deed, Scenario, StepText};
+use rehearsal_gherkin::{CompiledLibrary, Scenario, StepCategory, StepText};
 
-use super::variant::{Variant, VariantKind};
+use super::mutant::{Mutant, MutantKind};
 
 /// The tag for scenarios that are expected to pass both with and without their faults.
-const ALWAYS: &str = "always";
+const ALWAYS_TAG: &str = "always";
 
 /// Returns the controls for each scenario that has faults: one without any of them, and, if there
 /// are several, one without each.
-pub(super) fn controls<W>(scenarios: &[Arc<Scenario>], vocabulary: &Compiled<W>) -> Vec<Variant> {
-    let mut variants = Vec::new();
-    for (place, scenario) in scenarios.iter().enumerate() {
-        if scenario.tags.iter().any(|tag| tag == ALWAYS) {
+pub(super) fn controls<W>(
+    scenarios: &[Arc<Scenario>],
+    library: &CompiledLibrary<W>,
+) -> Vec<Mutant> {
+    let mut mutants = Vec::new();
+    for (index, scenario) in scenarios.iter().enumerate() {
+        if scenario.tags.iter().any(|tag| tag == ALWAYS_TAG) {
             continue;
         }
-        let lines = Lines::of(scenario, vocabulary);
-        let Some(whole) = lines.without(&lines.faults) else {
+        let fault_steps = FaultSteps::new(scenario, library);
+        let Some(all_faults) = fault_steps.without(&fault_steps.faults) else {
             continue;
         };
-        let of = format!("{}: {}", stem(scenario), scenario.name);
-        let variant = |kind, name: String, what: String, left_out| Variant {
+        let title = format!("{}: {}", stem(scenario), scenario.name);
+        let mutant = |kind, name: String, description: String, removed_steps| Mutant {
             name,
-            what,
-            left_out,
-            meant: vec![place],
-            ..Variant::of(kind)
+            description,
+            removed_steps,
+            targeted: vec![index],
+            ..Mutant::new(kind)
         };
-        let at = format!("{}:{}", scenario.text.path, scenario.line);
-        let what = format!("{at} without its faults");
-        variants.push(variant(VariantKind::Control, of.clone(), what, whole));
-        if lines.faults.len() < 2 {
+        let location = format!("{}:{}", scenario.text.path, scenario.line);
+        let description = format!("{location} without its faults");
+        mutants.push(mutant(
+            MutantKind::Control,
+            title.clone(),
+            description,
+            all_faults,
+        ));
+        if fault_steps.faults.len() < 2 {
             continue;
         }
-        for fault in &lines.faults {
+        for fault in &fault_steps.faults {
             let step = &scenario.steps[*fault];
-            let what = format!("{at} without the step on line {}", step.line);
-            let name = format!("{of}: {} {}", step.keyword.trim(), step.text);
-            let left_out = lines.without(&[*fault]).unwrap_or_default();
-            variants.push(variant(VariantKind::Line, name, what, left_out));
+            let description = format!("{location} without the step on line {}", step.line);
+            let name = format!("{title}: {} {}", step.keyword.trim(), step.text);
+            let removed_steps = fault_steps.without(&[*fault]).unwrap_or_default();
+            mutants.push(mutant(MutantKind::Line, name, description, removed_steps));
         }
     }
-    variants
+    mutants
 }
 
 /// The fault steps of a scenario, and the steps that depend on them.
-struct Lines {
+struct FaultSteps {
     faults: Vec<usize>,
     /// The category of each step, and the process that it applies to.
-    deeds: Vec<(Deed, Option<String>)>,
+    categories: Vec<(StepCategory, Option<String>)>,
 }
 
-impl Lines {
-    fn of<W>(scenario: &Scenario, vocabulary: &Compiled<W>) -> Self {
-        let deed = |step: &StepText| vocabulary.deed(step);
-        let deeds: Vec<_> = scenario.steps.iter().map(deed).collect();
-        let faults = deeds
+impl FaultSteps {
+    fn new<W>(scenario: &Scenario, library: &CompiledLibrary<W>) -> Self {
+        let category = |step: &StepText| library.category(step);
+        let categories: Vec<_> = scenario.steps.iter().map(category).collect();
+        let faults = categories
             .iter()
             .enumerate()
-            .filter(|(_, (deed, _))| *deed == Deed::Fault)
-            .map(|(place, _)| place)
+            .filter(|(_, (category, _))| *category == StepCategory::Fault)
+            .map(|(index, _)| index)
             .collect();
-        Self { faults, deeds }
+        Self { faults, categories }
     }
 
     /// Returns the steps to remove with these faults, including steps that make no sense without
@@ -73,20 +81,25 @@ impl Lines {
         if faults.is_empty() {
             return None;
         }
-        let whom = |place: &usize| self.deeds[*place].1.as_deref();
-        let mut left_out = faults.to_vec();
-        for (place, (deed, of)) in self.deeds.iter().enumerate() {
-            let of_these = || faults.iter().any(|fault| whom(fault) == of.as_deref());
-            let of_others = || {
-                let mut others = self.faults.iter().filter(|fault| !faults.contains(fault));
-                others.any(|fault| whom(fault) == of.as_deref())
+        let process_of = |index: &usize| self.categories[*index].1.as_deref();
+        let mut removed_steps = faults.to_vec();
+        for (index, (category, process)) in self.categories.iter().enumerate() {
+            let follows_removed = || {
+                faults
+                    .iter()
+                    .any(|fault| process_of(fault) == process.as_deref())
             };
-            if *deed == Deed::OfFault && of_these() && !of_others() {
-                left_out.push(place);
+            let follows_remaining = || {
+                let mut others = self.faults.iter().filter(|fault| !faults.contains(fault));
+                others.any(|fault| process_of(fault) == process.as_deref())
+            };
+            if *category == StepCategory::FaultFollowUp && follows_removed() && !follows_remaining()
+            {
+                removed_steps.push(index);
             }
         }
-        left_out.sort_unstable();
-        Some(left_out)
+        removed_steps.sort_unstable();
+        Some(removed_steps)
     }
 }
 
@@ -99,70 +112,73 @@ pub(super) fn stem(scenario: &Scenario) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_gherkin::{FeatureText, Parameters, Phrase, ProcessRef, Vocabulary, read};
+    use rehearsal_gherkin::{
+        FeatureText, Parameters, ProcessRef, StepDefinition, StepLibrary, read,
+    };
 
-    fn vocabulary() -> Compiled<()> {
-        let of_process = async |(): &mut (), _: ProcessRef| Ok(());
+    fn library() -> CompiledLibrary<()> {
+        let process_step = async |(): &mut (), _: ProcessRef| Ok(());
         let names = Parameters::new().with("process", ["worker", "shop"]);
         let steps = [
-            Phrase::given("the {process} is held")
-                .a_fault()
+            StepDefinition::given("the {process} is held")
+                .fault()
                 .example("Given the worker is held")
-                .run(of_process),
-            Phrase::when("the {process} resumes")
-                .of_a_fault()
+                .run(process_step),
+            StepDefinition::when("the {process} resumes")
+                .fault_follow_up()
                 .example("When the worker resumes")
-                .run(of_process),
-            Phrase::when("it runs")
+                .run(process_step),
+            StepDefinition::when("it runs")
                 .example("When it runs")
                 .run(async |(): &mut ()| Ok(())),
         ];
-        Vocabulary::new(names).with(steps).compile().unwrap()
+        StepLibrary::new(names).with(steps).compile().unwrap()
     }
 
-    fn left_out(scenario: &str) -> Vec<(VariantKind, Vec<usize>)> {
+    fn removed_steps(scenario: &str) -> Vec<(MutantKind, Vec<usize>)> {
         let text = format!("Feature: f\n\n{scenario}");
         let feature = read(&FeatureText::new("a.feature", &text)).unwrap();
-        let variants = controls(&feature.scenarios, &vocabulary());
-        let variants = variants.into_iter();
-        variants.map(|one| (one.kind, one.left_out)).collect()
+        let mutants = controls(&feature.scenarios, &library());
+        let mutants = mutants.into_iter();
+        mutants.map(|one| (one.kind, one.removed_steps)).collect()
     }
 
     #[test]
-    fn what_belongs_to_a_fault_goes_with_the_last_of_its_process() {
-        let found = left_out(
+    fn removes_dependent_steps_with_last_fault_of_process() {
+        let found = removed_steps(
             "  Scenario: s\n    Given the worker is held\n    And the shop is held\n    When it runs\n    And the worker resumes\n    And the shop resumes\n",
         );
         assert_eq!(
             found,
             [
-                (VariantKind::Control, vec![0, 1, 3, 4]),
-                (VariantKind::Line, vec![0, 3]),
-                (VariantKind::Line, vec![1, 4]),
+                (MutantKind::Control, vec![0, 1, 3, 4]),
+                (MutantKind::Line, vec![0, 3]),
+                (MutantKind::Line, vec![1, 4]),
             ]
         );
-        let twice = left_out(
+        let twice = removed_steps(
             "  Scenario: s\n    Given the worker is held\n    And the worker is held\n    When the worker resumes\n",
         );
         assert_eq!(
             twice[1],
-            (VariantKind::Line, vec![0]),
+            (MutantKind::Line, vec![0]),
             "the second fault still needs the resume step"
         );
     }
 
     #[test]
-    fn one_fault_has_one_control_and_none_has_none() {
-        let one = left_out("  Scenario: s\n    Given the worker is held\n    When it runs\n");
-        assert_eq!(one, [(VariantKind::Control, vec![0])]);
+    fn creates_one_control_for_one_fault() {
+        let one = removed_steps("  Scenario: s\n    Given the worker is held\n    When it runs\n");
+        assert_eq!(one, [(MutantKind::Control, vec![0])]);
         assert!(
-            left_out("  Scenario: s\n    When it runs\n    And the worker resumes\n").is_empty()
+            removed_steps("  Scenario: s\n    When it runs\n    And the worker resumes\n")
+                .is_empty()
         );
     }
 
     #[test]
-    fn what_is_meant_to_hold_always_has_no_controls() {
+    fn always_tag_disables_controls() {
         let always = "  @always\n  Scenario: s\n    Given the worker is held\n    When it runs\n";
-        assert!(left_out(always).is_empty());
+        assert!(removed_steps(always).is_empty());
     }
 }

@@ -26,12 +26,13 @@ pub fn fingerprint(scenario: &Scenario) -> String {
 
 /// Returns a short digest of a manifest, ignoring comments, layout and the sections that do not
 /// affect mutation results.
-pub fn of_manifest(text: &str) -> String {
-    let said = serde_yaml::from_str::<BTreeMap<String, serde_json::Value>>(text).map(|mut all| {
-        all.retain(|key, _| !["limits", "profiles", "explore"].contains(&key.as_str()));
-        format!("{:#}", serde_json::Value::from_iter(all))
-    });
-    hex(&Sha256::digest(said.as_deref().unwrap_or(text))[..4])
+pub fn manifest_fingerprint(text: &str) -> String {
+    let canonical =
+        serde_yaml::from_str::<BTreeMap<String, serde_json::Value>>(text).map(|mut all| {
+            all.retain(|key, _| !["limits", "profiles", "explore"].contains(&key.as_str()));
+            format!("{:#}", serde_json::Value::from_iter(all))
+        });
+    hex(&Sha256::digest(canonical.as_deref().unwrap_or(text))[..4])
 }
 
 #[cfg(test)]
@@ -39,7 +40,7 @@ mod tests {
     use super::*;
     use rehearsal_gherkin::{FeatureText, read};
 
-    fn of(steps: &str) -> String {
+    fn fingerprint_of(steps: &str) -> String {
         let text = format!("Feature: f\n  Scenario: s\n{steps}");
         fingerprint(
             &read(&FeatureText::new("a.feature", &text))
@@ -49,20 +50,26 @@ mod tests {
     }
 
     #[test]
-    fn what_a_manifest_says_counts_and_its_comments_and_limits_do_not() {
-        let known = of_manifest("name: shop\nterminal: { done: { stage: a } }\n");
+    fn manifest_fingerprint_ignores_comments_and_limits() {
+        let known = manifest_fingerprint("name: shop\nterminal: { done: { stage: a } }\n");
         let same = "# why\nterminal:\n  done: { stage: a }\nname: shop\nlimits: { step: 1s }\n";
-        assert_eq!(known, of_manifest(same));
+        assert_eq!(known, manifest_fingerprint(same));
         assert_ne!(
             known,
-            of_manifest("name: shop\nterminal: { done: { stage: b } }\n")
+            manifest_fingerprint("name: shop\nterminal: { done: { stage: b } }\n")
         );
     }
 
     #[test]
-    fn a_figure_counts_and_the_layout_does_not() {
-        let known = of("    Then they are\n      | done | 1 |\n");
-        assert_eq!(known, of("\n  # why\n  Then they are\n  | done   | 1 |\n"));
-        assert_ne!(known, of("    Then they are\n      | done | 2 |\n"));
+    fn scenario_fingerprint_ignores_layout() {
+        let known = fingerprint_of("    Then they are\n      | done | 1 |\n");
+        assert_eq!(
+            known,
+            fingerprint_of("\n  # why\n  Then they are\n  | done   | 1 |\n")
+        );
+        assert_ne!(
+            known,
+            fingerprint_of("    Then they are\n      | done | 2 |\n")
+        );
     }
 }

@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use rehearsal_gherkin::{Exit, Scenario};
 
+use super::detection::Detection;
 use super::fingerprint::fingerprint;
-use super::found::Seen;
-use super::results::{Results, VariantResult};
-use super::variant::{Mark, Variant, VariantKind};
-use super::wire;
+use super::mutant::{Mark, Mutant, MutantKind};
+use super::protocol;
+use super::results::{MutantResult, Results};
 use crate::accepted::{Accepted, Entry, Subject, Timing};
 
 /// The accepted mutation results.
-pub type List = Accepted<VariantKind>;
+pub type AcceptedMutants = Accepted<MutantKind>;
 
-impl Subject for VariantKind {
+impl Subject for MutantKind {
     type Mark = Mark;
 
     const DEFAULT_FILE: &'static str = "features/rehearsal-mutants.json";
@@ -27,37 +27,47 @@ impl Subject for VariantKind {
 }
 
 /// Converts the results of a run to accepted results.
-pub fn found(results: &Results) -> List {
-    let entry = |variant: &VariantResult| Entry {
-        kind: variant.kind,
-        mark: variant.mark,
-        by: variant.best().map(|best| match &best.seen {
-            Some(Seen::Rule { rule, .. }) => rule.clone(),
+pub fn found(results: &Results) -> AcceptedMutants {
+    let entry = |mutant: &MutantResult| Entry {
+        kind: mutant.kind,
+        mark: mutant.mark,
+        by: mutant.best().map(|best| match &best.detection {
+            Some(Detection::Rule { rule, .. }) => rule.clone(),
             _ => best.name.clone(),
         }),
-        fingerprint: variant.best().map(|best| best.fingerprint.clone()),
+        fingerprint: mutant.best().map(|best| best.fingerprint.clone()),
     };
-    let variants = results.variants.iter();
-    variants.map(|it| (it.key(), entry(it))).collect()
+    let mutants = results.mutants.iter();
+    mutants.map(|it| (it.key(), entry(it))).collect()
 }
 
 /// Adds new results. Old results are kept, except for the kinds in `complete_kinds`, which were
 /// tested in full.
-pub fn update(list: &mut List, found: List, whole: &[VariantKind], took: Duration) {
-    list.results.retain(|_, entry| !whole.contains(&entry.kind));
+pub fn update(
+    list: &mut AcceptedMutants,
+    found: AcceptedMutants,
+    complete_kinds: &[MutantKind],
+    duration: Duration,
+) {
+    list.results
+        .retain(|_, entry| !complete_kinds.contains(&entry.kind));
     list.results.extend(found.results);
-    if !whole.is_empty() {
-        list.timings
-            .retain(|timing| !timing.kinds.iter().any(|kind| whole.contains(kind)));
+    if !complete_kinds.is_empty() {
+        list.timings.retain(|timing| {
+            !timing
+                .kinds
+                .iter()
+                .any(|kind| complete_kinds.contains(kind))
+        });
         list.timings.push(Timing {
-            kinds: whole.to_vec(),
-            seconds: took.as_secs(),
+            kinds: complete_kinds.to_vec(),
+            seconds: duration.as_secs(),
         });
     }
 }
 
 /// Records the manifest's digest. Returns whether it changed, which invalidates all fingerprints.
-pub fn set_manifest(list: &mut List, digest: &str) -> bool {
+pub fn set_manifest(list: &mut AcceptedMutants, digest: &str) -> bool {
     let before = list.manifest.replace(digest.to_owned());
     let changed = before.is_some_and(|before| before != digest);
     if changed {
@@ -70,30 +80,34 @@ pub fn set_manifest(list: &mut List, digest: &str) -> bool {
 
 /// Returns whether a mutant's accepted result is up to date. A missed mutant is always tested
 /// again, because a newer scenario may catch it.
-pub(super) fn is_settled(list: &List, variant: &Variant, scenarios: &BTreeSet<String>) -> bool {
-    list.results.get(&variant.key()).is_some_and(|entry| {
-        (entry.mark.is_seen() || variant.kind.is_control() && entry.mark != Mark::Untold)
+pub(super) fn is_up_to_date(
+    list: &AcceptedMutants,
+    mutant: &Mutant,
+    scenarios: &BTreeSet<String>,
+) -> bool {
+    list.results.get(&mutant.key()).is_some_and(|entry| {
+        (entry.mark.is_caught() || mutant.kind.is_control() && entry.mark != Mark::Untested)
             && (entry.fingerprint.as_ref()).is_some_and(|it| scenarios.contains(it))
     })
 }
 
 /// Returns whether the list has a mutant of this kind.
-pub fn has(list: &List, kind: VariantKind) -> bool {
+pub fn has_kind(list: &AcceptedMutants, kind: MutantKind) -> bool {
     list.results.values().any(|entry| entry.kind == kind)
 }
 
 /// Lists the mutants that are new, were removed, or were tested with a scenario that has changed.
 /// Only kinds in the list are checked. Removed protocol mutants cannot be detected without a run.
-pub fn stale(list: &List, known: &[Variant], scenarios: &[Arc<Scenario>]) -> Vec<String> {
+pub fn stale(list: &AcceptedMutants, known: &[Mutant], scenarios: &[Arc<Scenario>]) -> Vec<String> {
     let mut current: BTreeSet<String> = scenarios.iter().map(|it| fingerprint(it)).collect();
-    current.insert(fingerprint(&wire::plain()));
-    let known = known.iter().filter(|variant| has(list, variant.kind));
-    let known: BTreeSet<String> = known.map(Variant::key).collect();
+    current.insert(fingerprint(&protocol::discovery_scenario()));
+    let known = known.iter().filter(|mutant| has_kind(list, mutant.kind));
+    let known: BTreeSet<String> = known.map(Mutant::key).collect();
     let new = known.iter().filter(|it| !list.results.contains_key(*it));
     let mut stale: Vec<String> = new.map(|name| format!("{name}: new")).collect();
     for (name, entry) in &list.results {
         let reason = match &entry.fingerprint {
-            _ if !known.contains(name) && entry.kind != VariantKind::Wire => "no longer exists",
+            _ if !known.contains(name) && entry.kind != MutantKind::Protocol => "no longer exists",
             None => "not tested since the manifest changed",
             Some(it) if !current.contains(it) => "its scenario has changed",
             Some(_) => continue,
@@ -105,80 +119,82 @@ pub fn stale(list: &List, known: &[Variant], scenarios: &[Arc<Scenario>]) -> Vec
 
 #[cfg(test)]
 mod tests {
-    use super::VariantKind::{Defect, Setting, Wire};
+    use super::MutantKind::{Code, Protocol, Setting};
     use super::*;
-    use crate::mutate::figures::figures;
+    use crate::mutate::results_page::render_table;
 
-    fn variant(kind: VariantKind, name: &str) -> Variant {
-        Variant {
+    fn mutant(kind: MutantKind, name: &str) -> Mutant {
+        Mutant {
             name: name.to_owned(),
-            ..Variant::of(kind)
+            ..Mutant::new(kind)
         }
     }
 
-    fn list(variants: &[(VariantKind, &str, Mark)]) -> List {
-        let entry = |&(kind, name, mark): &(VariantKind, &str, Mark)| {
+    fn list(mutants: &[(MutantKind, &str, Mark)]) -> AcceptedMutants {
+        let entry = |&(kind, name, mark): &(MutantKind, &str, Mark)| {
             let mut entry = Entry::new(kind, mark);
-            entry.fingerprint = Some(fingerprint(&wire::plain()));
-            (variant(kind, name).key(), entry)
+            entry.fingerprint = Some(fingerprint(&protocol::discovery_scenario()));
+            (mutant(kind, name).key(), entry)
         };
-        variants.iter().map(entry).collect()
+        mutants.iter().map(entry).collect()
     }
 
     #[test]
-    fn untried_variants_stay_unless_their_whole_kind_was_tried() {
+    fn keeps_untested_mutants_unless_kind_is_complete() {
         let mut known = list(&[
-            (Defect, "a", Mark::Seen),
-            (Defect, "gone", Mark::Seen),
-            (Wire, "b", Mark::Late),
+            (Code, "a", Mark::Caught),
+            (Code, "gone", Mark::Caught),
+            (Protocol, "b", Mark::TimedOut),
         ]);
-        let found = list(&[(Defect, "a", Mark::SeenByRule)]);
+        let found = list(&[(Code, "a", Mark::CaughtByRule)]);
         let minute = Duration::from_mins(1);
         update(&mut known, found.clone(), &[], minute);
         assert_eq!((known.results.len(), known.timings.len()), (3, 0));
-        let table = figures(&known);
+        let table = render_table(&known);
         assert!(table.contains("| code mutants | 2 | 1 | 1 | 0 | 0 | 0 | 0 |"));
         assert!(table.contains("| protocol mutants | 1 | 0 | 0 | 0 | 1 | 0 | 0 |"));
-        update(&mut known, found.clone(), &[Defect], minute);
+        update(&mut known, found.clone(), &[Code], minute);
         assert!(known.results.keys().eq(["code: a", "protocol: b"]));
-        assert!(figures(&known).ends_with("\nRun time: code mutants 60 s.\n"));
-        update(&mut known, found, &[Defect, Wire], 2 * minute);
-        assert!(figures(&known).ends_with("\nRun time: code mutants, protocol mutants 120 s.\n"));
+        assert!(render_table(&known).ends_with("\nRun time: code mutants 60 s.\n"));
+        update(&mut known, found, &[Code, Protocol], 2 * minute);
+        assert!(
+            render_table(&known).ends_with("\nRun time: code mutants, protocol mutants 120 s.\n")
+        );
     }
 
     #[test]
-    fn new_gaps_and_missing_required_variants_are_regressions() {
-        let accepted = list(&[(Wire, "a", Mark::Seen), (Wire, "b", Mark::Unseen)]);
-        let names = |found: &List, required: VariantKind| -> Vec<String> {
+    fn new_gaps_and_missing_mutants_are_regressions() {
+        let accepted = list(&[(Protocol, "a", Mark::Caught), (Protocol, "b", Mark::Missed)]);
+        let names = |found: &AcceptedMutants, required: MutantKind| -> Vec<String> {
             let all = accepted.regressions(found, |_, kind| *kind == required);
             all.into_iter().map(|regression| regression.name).collect()
         };
-        assert!(names(&accepted, Wire).is_empty());
+        assert!(names(&accepted, Protocol).is_empty());
         let found = list(&[
-            (Wire, "a", Mark::Late),
-            (Wire, "b", Mark::SeenByRule),
-            (Wire, "c", Mark::Untold),
+            (Protocol, "a", Mark::TimedOut),
+            (Protocol, "b", Mark::CaughtByRule),
+            (Protocol, "c", Mark::Untested),
         ]);
-        assert_eq!(names(&found, Wire), ["protocol: a", "protocol: c"]);
-        assert_eq!(names(&list(&[]), Wire), ["protocol: a", "protocol: b"]);
-        assert!(names(&list(&[]), Defect).is_empty());
+        assert_eq!(names(&found, Protocol), ["protocol: a", "protocol: c"]);
+        assert_eq!(names(&list(&[]), Protocol), ["protocol: a", "protocol: b"]);
+        assert!(names(&list(&[]), Code).is_empty());
     }
 
     #[test]
-    fn new_gone_and_changed_variants_are_stale() {
+    fn new_removed_and_changed_mutants_are_stale() {
         let mut accepted = list(&[
-            (Defect, "same", Mark::Seen),
-            (Defect, "changed", Mark::Seen),
-            (Defect, "gone", Mark::Seen),
-            (Wire, "w", Mark::SeenByRule),
+            (Code, "same", Mark::Caught),
+            (Code, "changed", Mark::Caught),
+            (Code, "gone", Mark::Caught),
+            (Protocol, "w", Mark::CaughtByRule),
         ]);
         let changed = accepted.results.get_mut("code: changed").unwrap();
         changed.fingerprint = Some("old".to_owned());
         let known = [
-            variant(Defect, "same"),
-            variant(Defect, "changed"),
-            variant(Defect, "new"),
-            variant(Setting, "of an unlisted kind"),
+            mutant(Code, "same"),
+            mutant(Code, "changed"),
+            mutant(Code, "new"),
+            mutant(Setting, "of an unlisted kind"),
         ];
         assert_eq!(
             stale(&accepted, &known, &[]),
@@ -191,14 +207,14 @@ mod tests {
     }
 
     #[test]
-    fn gaps_and_results_of_another_manifest_are_tried_again() {
+    fn retests_missed_mutants_and_after_manifest_change() {
         let mut accepted = list(&[
-            (Defect, "caught", Mark::Seen),
-            (Defect, "missed", Mark::Unseen),
+            (Code, "caught", Mark::Caught),
+            (Code, "missed", Mark::Missed),
         ]);
-        let scenarios = BTreeSet::from([fingerprint(&wire::plain())]);
-        let settled = |list: &List| {
-            ["caught", "missed"].map(|name| is_settled(list, &variant(Defect, name), &scenarios))
+        let scenarios = BTreeSet::from([fingerprint(&protocol::discovery_scenario())]);
+        let settled = |list: &AcceptedMutants| {
+            ["caught", "missed"].map(|name| is_up_to_date(list, &mutant(Code, name), &scenarios))
         };
         assert!(!set_manifest(&mut accepted, "one") && !set_manifest(&mut accepted, "one"));
         assert_eq!(settled(&accepted), [true, false]);

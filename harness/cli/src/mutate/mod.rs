@@ -11,31 +11,31 @@
 //!                                                                 └─ no ─▶ other scenarios, in batches
 //! ```
 
-mod answer;
-mod claim;
+mod code;
 mod control;
-mod course;
-mod defect;
-mod figures;
+mod detection;
+mod driver;
 mod fingerprint;
-mod found;
 pub mod gate;
-mod meant;
-mod page;
+mod html;
+mod mutant;
+mod protocol;
 mod results;
+mod results_page;
+mod rounds;
 mod runner;
 mod schedule;
 mod setting;
-mod tries;
+mod summary;
+mod targets;
+mod total;
 mod unused;
-mod variant;
-mod wire;
 
-pub use answer::Answer;
-pub use course::{Course, Progress, ProveError, Request, known, prove};
-pub use figures::figures_in;
-pub use fingerprint::{fingerprint, of_manifest};
-pub use found::{Found, Seen};
-pub use results::{Results, Tried, VariantResult};
+pub use detection::{Detection, RunOutcome};
+pub use driver::{MutateError, MutationRun, Progress, Request, mutate, static_mutants};
+pub use fingerprint::{fingerprint, manifest_fingerprint};
+pub use mutant::{BuildChange, Mark, Mutant, MutantKind};
+pub use results::{MutantResult, MutantRun, Results};
+pub use results_page::update_page;
+pub use summary::Summary;
 pub use unused::unused;
-pub use variant::{Made, Mark, Variant, VariantKind};

@@ -6,20 +6,20 @@ use std::time::Duration;
 use rehearsal_core::redact::printable;
 use serde::{Deserialize, Serialize};
 
-use super::found::Seen;
-use super::page;
-use super::variant::{Mark, Variant, VariantKind};
+use super::detection::Detection;
+use super::html;
+use super::mutant::{Mark, Mutant, MutantKind};
 use crate::accepted::{FileError, read_json, write_file, write_redacted_json};
 
 const FILE: &str = "mutants.json";
 const PAGE: &str = "report.html";
 /// The number of timeouts after which a mutant is abandoned. A system that never becomes idle would
 /// time out in every scenario.
-const LATE: usize = 4;
+const MAX_TIMEOUTS: usize = 4;
 
 /// The result of running one scenario with one mutant.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Tried {
+pub struct MutantRun {
     /// The scenario's location, such as `features/a.feature:12`.
     pub scenario: String,
     pub name: String,
@@ -29,26 +29,26 @@ pub struct Tried {
     pub verdict: String,
     /// The cause, if the scenario failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub seen: Option<Seen>,
+    pub detection: Option<Detection>,
     /// The cause, if the scenario neither passed nor failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub told: Option<String>,
+    pub error: Option<String>,
     #[serde(rename = "seconds", with = "seconds")]
-    pub took: Duration,
+    pub duration: Duration,
 }
 
 /// The overall result for one mutant.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct VariantResult {
-    pub kind: VariantKind,
+pub struct MutantResult {
+    pub kind: MutantKind,
     pub name: String,
-    pub what: String,
+    pub description: String,
     /// The best mark of any run.
     pub mark: Mark,
     /// The reason that the mutant could not be tested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub why: Option<String>,
-    pub tried: Vec<Tried>,
+    pub untested_reason: Option<String>,
+    pub runs: Vec<MutantRun>,
 }
 
 /// All results of a mutation run.
@@ -56,17 +56,17 @@ pub struct VariantResult {
 pub struct Results {
     pub system: String,
     /// The number of scenarios that pass without mutations.
-    pub green: usize,
+    pub passing: usize,
     /// The number of scenarios that ran without mutations.
     pub scenarios: usize,
-    pub variants: Vec<VariantResult>,
+    pub mutants: Vec<MutantResult>,
     /// The protocol mutants that do not apply, because their call has no text to corrupt.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub textless: Vec<String>,
+    pub not_applicable: Vec<String>,
     /// The manifest entries that no scenario uses, by kind.
     pub unused: Vec<(String, Vec<String>)>,
     #[serde(rename = "seconds", with = "seconds")]
-    pub took: Duration,
+    pub duration: Duration,
 }
 
 impl Results {
@@ -78,7 +78,7 @@ impl Results {
     pub fn write(&self, directory: &Path) -> Result<PathBuf, FileError> {
         let path = directory.join(FILE);
         write_redacted_json(&path, self)?;
-        write_file(&directory.join(PAGE), &printable(&page::page(self)))?;
+        write_file(&directory.join(PAGE), &printable(&html::page(self)))?;
         Ok(path)
     }
 
@@ -91,54 +91,54 @@ impl Results {
         for run in runs {
             let shard: Self = read_json(&run.join(FILE))?;
             merged.system = shard.system;
-            merged.green = merged.green.max(shard.green);
+            merged.passing = merged.passing.max(shard.passing);
             merged.scenarios = merged.scenarios.max(shard.scenarios);
-            merged.took = merged.took.max(shard.took);
-            merged.variants.extend(shard.variants);
-            merged.textless.extend(shard.textless);
+            merged.duration = merged.duration.max(shard.duration);
+            merged.mutants.extend(shard.mutants);
+            merged.not_applicable.extend(shard.not_applicable);
             if merged.unused.is_empty() {
                 merged.unused = shard.unused;
             }
         }
-        merged.variants.sort_by_key(|it| (it.kind, it.name.clone()));
+        merged.mutants.sort_by_key(|it| (it.kind, it.name.clone()));
         Ok(merged)
     }
 }
 
-impl VariantResult {
-    pub(super) fn untried(variant: &Variant) -> Self {
+impl MutantResult {
+    pub(super) fn new(mutant: &Mutant) -> Self {
         Self {
-            kind: variant.kind,
-            name: variant.name.clone(),
-            what: variant.what.clone(),
-            mark: Mark::Untold,
-            why: None,
-            tried: Vec::new(),
+            kind: mutant.kind,
+            name: mutant.name.clone(),
+            description: mutant.description.clone(),
+            mark: Mark::Untested,
+            untested_reason: None,
+            runs: Vec::new(),
         }
     }
 
     /// Returns whether the mutant needs no more runs.
     pub(super) fn is_settled(&self) -> bool {
-        let late = |one: &Tried| one.mark == Mark::Late;
-        self.kind.is_control() && !self.tried.is_empty()
-            || self.why.is_some()
-            || self.tried.iter().any(|one| one.mark.is_seen())
-            || self.tried.iter().filter(|one| late(one)).count() >= LATE
+        let is_timeout = |one: &MutantRun| one.mark == Mark::TimedOut;
+        self.kind.is_control() && !self.runs.is_empty()
+            || self.untested_reason.is_some()
+            || self.runs.iter().any(|one| one.mark.is_caught())
+            || self.runs.iter().filter(|one| is_timeout(one)).count() >= MAX_TIMEOUTS
     }
 
-    pub(super) fn untold(&mut self, why: &str) {
-        self.why = Some(why.to_owned());
+    pub(super) fn mark_untested(&mut self, reason: &str) {
+        self.untested_reason = Some(reason.to_owned());
     }
 
     /// Sets the overall mark to the best mark of any run.
     pub(super) fn conclude(&mut self) {
-        let marks = self.tried.iter().map(|one| one.mark);
-        self.mark = marks.min().unwrap_or(Mark::Untold);
-        if self.mark == Mark::Untold && self.why.is_none() {
-            let told = self.tried.iter().find_map(|one| one.told.clone());
-            self.why = told.or_else(|| {
+        let marks = self.runs.iter().map(|one| one.mark);
+        self.mark = marks.min().unwrap_or(Mark::Untested);
+        if self.mark == Mark::Untested && self.untested_reason.is_none() {
+            let message = self.runs.iter().find_map(|one| one.error.clone());
+            self.untested_reason = message.or_else(|| {
                 let none = "no passing scenario was available to test it";
-                self.tried.is_empty().then(|| none.to_owned())
+                self.runs.is_empty().then(|| none.to_owned())
             });
         }
     }
@@ -149,19 +149,26 @@ impl VariantResult {
     }
 
     /// Returns the run that determined the overall mark.
-    pub fn best(&self) -> Option<&Tried> {
-        let alike = self.tried.iter().filter(|one| one.mark == self.mark);
+    pub fn best(&self) -> Option<&MutantRun> {
+        let same_mark = self.runs.iter().filter(|one| one.mark == self.mark);
         // Runs finish in any order, so pick by name to keep the accepted results stable.
-        alike.min_by_key(|one| &one.name)
+        same_mark.min_by_key(|one| &one.name)
     }
 }
 
-impl Tried {
+impl MutantRun {
     /// Returns the failure or error message, or an empty string.
-    pub fn words(&self) -> String {
-        match (&self.seen, &self.told) {
-            (Some(Seen::Rule { told, .. } | Seen::Suite { told } | Seen::Late { told }), _)
-            | (None, Some(told)) => told.clone(),
+    pub fn message(&self) -> String {
+        match (&self.detection, &self.error) {
+            (
+                Some(
+                    Detection::Rule { message, .. }
+                    | Detection::Scenario { message }
+                    | Detection::Timeout { message },
+                ),
+                _,
+            )
+            | (None, Some(message)) => message.clone(),
             (None, None) => String::new(),
         }
     }
@@ -173,12 +180,17 @@ mod seconds {
 
     use serde::{Deserialize as _, Deserializer, Serializer};
 
-    pub(super) fn serialize<S: Serializer>(took: &Duration, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_f64((took.as_secs_f64() * 1e3).round() / 1e3)
+    pub(super) fn serialize<S: Serializer>(
+        duration: &Duration,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.serialize_f64((duration.as_secs_f64() * 1e3).round() / 1e3)
     }
 
-    pub(super) fn deserialize<'d, D: Deserializer<'d>>(from: D) -> Result<Duration, D::Error> {
-        let seconds = f64::deserialize(from)?;
+    pub(super) fn deserialize<'d, D: Deserializer<'d>>(
+        deserializer: D,
+    ) -> Result<Duration, D::Error> {
+        let seconds = f64::deserialize(deserializer)?;
         Duration::try_from_secs_f64(seconds).map_err(serde::de::Error::custom)
     }
 }

@@ -12,28 +12,29 @@ use rehearsal::internal::suite::Suite;
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::{
-    Compiled, Exit, Interrupt, Limits, Plan, Project as _, RunEvent, RunInfo, RunOptions, Scenario,
-    ScenarioOutcome, Selection, Selector, new_run_id,
+    CompiledLibrary, Exit, Interrupt, Limits, Plan, Project as _, RunEvent, RunInfo, RunOptions,
+    Scenario, ScenarioOutcome, Selection, Selector, new_run_id,
 };
 use rehearsal_manifest::{Command, Manifest, Template};
 
-use super::course::{Progress, ProveError};
-use super::variant::{Made, Variant};
-use super::{claim, wire};
+use super::driver::{MutateError, Progress};
+use super::mutant::{BuildChange, Mutant};
+use super::{protocol, total};
 
 /// A callback for each finished scenario.
-pub(super) type Ended<'e> = dyn FnMut(&mut dyn FnMut(Progress<'_>), usize, &ScenarioOutcome) + 'e;
+pub(super) type OnFinished<'e> =
+    dyn FnMut(&mut dyn FnMut(Progress<'_>), usize, &ScenarioOutcome) + 'e;
 
 /// The state shared by all runs.
 pub(super) struct Runner<'a> {
     pub(super) suite: &'a Suite,
-    pub(super) vocabulary: Compiled<ScenarioWorld>,
+    pub(super) library: CompiledLibrary<ScenarioWorld>,
     pub(super) scenarios: Vec<Arc<Scenario>>,
     pub(super) info: &'a RunInfo,
     pub(super) jobs: NonZeroUsize,
-    pub(super) patience: Duration,
+    pub(super) idle_timeout: Duration,
     pub(super) interrupt: &'a Interrupt,
-    pub(super) tell: &'a mut (dyn FnMut(Progress<'_>) + 'a),
+    pub(super) on_progress: &'a mut (dyn FnMut(Progress<'_>) + 'a),
     pub(super) runs: usize,
     /// The duration of each scenario that has run without mutations, or `None` if it did not pass.
     pub(super) baseline: BTreeMap<usize, Option<Duration>>,
@@ -42,66 +43,66 @@ pub(super) struct Runner<'a> {
 impl Runner<'_> {
     /// Runs a scenario without faults and derives the protocol mutants from its calls. Also returns
     /// that scenario, which the caller must append to the suite.
-    pub(super) fn wires(&mut self) -> Result<(Arc<Scenario>, Vec<Variant>), ProveError> {
+    pub(super) fn protocol_mutants(&mut self) -> Result<(Arc<Scenario>, Vec<Mutant>), MutateError> {
         let directory = self.info.directory.join("protocol");
-        let broken = |error: std::io::Error| ProveError::Broken {
+        let to_error = |error: std::io::Error| MutateError::Harness {
             reason: format!("cannot write {}: {error}", directory.display()),
         };
-        create_output_dir(&directory).map_err(broken)?;
+        create_output_dir(&directory).map_err(to_error)?;
         let file = directory.join("protocol.feature");
-        fs::write(&file, wire::PLAIN).map_err(broken)?;
+        fs::write(&file, protocol::DISCOVERY_FEATURE).map_err(to_error)?;
         let selection = Selection {
-            places: vec![Selector::Path(file)],
+            selectors: vec![Selector::Path(file)],
             ..Selection::default()
         };
-        let picked = selection.pick();
-        let picked = picked.map_err(|error| ProveError::Invalid(error.to_string()))?;
+        let picked = selection.select();
+        let picked = picked.map_err(|error| MutateError::Invalid(error.to_string()))?;
         let outcomes = self.run("protocol", &picked, None, None, &mut |_, _, _| {})?;
         let history = outcomes.first().and_then(|outcome| outcome.history.clone());
-        let entries = history.and_then(|history| wire::entries(&history));
+        let entries = history.and_then(|history| protocol::entries(&history));
         let Some((entries, scenario)) = entries.zip(picked.into_iter().next()) else {
             let reason =
                 "cannot generate protocol mutants: the run without faults produced no history"
                     .to_owned();
-            return Err(ProveError::Broken { reason });
+            return Err(MutateError::Harness { reason });
         };
-        let variants = wire::wire(self.suite.manifest(), &entries, &self.scenarios);
-        Ok((scenario, variants))
+        let mutants = protocol::protocol_mutants(self.suite.manifest(), &entries, &self.scenarios);
+        Ok((scenario, mutants))
     }
 
     /// Returns the scenarios in `wanted` that pass without mutations, fastest first. Each scenario
     /// runs once, when it is first needed.
-    pub(super) fn green(&mut self, wanted: &BTreeSet<usize>) -> Result<Vec<usize>, ProveError> {
+    pub(super) fn passing(&mut self, wanted: &BTreeSet<usize>) -> Result<Vec<usize>, MutateError> {
         let unknown = wanted.iter().filter(|it| !self.baseline.contains_key(it));
         let unknown: Vec<usize> = unknown.copied().collect();
         if !unknown.is_empty() {
             self.run_unchanged(&unknown)?;
         }
-        let took = |place: &usize| Some((self.baseline[place]?, *place));
-        let mut green: Vec<(Duration, usize)> = wanted.iter().filter_map(took).collect();
-        green.sort_unstable();
-        Ok(green.into_iter().map(|(_, place)| place).collect())
+        let duration = |index: &usize| Some((self.baseline[index]?, *index));
+        let mut passing: Vec<(Duration, usize)> = wanted.iter().filter_map(duration).collect();
+        passing.sort_unstable();
+        Ok(passing.into_iter().map(|(_, index)| index).collect())
     }
 
-    fn run_unchanged(&mut self, places: &[usize]) -> Result<(), ProveError> {
-        let scenarios = places.len();
-        (self.tell)(Progress::Suite { scenarios });
-        let plain: Vec<Arc<Scenario>> = places
+    fn run_unchanged(&mut self, indexes: &[usize]) -> Result<(), MutateError> {
+        let scenarios = indexes.len();
+        (self.on_progress)(Progress::Baseline { scenarios });
+        let plain: Vec<Arc<Scenario>> = indexes
             .iter()
-            .map(|place| Arc::clone(&self.scenarios[*place]))
+            .map(|index| Arc::clone(&self.scenarios[*index]))
             .collect();
         let name = self.next_name("suite");
         let outcomes = self.run(&name, &plain, None, None, &mut |_, _, _| {})?;
         if self.interrupt.is_raised() {
-            return Err(ProveError::Interrupted);
+            return Err(MutateError::Interrupted);
         }
-        for (place, outcome) in places.iter().zip(outcomes) {
-            let is_green = outcome.verdict == Exit::Passed;
+        for (index, outcome) in indexes.iter().zip(outcomes) {
+            let passed = outcome.verdict == Exit::Passed;
             self.baseline
-                .insert(*place, is_green.then_some(outcome.took));
-            if !is_green {
-                let scenario = &self.scenarios[*place];
-                (self.tell)(Progress::NotGreen {
+                .insert(*index, passed.then_some(outcome.duration));
+            if !passed {
+                let scenario = &self.scenarios[*index];
+                (self.on_progress)(Progress::BaselineFailed {
                     scenario,
                     outcome: &outcome,
                 });
@@ -111,21 +112,21 @@ impl Runner<'_> {
     }
 
     /// Returns a unique directory name for the next run.
-    pub(super) fn next_name(&mut self, of: &str) -> String {
+    pub(super) fn next_name(&mut self, prefix: &str) -> String {
         self.runs += 1;
-        format!("{of}-{}", self.runs)
+        format!("{prefix}-{}", self.runs)
     }
 
     pub(super) fn is_valid(&self, scenario: &Arc<Scenario>) -> bool {
         let alone = std::slice::from_ref(scenario);
-        Plan::new(alone, &self.vocabulary, self.info.seed).is_ok()
+        Plan::new(alone, &self.library, self.info.seed).is_ok()
     }
 
     /// Returns the idle timeout for a mutated scenario: the configured value, doubled until it is
     /// at least twice the scenario's normal duration.
-    pub(super) fn patience_with(&self, scenario: usize) -> Duration {
-        let took = self.baseline.get(&scenario).copied().flatten();
-        enough(self.patience, took.unwrap_or_default())
+    pub(super) fn idle_timeout_for(&self, scenario: usize) -> Duration {
+        let duration = self.baseline.get(&scenario).copied().flatten();
+        scale_timeout(self.idle_timeout, duration.unwrap_or_default())
     }
 
     /// Runs scenarios in a fresh environment. Without an idle timeout, the manifest's limits apply.
@@ -133,32 +134,34 @@ impl Runner<'_> {
         &mut self,
         name: &str,
         scenarios: &[Arc<Scenario>],
-        made: Option<Made>,
-        patience: Option<Duration>,
-        ended: &mut Ended<'_>,
-    ) -> Result<Vec<Arc<ScenarioOutcome>>, ProveError> {
+        build_change: Option<BuildChange>,
+        idle_timeout: Option<Duration>,
+        on_finished: &mut OnFinished<'_>,
+    ) -> Result<Vec<Arc<ScenarioOutcome>>, MutateError> {
         if scenarios.is_empty() {
             return Ok(Vec::new());
         }
         let mut manifest = (**self.suite.manifest()).clone();
-        if let Some(patience) = patience {
+        if let Some(idle_timeout) = idle_timeout {
             let limits = &mut manifest.limits;
-            limits.quiet = limits.quiet.min(patience);
-            limits.step = limits.step.min(patience.mul_f64(4.0 / 3.0));
+            limits.idle = limits.idle.min(idle_timeout);
+            limits.step = limits.step.min(idle_timeout.mul_f64(4.0 / 3.0));
         }
-        match made {
-            Some(Made::Defect { build, prepare }) => with_defects(&mut manifest, &build, &prepare),
-            Some(Made::Claim(name)) => claim::raise(&mut manifest, &name),
+        match build_change {
+            Some(BuildChange::Code { build, prepare }) => {
+                apply_code_mutant(&mut manifest, &build, &prepare)
+            }
+            Some(BuildChange::Total(name)) => total::increment(&mut manifest, &name),
             None => {}
         }
-        let suite = Arc::new(self.suite.with(manifest));
-        let plan = Plan::new(scenarios, &self.vocabulary, self.info.seed)
-            .map_err(|problems| ProveError::Invalid(problems.to_string()))?;
+        let suite = Arc::new(self.suite.with_manifest(manifest));
+        let plan = Plan::new(scenarios, &self.library, self.info.seed)
+            .map_err(|problems| MutateError::Invalid(problems.to_string()))?;
         let directory: PathBuf = self.info.directory.join(name);
-        let broken = |error: std::io::Error| ProveError::Broken {
+        let failure = |error: std::io::Error| MutateError::Harness {
             reason: format!("cannot create {}: {error}", directory.display()),
         };
-        create_output_dir(&directory).map_err(broken)?;
+        create_output_dir(&directory).map_err(failure)?;
         let info = Arc::new(RunInfo {
             id: new_run_id(),
             directory,
@@ -175,18 +178,18 @@ impl Runner<'_> {
                 ..suite.limits()
             },
         };
-        let tell = &mut *self.tell;
+        let on_progress = &mut *self.on_progress;
         let mut listener = |event: &RunEvent| {
             if let RunEvent::ScenarioEnded { scenario, outcome } = event {
-                ended(tell, scenario.0, outcome);
+                on_finished(on_progress, scenario.0, outcome);
             }
         };
         let result =
             gherkin::rehearse(&suite, &plan, &info, options, self.interrupt, &mut listener);
-        let broken = result.evidence.iter();
-        let mut broken = broken.filter(|one| one.verdict != Exit::Passed);
-        if let Some(evidence) = broken.next() {
-            return Err(ProveError::Broken {
+        let failure = result.evidence.iter();
+        let mut failure = failure.filter(|one| one.verdict != Exit::Passed);
+        if let Some(evidence) = failure.next() {
+            return Err(MutateError::Harness {
                 reason: evidence.message.clone(),
             });
         }
@@ -195,17 +198,21 @@ impl Runner<'_> {
     }
 }
 
-fn enough(mut patience: Duration, took: Duration) -> Duration {
-    while patience < 2 * took {
-        patience *= 2;
+fn scale_timeout(mut idle_timeout: Duration, duration: Duration) -> Duration {
+    while idle_timeout < 2 * duration {
+        idle_timeout *= 2;
     }
-    patience
+    idle_timeout
 }
 
-fn with_defects(manifest: &mut Manifest, build: &[String], prepare: &BTreeMap<String, String>) {
+fn apply_code_mutant(
+    manifest: &mut Manifest,
+    build: &[String],
+    prepare: &BTreeMap<String, String>,
+) {
     if !build.is_empty() {
         manifest.build = build.iter().map(|line| shell(line)).collect();
-    } else if let Some(build) = manifest.defects.build.take() {
+    } else if let Some(build) = manifest.mutants.build.take() {
         manifest.build = build;
     }
     for (name, value) in prepare {
@@ -230,8 +237,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_scenario_gets_twice_its_own_time_at_least() {
-        let of = |took| enough(Duration::from_secs(15), Duration::from_secs(took)).as_secs();
-        assert_eq!([0, 7, 8, 40].map(of), [15, 15, 30, 120]);
+    fn timeout_is_at_least_twice_normal_duration() {
+        let timeout_for = |duration| {
+            scale_timeout(Duration::from_secs(15), Duration::from_secs(duration)).as_secs()
+        };
+        assert_eq!([0, 7, 8, 40].map(timeout_for), [15, 15, 30, 120]);
     }
 }

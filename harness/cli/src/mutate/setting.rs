@@ -7,13 +7,13 @@ use rehearsal_core::ids::RoleName;
 use rehearsal_gherkin::{Scenario, StepText};
 use rehearsal_manifest::Manifest;
 
-use super::variant::{Variant, VariantKind};
+use super::mutant::{Mutant, MutantKind};
 
 /// Returns two mutants for each value of each integer setting: one higher and one lower.
-pub(super) fn settings(manifest: &Manifest, scenarios: &[Arc<Scenario>]) -> Vec<Variant> {
-    let mut variants = Vec::new();
-    for (setting, described) in &manifest.settings {
-        let Ok(default) = described.default.parse::<i64>() else {
+pub(super) fn setting_mutants(manifest: &Manifest, scenarios: &[Arc<Scenario>]) -> Vec<Mutant> {
+    let mut mutants = Vec::new();
+    for (setting, definition) in &manifest.settings {
+        let Ok(default) = definition.default.parse::<i64>() else {
             continue;
         };
         let roles = users(manifest, setting);
@@ -24,15 +24,18 @@ pub(super) fn settings(manifest: &Manifest, scenarios: &[Arc<Scenario>]) -> Vec<
         let setters = scenarios
             .iter()
             .enumerate()
-            .filter_map(|(place, scenario)| {
-                let value = scenario.steps.iter().find_map(|step| set(step, setting))?;
-                Some((place, value))
+            .filter_map(|(index, scenario)| {
+                let value = scenario
+                    .steps
+                    .iter()
+                    .find_map(|step| assigned_value(step, setting))?;
+                Some((index, value))
             });
         let mut values: Vec<(i64, Vec<usize>)> = Vec::new();
-        for (place, value) in setters {
+        for (index, value) in setters {
             match values.iter_mut().find(|(known, _)| *known == value) {
-                Some((_, places)) => places.push(place),
-                None => values.push((value, vec![place])),
+                Some((_, indexes)) => indexes.push(index),
+                None => values.push((value, vec![index])),
             }
         }
         if !values.iter().any(|(value, _)| *value == default) {
@@ -42,38 +45,40 @@ pub(super) fn settings(manifest: &Manifest, scenarios: &[Arc<Scenario>]) -> Vec<
             scenario
                 .steps
                 .iter()
-                .any(|step| set(step, setting).is_some())
+                .any(|step| assigned_value(step, setting).is_some())
         };
         let others = scenarios.iter().enumerate();
         let others = others.filter(|(_, scenario)| !sets(scenario));
-        let others: Vec<usize> = others.map(|(place, _)| place).collect();
-        for (value, meant) in values {
-            for moved in [value - 1, value + 1] {
-                if moved < 0 {
+        let others: Vec<usize> = others.map(|(index, _)| index).collect();
+        for (value, targeted) in values {
+            for mutated in [value - 1, value + 1] {
+                if mutated < 0 {
                     continue;
                 }
                 let given = roles.iter();
-                let given = given.map(|role| format!("the {setting} of the {role} is {moved}"));
-                variants.push(Variant {
+                let given = given.map(|role| format!("the {setting} of the {role} is {mutated}"));
+                mutants.push(Mutant {
                     needs_text: false,
-                    kind: VariantKind::Setting,
-                    name: format!("{setting} changed from {value} to {moved}"),
-                    what: format!("processes receive {moved} instead of {value} for `{setting}`"),
+                    kind: MutantKind::Setting,
+                    name: format!("{setting} changed from {value} to {mutated}"),
+                    description: format!(
+                        "processes receive {mutated} instead of {value} for `{setting}`"
+                    ),
                     given: given.collect(),
                     changes: vec![setting.clone()],
-                    left_out: Vec::new(),
+                    removed_steps: Vec::new(),
                     others: if value == default {
                         others.clone()
                     } else {
                         Vec::new()
                     },
-                    meant: meant.clone(),
-                    made: None,
+                    targeted: targeted.clone(),
+                    build_change: None,
                 });
             }
         }
     }
-    variants
+    mutants
 }
 
 /// Returns the processes whose command or environment uses a setting.
@@ -91,7 +96,7 @@ fn users(manifest: &Manifest, setting: &str) -> Vec<RoleName> {
 }
 
 /// Returns the value that a step assigns to a setting, if any.
-fn set(step: &StepText, setting: &str) -> Option<i64> {
+fn assigned_value(step: &StepText, setting: &str) -> Option<i64> {
     let rest = step.text.strip_prefix("the ")?.strip_prefix(setting)?;
     rest.strip_prefix(" is ")?.parse().ok()
 }

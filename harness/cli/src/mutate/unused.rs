@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rehearsal_core::ids::StageName;
-use rehearsal_gherkin::{Compiled, Scenario};
+use rehearsal_gherkin::{CompiledLibrary, Scenario};
 use rehearsal_manifest::{Manifest, Observation};
 
 /// The step parameter types to check, each with its heading.
@@ -22,40 +22,40 @@ const KINDS: [(&str, &str); 7] = [
 pub fn unused<W>(
     manifest: &Manifest,
     scenarios: &[Arc<Scenario>],
-    vocabulary: &Compiled<W>,
+    library: &CompiledLibrary<W>,
 ) -> Vec<(String, Vec<String>)> {
     let mut used: BTreeSet<(&str, &str)> = BTreeSet::new();
     let mut cells: BTreeSet<&str> = BTreeSet::new();
     for step in scenarios.iter().flat_map(|scenario| &scenario.steps) {
-        used.extend(vocabulary.names_in(step));
+        used.extend(library.names_in(step));
         let rows = step.table.iter().flat_map(|table| &table.rows);
         cells.extend(rows.flatten().map(String::as_str));
     }
-    let in_manifest = of_manifest(manifest, &used);
+    let in_manifest = used_by_manifest(manifest, &used);
     let mut unused = Vec::new();
-    for (kind, words) in KINDS {
-        let all = vocabulary.names().find(|(name, _)| *name == kind);
+    for (kind, heading) in KINDS {
+        let all = library.names().find(|(name, _)| *name == kind);
         let names = all.into_iter().flat_map(|(_, names)| names);
         let names: Vec<String> = names
             .filter(|name| {
                 let by_manifest = in_manifest.contains(&(kind, name.as_str()));
                 // The first message kind is the default, so it is used implicitly.
-                let usual = manifest.messages.kinds.keys().next() == Some(*name);
-                let somewhere = used.contains(&(kind, name.as_str()))
+                let is_default = manifest.messages.kinds.keys().next() == Some(*name);
+                let by_scenario = used.contains(&(kind, name.as_str()))
                     || cells.iter().any(|cell| cell.contains(name.as_str()));
-                !(somewhere || by_manifest || kind == "kind" && usual)
+                !(by_scenario || by_manifest || kind == "kind" && is_default)
             })
             .cloned()
             .collect();
         if !names.is_empty() {
-            unused.push((words.to_owned(), names));
+            unused.push((heading.to_owned(), names));
         }
     }
     let labels: Vec<String> = manifest
         .totals
         .iter()
-        .flat_map(|(total, described)| {
-            let labels = described.labels.iter();
+        .flat_map(|(total, definition)| {
+            let labels = definition.labels.iter();
             labels.map(move |label| format!("{total} ({label})"))
         })
         .filter(|label| !cells.iter().any(|cell| cell.contains(label.as_str())))
@@ -68,7 +68,7 @@ pub fn unused<W>(
 
 /// Returns the entries that the manifest itself uses: the stages, observations and totals that
 /// rules check, and the commands behind used observations.
-fn of_manifest<'m>(
+fn used_by_manifest<'m>(
     manifest: &'m Manifest,
     used: &BTreeSet<(&'m str, &'m str)>,
 ) -> BTreeSet<(&'static str, &'m str)> {
@@ -98,26 +98,26 @@ fn of_manifest<'m>(
 
 /// Returns the stages that the manifest itself refers to.
 fn stages_of(manifest: &Manifest) -> impl Iterator<Item = &str> {
-    let ends = manifest.terminal.values().map(|end| &end.stage);
+    let terminal_stages = manifest.terminal.values().map(|state| &state.stage);
     let totals = manifest
         .totals
         .values()
-        .filter_map(|total| total.witness.as_ref());
-    let counted = totals.flat_map(|witness| witness.add.iter().chain(&witness.subtract));
+        .filter_map(|total| total.observed.as_ref());
+    let counted = totals.flat_map(|observed| observed.add.iter().chain(&observed.subtract));
     let ordered = manifest
         .order
         .iter()
         .flat_map(|order| [&order.stage, &order.after]);
     let consumption = manifest.consumption.iter().flat_map(|consumption| {
-        let turns = consumption.paused.iter().chain(&consumption.stopped);
-        turns.chain(&consumption.resumed)
+        let transitions = consumption.paused.iter().chain(&consumption.stopped);
+        transitions.chain(&consumption.resumed)
     });
-    let stages = ends
+    let stages = terminal_stages
         .chain(counted)
         .chain(consumption)
         .chain(ordered)
         .chain(&manifest.replay)
-        .chain(&manifest.resting)
+        .chain(&manifest.parked)
         .chain(manifest.messages.submit.durable());
     stages.map(StageName::as_str)
 }

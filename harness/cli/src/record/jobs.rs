@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use rehearsal_manifest::{Manifest, PathStep, Pipeline, Reading, Submit};
+use rehearsal_manifest::{Manifest, PathStep, Pipeline, PipelineStep, Submit};
 use rehearsal_proxy::http::{HttpReply, HttpRequest};
-use rehearsal_proxy::tap::Reply;
+use rehearsal_proxy::intercept::Reply;
 use serde_json::Value;
 
-use super::seen::Seen;
+use super::observed::ObservedRun;
 
 /// A scalar value in a response, with its path.
 struct Leaf {
@@ -17,53 +17,53 @@ struct Leaf {
 
 /// Returns the selector of the job ID: a response field that differs between messages, preferably
 /// one that appears in later calls.
-pub(super) fn place(manifest: &Manifest, runs: &[Seen]) -> Option<String> {
+pub(super) fn job_id_selector(manifest: &Manifest, runs: &[ObservedRun]) -> Option<String> {
     let Submit::Request(submit) = &manifest.messages.submit else {
         return None;
     };
-    let mut answers: Vec<Vec<Leaf>> = Vec::new();
-    let mut passed_on: Vec<String> = Vec::new();
+    let mut responses: Vec<Vec<Leaf>> = Vec::new();
+    let mut later_texts: Vec<String> = Vec::new();
     for run in runs {
-        for passed in &run.calls {
+        for recorded in &run.calls {
             let (Some(request), Some(reply), None) = (
-                passed.call.request.get::<HttpRequest>(),
-                passed.reply.as_deref().and_then(Reply::get::<HttpReply>),
-                Seen::role(passed),
+                recorded.call.request.get::<HttpRequest>(),
+                recorded.reply.as_deref().and_then(Reply::get::<HttpReply>),
+                ObservedRun::role(recorded),
             ) else {
-                let texts = passed.call.request.asks().texts();
-                passed_on.extend(
+                let texts = recorded.call.request.inner().searchable_texts();
+                later_texts.extend(
                     texts
                         .iter()
                         .map(|text| String::from_utf8_lossy(text).into_owned()),
                 );
                 continue;
             };
-            let is_submission = passed.call.dependency.as_str() == submit.role.as_str()
+            let is_submission = recorded.call.dependency.as_str() == submit.role.as_str()
                 && request.method.eq_ignore_ascii_case(&submit.method)
                 && (200..300).contains(&reply.status);
             if is_submission {
-                answers.push(leaves(reply));
+                responses.push(leaves(reply));
             }
         }
     }
-    let first = answers.first()?;
+    let first = responses.first()?;
     let mut candidates: Vec<(usize, bool, usize, String)> = Vec::new();
     for leaf in first {
-        let values: Vec<&String> = answers
+        let values: Vec<&String> = responses
             .iter()
-            .filter_map(|answer| answer.iter().find(|other| other.path == leaf.path))
+            .filter_map(|response| response.iter().find(|other| other.path == leaf.path))
             .map(|leaf| &leaf.value)
             .collect();
         let different: BTreeSet<&String> = values.iter().copied().collect();
-        if values.len() < answers.len() || different.len() < 2 {
+        if values.len() < responses.len() || different.len() < 2 {
             continue;
         }
-        let again = different
+        let reuses = different
             .iter()
-            .filter(|value| passed_on.iter().any(|text| text.contains(value.as_str())))
+            .filter(|value| later_texts.iter().any(|text| text.contains(value.as_str())))
             .count();
-        let place = Pipeline(vec![Reading::Select(leaf.path.clone())]).to_string();
-        candidates.push((again, sounds_like_an_id(leaf), leaf.path.len(), place));
+        let selector = Pipeline(vec![PipelineStep::Select(leaf.path.clone())]).to_string();
+        candidates.push((reuses, looks_like_id(leaf), leaf.path.len(), selector));
     }
     candidates.sort_by(|one, other| {
         (other.0 > 0, other.1, other.0, one.2, &one.3).cmp(&(
@@ -74,10 +74,10 @@ pub(super) fn place(manifest: &Manifest, runs: &[Seen]) -> Option<String> {
             &other.3,
         ))
     });
-    candidates.into_iter().next().map(|(.., place)| place)
+    candidates.into_iter().next().map(|(.., selector)| selector)
 }
 
-fn sounds_like_an_id(leaf: &Leaf) -> bool {
+fn looks_like_id(leaf: &Leaf) -> bool {
     let Some(PathStep::Member(name)) = leaf.path.last() else {
         return leaf.path.is_empty();
     };

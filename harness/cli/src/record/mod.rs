@@ -10,17 +10,17 @@
 //! ID selectors are added first, because calls cannot be correlated with messages without them.
 //! Stages and the terminal state follow, and are checked in one more round before they are kept.
 
-mod course;
+mod call_table;
+mod edits;
 mod jobs;
 mod names;
-mod places;
+mod observed;
+mod recording;
 mod routes;
-mod seen;
-mod sites;
+mod selectors;
 mod stages;
 mod timers;
-mod writing;
 
-pub use course::{Recording, Step, watch};
-pub use seen::Seen;
-pub use sites::table;
+pub use call_table::table;
+pub use observed::ObservedRun;
+pub use recording::{Recording, Step, record_round};

@@ -4,15 +4,15 @@ use rehearsal_core::sql::{Lexer, Sql, Token};
 use rehearsal_postgres::proxy::Statement;
 
 /// The maximum number of words in a statement pattern.
-const MOST_WORDS: usize = 12;
+const MAX_WORDS: usize = 12;
 
 /// Returns the shortest pattern that matches this statement and none of the others, if there is
 /// one.
 pub(super) fn statement(own: &Statement, others: &[&Statement]) -> Option<String> {
-    let words = words(own.sql.written());
-    let least = match words.first().map(String::as_str) {
+    let words = words(own.sql.original());
+    let min_words = match words.first().map(String::as_str) {
         Some("insert" | "delete") => 3,
-        Some("select") => from(&words)?,
+        Some("select") => words_through_table(&words)?,
         _ => 2,
     };
     // Prefer to identify a query by its `from` clause.
@@ -20,13 +20,13 @@ pub(super) fn statement(own: &Statement, others: &[&Statement]) -> Option<String
     let source = source
         .and_then(|at| words.get(at..at + 2))
         .map(|words| words.join(" "));
-    let beginnings = (least..=words.len()).map(|length| written(&words[..length]));
+    let prefixes = (min_words..=words.len()).map(|length| join_words(&words[..length]));
     let is_read = words.first().is_some_and(|word| word == "select");
-    let mut named = source.filter(|_| is_read).into_iter().chain(beginnings);
+    let mut named = source.filter(|_| is_read).into_iter().chain(prefixes);
     named.find(|name| {
         let part = Sql::from(name.as_str());
-        let tells_apart = |other: &&Statement| other.sql.find(&part).is_none();
-        own.sql.find(&part).is_some() && others.iter().all(tells_apart)
+        let is_distinct = |other: &&Statement| other.sql.find(&part).is_none();
+        own.sql.find(&part).is_some() && others.iter().all(is_distinct)
     })
 }
 
@@ -35,27 +35,27 @@ pub(super) fn others<'s>(
     own: &Statement,
     all: impl IntoIterator<Item = &'s Statement>,
 ) -> Vec<&'s Statement> {
-    let shape = Statement::shape(own);
+    let normalized = Statement::normalized(own);
     let all = all.into_iter();
-    all.filter(|other| Statement::shape(other) != shape)
+    all.filter(|other| Statement::normalized(other) != normalized)
         .collect()
 }
 
 /// Returns the verb and table of a statement, such as `insert into parcels`.
 pub(super) fn head(statement: &Statement) -> Option<String> {
-    let words = words(statement.sql.written());
+    let words = words(statement.sql.original());
     let length = match words.first()?.as_str() {
         "insert" | "delete" => 3,
         "update" => 2,
         _ => 2.min(words.len()),
     };
     let named = words.get(..length)?;
-    Some(written(named))
+    Some(join_words(named))
 }
 
 /// Returns the table of an `insert into` statement, including its schema.
-pub(super) fn inserted(statement: &Statement) -> Option<String> {
-    let words = words(statement.sql.written());
+pub(super) fn inserted_table(statement: &Statement) -> Option<String> {
+    let words = words(statement.sql.original());
     match words.as_slice() {
         [insert, into, table, ..] if insert == "insert" && into == "into" => Some(table.clone()),
         _ => None,
@@ -63,12 +63,12 @@ pub(super) fn inserted(statement: &Statement) -> Option<String> {
 }
 
 /// Joins SQL tokens with conventional spacing.
-fn written(words: &[String]) -> String {
+fn join_words(words: &[String]) -> String {
     words.join(" ").replace(" , ", ", ")
 }
 
 /// Returns the number of words up to and including the table after `from`.
-fn from(words: &[String]) -> Option<usize> {
+fn words_through_table(words: &[String]) -> Option<usize> {
     let at = words
         .iter()
         .position(|word| word.eq_ignore_ascii_case("from"));
@@ -78,27 +78,27 @@ fn from(words: &[String]) -> Option<usize> {
 /// Returns the words of a statement before its first value. A qualified name is one word.
 fn words(sql: &str) -> Vec<String> {
     let mut words: Vec<String> = Vec::new();
-    let mut glue = false;
+    let mut after_dot = false;
     for (token, _) in Lexer::new(sql) {
         let word = match token {
             Token::Word(word) => word.to_lowercase(),
             Token::Quoted(name) => format!("\"{name}\""),
-            Token::Sign(".") => {
-                glue = true;
+            Token::Symbol(".") => {
+                after_dot = true;
                 if let Some(last) = words.last_mut() {
                     last.push('.');
                 }
                 continue;
             }
-            Token::Sign(sign @ ("," | "=" | "*")) => sign.to_owned(),
-            Token::Sign(_) | Token::Text { .. } | Token::Number(_) | Token::Parameter(_) => break,
+            Token::Symbol(sign @ ("," | "=" | "*")) => sign.to_owned(),
+            Token::Symbol(_) | Token::Text { .. } | Token::Number(_) | Token::Parameter(_) => break,
         };
         match words.last_mut() {
-            Some(last) if glue => last.push_str(&word),
+            Some(last) if after_dot => last.push_str(&word),
             _ => words.push(word),
         }
-        glue = false;
-        if words.len() == MOST_WORDS {
+        after_dot = false;
+        if words.len() == MAX_WORDS {
             break;
         }
     }
@@ -134,13 +134,13 @@ pub(super) fn stage(text: &str) -> String {
 /// Quotes a string if YAML flow style requires it.
 pub(super) fn yaml(text: &str) -> String {
     let plain = |c: char| c.is_alphanumeric() || "_-./$ ".contains(c);
-    let begins = text
+    let has_safe_start = text
         .chars()
         .next()
         .is_some_and(|c| c.is_alphabetic() || c == '$');
     let reserved = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
     let is_word = !reserved.contains(&text.to_lowercase().as_str());
-    if begins && is_word && text.chars().all(plain) && text.trim() == text {
+    if has_safe_start && is_word && text.chars().all(plain) && text.trim() == text {
         return text.to_owned();
     }
     serde_json::Value::from(text).to_string()
@@ -150,29 +150,29 @@ pub(super) fn yaml(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn of(sql: &str) -> Statement {
+    fn parse(sql: &str) -> Statement {
         Statement::new(sql, Vec::new())
     }
 
     #[test]
-    fn a_statement_is_named_by_what_it_does_to_what() {
-        let insert = of("INSERT INTO parcels (id, state) VALUES ($1, 'packed')");
+    fn names_statement_by_verb_and_table() {
+        let insert = parse("INSERT INTO parcels (id, state) VALUES ($1, 'packed')");
         assert_eq!(statement(&insert, &[]).unwrap(), "insert into parcels");
         assert_eq!(head(&insert).unwrap(), "insert into parcels");
-        let select = of("select id from outbox where not sent");
+        let select = parse("select id from outbox where not sent");
         assert_eq!(statement(&select, &[]).unwrap(), "from outbox");
-        let another = of("select id, at from outbox where sent");
+        let another = parse("select id, at from outbox where sent");
         assert_eq!(
             statement(&another, &[&select]).unwrap(),
             "select id, at from outbox"
         );
-        let one = of("update jobs set state = $1 where id = $2");
-        let other = of("update jobs set tries = tries + 1 where id = $1");
+        let one = parse("update jobs set state = $1 where id = $2");
+        let other = parse("update jobs set tries = tries + 1 where id = $1");
         assert_eq!(statement(&one, &[&other]).unwrap(), "update jobs set state");
         assert_eq!(statement(&other, &[&one]).unwrap(), "update jobs set tries");
-        let same = of("update jobs set state = $1 where other = $2");
+        let same = parse("update jobs set state = $1 where other = $2");
         assert_eq!(statement(&one, &[&same]), None);
-        let qualified = of("insert into app.\"Jobs\" values ($1)");
+        let qualified = parse("insert into app.\"Jobs\" values ($1)");
         assert_eq!(
             statement(&qualified, &[]).unwrap(),
             "insert into app.\"Jobs\""
@@ -180,13 +180,13 @@ mod tests {
     }
 
     #[test]
-    fn a_stage_is_named_as_a_manifest_allows() {
+    fn sanitizes_stage_names() {
         assert_eq!(stage("POST /labels/{}/pages"), "POST /labels/pages");
         assert_eq!(stage("insert into app.jobs"), "insert into app jobs");
     }
 
     #[test]
-    fn texts_are_quoted_where_yaml_would_read_something_else() {
+    fn quotes_ambiguous_yaml_strings() {
         assert_eq!(yaml("insert into parcels"), "insert into parcels");
         assert_eq!(yaml("insert into \"P\""), r#""insert into \"P\"""#);
         assert_eq!(yaml("true"), r#""true""#);

@@ -5,17 +5,20 @@ use std::collections::BTreeMap;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::url::{decode, match_path};
 use rehearsal_engine::rehearsal::search;
-use rehearsal_engine::rehearsal::search::Find;
+use rehearsal_engine::rehearsal::search::IdMatch;
 use rehearsal_manifest::protocol::http::HttpConfig;
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_proxy::http;
 use rehearsal_proxy::http::HttpRequest;
 
 use super::names::yaml;
-use super::seen::Seen;
+use super::observed::ObservedRun;
 
 /// Returns the missing routes of each stub, as YAML list items.
-pub(super) fn missing(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<DependencyName, Vec<String>> {
+pub(super) fn missing(
+    manifest: &Manifest,
+    runs: &[ObservedRun],
+) -> BTreeMap<DependencyName, Vec<String>> {
     let mut missing: BTreeMap<DependencyName, Vec<String>> = BTreeMap::new();
     for (name, dependency) in &manifest.dependencies {
         let (Some(HttpConfig { routes }), Provide::Stub) =
@@ -23,29 +26,29 @@ pub(super) fn missing(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<Dependency
         else {
             continue;
         };
-        let mut asked: BTreeMap<(String, String), Asked> = BTreeMap::new();
+        let mut requests: BTreeMap<(String, String), Requests> = BTreeMap::new();
         for run in runs {
-            for passed in run.at(name) {
-                let Some(request) = passed.call.request.get::<HttpRequest>() else {
+            for recorded in run.calls_to(name) {
+                let Some(request) = recorded.call.request.get::<HttpRequest>() else {
                     continue;
                 };
                 let known = routes.iter().any(|route| {
                     (route.method == "*" || route.method.eq_ignore_ascii_case(&request.method))
                         && match_path(&route.path, &request.path).is_some()
                 });
-                if known || Seen::role(passed).is_none() {
+                if known || ObservedRun::role(recorded).is_none() {
                     continue;
                 }
                 let path = pattern(run, &request.path);
                 let method = request.method.to_ascii_uppercase();
-                let asked = asked.entry((method, path)).or_default();
-                asked.finds.extend(run.finds_in_request(request));
-                asked.keys.push(key_header(request));
+                let requests = requests.entry((method, path)).or_default();
+                requests.finds.extend(run.finds_in_request(request));
+                requests.keys.push(idempotency_header(request));
             }
         }
-        let elements = asked
+        let elements = requests
             .into_iter()
-            .map(|((method, path), asked)| element(&method, &path, asked));
+            .map(|((method, path), requests)| route_yaml(&method, &path, requests));
         let elements: Vec<String> = elements.collect();
         if !elements.is_empty() {
             missing.insert(name.clone(), elements);
@@ -56,15 +59,15 @@ pub(super) fn missing(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<Dependency
 
 /// The observed requests for one method and path pattern.
 #[derive(Default)]
-struct Asked {
-    finds: Vec<Find>,
+struct Requests {
+    finds: Vec<IdMatch>,
     /// The name of each request's idempotency header, if it has one.
     keys: Vec<Option<String>>,
 }
 
 /// Replaces the IDs in a path with placeholders: `{message}` for a message name, or `{job}` for an
 /// ID that the system assigned.
-fn pattern(run: &Seen, path: &str) -> String {
+fn pattern(run: &ObservedRun, path: &str) -> String {
     let segments = path.split('/').map(|segment| {
         let text = decode(segment);
         match run.known.get(&text) {
@@ -76,19 +79,23 @@ fn pattern(run: &Seen, path: &str) -> String {
     segments.collect::<Vec<_>>().join("/")
 }
 
-fn element(method: &str, path: &str, asked: Asked) -> String {
-    let mut parts = vec![format!("on: {}", yaml_of_request(method, path))];
+fn route_yaml(method: &str, path: &str, requests: Requests) -> String {
+    let mut parts = vec![format!("on: {}", request_yaml(method, path))];
     let named = path.contains("{job}") || path.contains("{message}");
-    let reads = http::reads(method);
+    let reads = http::is_read_only(method);
     if !reads {
         parts.push("write: true".to_owned());
-        let all = asked.keys.iter().cloned().collect::<Option<Vec<String>>>();
+        let all = requests
+            .keys
+            .iter()
+            .cloned()
+            .collect::<Option<Vec<String>>>();
         let key = all.and_then(|keys| keys.into_iter().next());
-        let job = search::ranked(asked.finds)
+        let job = search::rank(requests.finds)
             .into_iter()
             .find(|find| find.exact);
         if let (false, Some(job)) = (named, job) {
-            parts.push(format!("job: {}", job.place));
+            parts.push(format!("job: {}", job.selector));
         }
         if let Some(header) = key {
             parts.push(format!("idempotency: {{ header: {header} }}"));
@@ -106,13 +113,13 @@ fn element(method: &str, path: &str, asked: Asked) -> String {
 
 /// Returns the name of the request's idempotency header. The value is ignored, because the system
 /// may generate its own keys.
-fn key_header(request: &HttpRequest) -> Option<String> {
+fn idempotency_header(request: &HttpRequest) -> Option<String> {
     let mut names = request.headers.iter().map(|(name, _)| name);
     names
         .find(|name| name.to_ascii_lowercase().contains("idempotency"))
         .map(|name| name.to_ascii_lowercase())
 }
 
-fn yaml_of_request(method: &str, path: &str) -> String {
+fn request_yaml(method: &str, path: &str) -> String {
     yaml(&format!("{method} {path}"))
 }

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName};
-use rehearsal_core::shape::{Asked, Shape};
-use rehearsal_engine::rehearsal::Passed;
-use rehearsal_manifest::protocol::Movement;
+use rehearsal_core::normalized::{NormalizedCall, Signature};
+use rehearsal_engine::rehearsal::RecordedCall;
+use rehearsal_manifest::protocol::QueueOperation;
 use rehearsal_manifest::{Entry, Manifest};
 use rehearsal_postgres::proxy::{PgReply, PgRequest, Statement};
 use rehearsal_proxy::http;
@@ -13,22 +13,22 @@ use rehearsal_proxy::http::{HttpReply, HttpRequest};
 use rehearsal_sqs::proxy::{SqsReply, SqsRequest};
 
 use super::names;
-use super::seen::{Seen, delivered};
+use super::observed::{ObservedRun, delivered};
 
 /// A call with a durable effect that a process makes for every message.
-struct Found {
+struct Candidate {
     role: RoleName,
-    shape: Shape,
+    normalized: NormalizedCall,
     /// The call in manifest syntax.
     call: String,
     /// The preferred stage name.
     name: String,
     /// Extra detail to use if the name is not unique.
-    further: Option<String>,
+    detail: Option<String>,
     /// The database and table that the call inserts into.
-    filled: Option<(DependencyName, String)>,
+    inserts_into: Option<(DependencyName, String)>,
     /// Whether the call only sends, receives or deletes a queue message.
-    of_queue: bool,
+    is_queue_call: bool,
 }
 
 /// The proposed manifest entries.
@@ -36,32 +36,41 @@ struct Found {
 pub(super) struct Stages {
     pub(super) names: Vec<Entry>,
     /// The terminal state and its stage.
-    pub(super) end: Option<Entry>,
+    pub(super) terminal: Option<Entry>,
     /// Whether the terminal stage is reached only once, even if the system retries.
-    pub(super) once: bool,
+    pub(super) is_reached_once: bool,
     /// A total that compares the terminal stage with the rows in the database.
     pub(super) total: Option<Entry>,
 }
 
 /// Proposes a stage for each call that is made for every message in every run.
-pub(super) fn propose(manifest: &Manifest, runs: &[Seen], messages: &[MessageName]) -> Stages {
-    let mut found: Vec<Found> = Vec::new();
+pub(super) fn propose(
+    manifest: &Manifest,
+    runs: &[ObservedRun],
+    messages: &[MessageName],
+) -> Stages {
+    let mut found: Vec<Candidate> = Vec::new();
     for role in manifest.processes.keys() {
-        found.extend(of_role(manifest, role, runs, messages));
+        found.extend(candidates_for_role(manifest, role, runs, messages));
     }
-    let names = distinct(&found);
+    let names = unique_names(&found);
     let stages = found.iter().zip(&names).map(|(one, name)| Entry {
         key: names::yaml(name),
         value: format!("{{ process: {}, after: {} }}", one.role, one.call),
         comment: None,
     });
-    let end = last(&found, runs, messages);
-    let named_end = end.map(|index| names::yaml(&names[index]));
-    let total = end.and_then(|index| found[index].filled.as_ref().map(|filled| (index, filled)));
+    let terminal = last_effect(&found, runs, messages);
+    let terminal_name = terminal.map(|index| names::yaml(&names[index]));
+    let total = terminal.and_then(|index| {
+        found[index]
+            .inserts_into
+            .as_ref()
+            .map(|inserts_into| (index, inserts_into))
+    });
     Stages {
-        names: stages.chain(announced(manifest, runs)).collect(),
-        once: total.is_some(),
-        end: named_end.map(|stage| Entry {
+        names: stages.chain(checkpoint_stages(manifest, runs)).collect(),
+        is_reached_once: total.is_some(),
+        terminal: terminal_name.map(|stage| Entry {
             key: "done".to_owned(),
             value: format!("{{ stage: {stage} }}"),
             comment: None,
@@ -82,10 +91,10 @@ pub(super) fn propose(manifest: &Manifest, runs: &[Seen], messages: &[MessageNam
 }
 
 /// Returns a stage for each checkpoint that a process reported.
-fn announced(manifest: &Manifest, runs: &[Seen]) -> Vec<Entry> {
+fn checkpoint_stages(manifest: &Manifest, runs: &[ObservedRun]) -> Vec<Entry> {
     let mut entries: Vec<Entry> = Vec::new();
     for role in manifest.processes.keys() {
-        for stage in runs.iter().flat_map(|run| run.announced(role)) {
+        for stage in runs.iter().flat_map(|run| run.checkpoints(role)) {
             let key = names::yaml(&stage);
             if !entries.iter().any(|entry| entry.key == key) {
                 entries.push(Entry {
@@ -99,37 +108,42 @@ fn announced(manifest: &Manifest, runs: &[Seen]) -> Vec<Entry> {
     entries
 }
 
-fn of_role(
+fn candidates_for_role(
     manifest: &Manifest,
     role: &RoleName,
-    runs: &[Seen],
+    runs: &[ObservedRun],
     messages: &[MessageName],
-) -> Vec<Found> {
+) -> Vec<Candidate> {
     let own = |run: usize| {
         let calls = runs[run].calls.iter();
-        calls.filter(|passed| Seen::role(passed) == Some(role) && leaves_a_trace(passed))
+        calls.filter(|recorded| {
+            ObservedRun::role(recorded) == Some(role) && has_durable_effect(recorded)
+        })
     };
-    let mut found: Vec<Found> = Vec::new();
-    for passed in own(0) {
-        if found.iter().any(|one| one.shape == passed.shape) {
+    let mut found: Vec<Candidate> = Vec::new();
+    for recorded in own(0) {
+        if found
+            .iter()
+            .any(|one| one.normalized == recorded.normalized)
+        {
             continue;
         }
-        let passes_all = (0..runs.len()).all(|run| {
-            let same = own(run).filter(|other| other.shape == passed.shape);
+        let is_made_for_all = (0..runs.len()).all(|run| {
+            let same = own(run).filter(|other| other.normalized == recorded.normalized);
             let named: BTreeSet<MessageName> =
                 same.flat_map(|other| runs[run].messages(other)).collect();
             messages.iter().all(|message| named.contains(message))
         });
-        if passes_all {
-            found.extend(of_call(manifest, role, runs, passed));
+        if is_made_for_all {
+            found.extend(candidate_for_call(manifest, role, runs, recorded));
         }
     }
     found
 }
 
 /// Returns whether a call had a durable effect.
-fn leaves_a_trace(passed: &Passed) -> bool {
-    let (request, Some(reply)) = (&passed.call.request, passed.reply.as_deref()) else {
+fn has_durable_effect(recorded: &RecordedCall) -> bool {
+    let (request, Some(reply)) = (&recorded.call.request, recorded.reply.as_deref()) else {
         return false;
     };
     if let (Some(request), Some(reply)) = (request.get::<SqsRequest>(), reply.get::<SqsReply>()) {
@@ -140,47 +154,53 @@ fn leaves_a_trace(passed: &Passed) -> bool {
             "DeleteMessageBatch",
         ];
         return reply.error.is_none()
-            && (moves.contains(&request.action.as_str()) || delivered(passed).next().is_some());
+            && (moves.contains(&request.action.as_str()) || delivered(recorded).next().is_some());
     }
     if let (Some(request), Some(reply)) = (request.get::<HttpRequest>(), reply.get::<HttpReply>()) {
-        return (200..300).contains(&reply.status) && !http::reads(&request.method);
+        return (200..300).contains(&reply.status) && !http::is_read_only(&request.method);
     }
-    passed.durable
+    recorded.durable
 }
 
-fn of_call(manifest: &Manifest, role: &RoleName, runs: &[Seen], passed: &Passed) -> Option<Found> {
-    let dependency = &passed.call.dependency;
+fn candidate_for_call(
+    manifest: &Manifest,
+    role: &RoleName,
+    runs: &[ObservedRun],
+    recorded: &RecordedCall,
+) -> Option<Candidate> {
+    let dependency = &recorded.call.dependency;
     // Skip calls between processes, because they do not go to a dependency.
     manifest.dependencies.get(dependency)?;
-    let found = |call: String, name: String, further: Option<String>| Found {
+    let found = |call: String, name: String, detail: Option<String>| Candidate {
         role: role.clone(),
-        shape: passed.shape.clone(),
+        normalized: recorded.normalized.clone(),
         call,
         name: names::stage(&name),
-        further,
-        filled: None,
-        of_queue: false,
+        detail,
+        inserts_into: None,
+        is_queue_call: false,
     };
-    match &passed.shape.asked {
-        Asked::Action { action, queue } => {
+    match &recorded.normalized.signature {
+        Signature::Action { action, queue } => {
             let queue = queue.as_ref()?;
             let action = action.strip_suffix("Batch").unwrap_or(action);
-            let (name, way) = match manifest.protocol_of(dependency).movement(action)? {
-                Movement::Receive => ("received", "from"),
-                Movement::Delete => ("deleted", "from"),
-                Movement::Send => ("sent", "to"),
-            };
+            let (name, preposition) =
+                match manifest.protocol_of(dependency).queue_operation(action)? {
+                    QueueOperation::Receive => ("received", "from"),
+                    QueueOperation::Delete => ("deleted", "from"),
+                    QueueOperation::Send => ("sent", "to"),
+                };
             let call = format!("{{ dependency: {dependency}, action: {action}, queue: {queue} }}");
-            Some(Found {
-                of_queue: true,
+            Some(Candidate {
+                is_queue_call: true,
                 ..found(
                     call,
                     name.to_owned(),
-                    Some(format!("{way} {}", names::stage(queue))),
+                    Some(format!("{preposition} {}", names::stage(queue))),
                 )
             })
         }
-        Asked::Request { method, path } => {
+        Signature::Request { method, path } => {
             let path = as_pattern(manifest, dependency, path);
             let request = names::yaml(&format!("{method} {path}"));
             let call = format!("{{ dependency: {dependency}, request: {request} }}");
@@ -190,8 +210,8 @@ fn of_call(manifest: &Manifest, role: &RoleName, runs: &[Seen], passed: &Passed)
             let name = format!("{method} {}", fixed.collect::<Vec<_>>().join("/"));
             Some(found(call, name, None))
         }
-        Asked::Statements(_) | Asked::Commit(_) => {
-            let statement = telling(runs, passed)?;
+        Signature::Statements(_) | Signature::Commit(_) => {
+            let statement = main_statement(runs, recorded)?;
             let others = others(runs, role, statement);
             let text = names::statement(statement, &others)?;
             let call = format!(
@@ -199,10 +219,10 @@ fn of_call(manifest: &Manifest, role: &RoleName, runs: &[Seen], passed: &Passed)
                 names::yaml(&text)
             );
             // An upsert can be repeated without adding a row.
-            let over = statement.sql.find(&"do update".into()).is_some();
-            let table = names::inserted(statement).filter(|_| !over);
-            Some(Found {
-                filled: table.map(|table| (dependency.clone(), table)),
+            let is_upsert = statement.sql.find(&"do update".into()).is_some();
+            let table = names::inserted_table(statement).filter(|_| !is_upsert);
+            Some(Candidate {
+                inserts_into: table.map(|table| (dependency.clone(), table)),
                 ..found(
                     call,
                     names::head(statement)?,
@@ -210,17 +230,17 @@ fn of_call(manifest: &Manifest, role: &RoleName, runs: &[Seen], passed: &Passed)
                 )
             })
         }
-        Asked::Commands(commands) => {
+        Signature::Commands(commands) => {
             let [command] = commands.as_slice() else {
                 return None;
             };
             let mut words = command.split_whitespace();
             let (name, key) = (words.next()?, words.next());
-            let of_key = key.map_or_else(String::new, |key| {
+            let key_field = key.map_or_else(String::new, |key| {
                 let key = serde_json::Value::from(key.replace("{}", "*"));
                 format!(", key: {key}")
             });
-            let call = format!("{{ dependency: {dependency}, command: {name}{of_key} }}");
+            let call = format!("{{ dependency: {dependency}, command: {name}{key_field} }}");
             Some(found(call, command.clone(), None))
         }
     }
@@ -229,15 +249,15 @@ fn of_call(manifest: &Manifest, role: &RoleName, runs: &[Seen], passed: &Passed)
 /// Returns the manifest pattern for a normalized path, using the matching route if there is one.
 fn as_pattern(manifest: &Manifest, dependency: &DependencyName, path: &str) -> String {
     let mut routes = manifest.dependencies[dependency].routes().iter();
-    let route = routes.find(|route| manifest.path_shape(dependency, &route.path) == path);
+    let route = routes.find(|route| manifest.normalize_path(dependency, &route.path) == path);
     route.map_or_else(|| path.replace("{}", "*"), |route| route.path.clone())
 }
 
 /// Returns the statement that best describes a commit. Prefers statements that contain a message
 /// ID, and then inserts.
-fn telling<'s>(runs: &[Seen], passed: &'s Passed) -> Option<&'s Statement> {
-    let reply = passed.reply.as_deref()?.get::<PgReply>()?;
-    let names_one = |statement: &&Statement| {
+fn main_statement<'s>(runs: &[ObservedRun], recorded: &'s RecordedCall) -> Option<&'s Statement> {
+    let reply = recorded.reply.as_deref()?.get::<PgReply>()?;
+    let has_id = |statement: &&Statement| {
         runs.iter()
             .any(|run| !run.in_statement(statement).is_empty())
     };
@@ -245,37 +265,37 @@ fn telling<'s>(runs: &[Seen], passed: &'s Passed) -> Option<&'s Statement> {
         reply
             .durable
             .iter()
-            .filter(|one| one.wrote.is_some_and(|rows| rows > 0))
+            .filter(|one| one.row_count.is_some_and(|rows| rows > 0))
     };
-    let inserts = || wrote().filter(|one| names::inserted(one).is_some());
+    let inserts = || wrote().filter(|one| names::inserted_table(one).is_some());
     inserts()
-        .find(names_one)
-        .or_else(|| wrote().rfind(names_one))
+        .find(has_id)
+        .or_else(|| wrote().rfind(has_id))
         .or_else(|| inserts().next_back())
         .or_else(|| wrote().next_back())
 }
 
 /// Returns the other statements that a process made.
-fn others<'s>(runs: &'s [Seen], role: &RoleName, own: &Statement) -> Vec<&'s Statement> {
+fn others<'s>(runs: &'s [ObservedRun], role: &RoleName, own: &Statement) -> Vec<&'s Statement> {
     let calls = runs.iter().flat_map(|run| &run.calls);
-    let calls = calls.filter(|passed| Seen::role(passed) == Some(role));
-    let requests = calls.filter_map(|passed| passed.call.request.get::<PgRequest>());
+    let calls = calls.filter(|recorded| ObservedRun::role(recorded) == Some(role));
+    let requests = calls.filter_map(|recorded| recorded.call.request.get::<PgRequest>());
     names::others(own, requests.flat_map(|request| &request.statements))
 }
 
 /// Returns a unique name for each stage, adding detail only when necessary.
-fn distinct(found: &[Found]) -> Vec<String> {
+fn unique_names(found: &[Candidate]) -> Vec<String> {
     let plain: Vec<String> = found.iter().map(|one| one.name.clone()).collect();
-    let is_alone = |names: &[String], index: usize| {
+    let is_unique = |names: &[String], index: usize| {
         names.iter().filter(|name| **name == names[index]).count() == 1
     };
-    let further: Vec<String> = found
+    let detailed: Vec<String> = found
         .iter()
         .enumerate()
-        .map(|(index, one)| match &one.further {
-            Some(_) if is_alone(&plain, index) => one.name.clone(),
-            Some(further) if one.of_queue => format!("{} {further}", one.name),
-            Some(further) => further.clone(),
+        .map(|(index, one)| match &one.detail {
+            Some(_) if is_unique(&plain, index) => one.name.clone(),
+            Some(detailed) if one.is_queue_call => format!("{} {detailed}", one.name),
+            Some(detailed) => detailed.clone(),
             None => one.name.clone(),
         })
         .collect();
@@ -283,10 +303,10 @@ fn distinct(found: &[Found]) -> Vec<String> {
         .iter()
         .enumerate()
         .map(|(index, one)| {
-            if is_alone(&further, index) {
-                further[index].clone()
+            if is_unique(&detailed, index) {
+                detailed[index].clone()
             } else {
-                format!("{} by {}", further[index], one.role)
+                format!("{} by {}", detailed[index], one.role)
             }
         })
         .collect();
@@ -307,36 +327,41 @@ fn distinct(found: &[Found]) -> Vec<String> {
 
 /// Returns the last durable call for a message, if it is the same for all messages and runs. If a
 /// queue is involved, only the process that deleted the last queue message counts.
-fn last(found: &[Found], runs: &[Seen], messages: &[MessageName]) -> Option<usize> {
-    let mut end = None;
+fn last_effect(
+    found: &[Candidate],
+    runs: &[ObservedRun],
+    messages: &[MessageName],
+) -> Option<usize> {
+    let mut terminal = None;
     for run in runs {
         for message in messages {
-            let mut passages = Vec::new();
-            for passed in &run.calls {
-                let of = found.iter().position(|one| {
-                    Seen::role(passed) == Some(&one.role) && passed.shape == one.shape
+            let mut hits = Vec::new();
+            for recorded in &run.calls {
+                let position = found.iter().position(|one| {
+                    ObservedRun::role(recorded) == Some(&one.role)
+                        && recorded.normalized == one.normalized
                 });
-                if let Some(index) = of
-                    && leaves_a_trace(passed)
-                    && run.messages(passed).contains(message)
+                if let Some(index) = position
+                    && has_durable_effect(recorded)
+                    && run.messages(recorded).contains(message)
                 {
-                    passages.push(index);
+                    hits.push(index);
                 }
             }
-            let taker = passages.iter().rev().find(|index| {
+            let last_delete = hits.iter().rev().find(|index| {
                 let one = &found[**index];
-                one.of_queue && one.name == "deleted"
+                one.is_queue_call && one.name == "deleted"
             });
-            let role = taker.map(|index| &found[*index].role);
-            let own = passages.iter().rev().find(|index| {
+            let role = last_delete.map(|index| &found[*index].role);
+            let own = hits.iter().rev().find(|index| {
                 let one = &found[**index];
-                !one.of_queue && role.is_none_or(|role| one.role == *role)
+                !one.is_queue_call && role.is_none_or(|role| one.role == *role)
             })?;
-            if end.is_some_and(|end| end != *own) {
+            if terminal.is_some_and(|terminal| terminal != *own) {
                 return None;
             }
-            end = Some(*own);
+            terminal = Some(*own);
         }
     }
-    end
+    terminal
 }

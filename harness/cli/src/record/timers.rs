@@ -3,44 +3,47 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::{DependencyName, RoleName};
-use rehearsal_core::shape::Asked;
+use rehearsal_core::normalized::Signature;
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol;
-use rehearsal_manifest::protocol::Movement;
+use rehearsal_manifest::protocol::QueueOperation;
 use rehearsal_manifest::protocol::redis::RedisConfig;
 use rehearsal_postgres::proxy::{PgRequest, Statement};
 use rehearsal_redis::proxy::RedisRequest;
 
 use super::names;
-use super::places::all_statements;
-use super::seen::Seen;
+use super::observed::ObservedRun;
+use super::selectors::all_statements;
 
 /// The minimum number of repetitions for a call to count as a poll.
-const LEAST: usize = 3;
+const MIN_POLLS: usize = 3;
 
 /// Returns the queues that each process receives from, for processes without `consumes`.
 pub(super) fn consumers(
     manifest: &Manifest,
-    runs: &[Seen],
+    runs: &[ObservedRun],
 ) -> BTreeMap<RoleName, BTreeSet<String>> {
-    let mut consumers = of_redis(manifest, runs);
-    for passed in runs.iter().flat_map(|run| &run.calls) {
-        let (Some(role), Asked::Action { action, queue }) =
-            (Seen::role(passed), &passed.shape.asked)
+    let mut consumers = redis_consumers(manifest, runs);
+    for recorded in runs.iter().flat_map(|run| &run.calls) {
+        let (Some(role), Signature::Action { action, queue }) =
+            (ObservedRun::role(recorded), &recorded.normalized.signature)
         else {
             continue;
         };
-        let silent = manifest
+        let is_undeclared = manifest
             .processes
             .get(role)
             .is_some_and(|process| process.consumes.is_empty());
-        let Some(queue) = queue.as_ref().filter(|_| silent && receives(action)) else {
+        let Some(queue) = queue
+            .as_ref()
+            .filter(|_| is_undeclared && is_receive(action))
+        else {
             continue;
         };
-        let dependency = &passed.shape.dependency;
+        let dependency = &recorded.normalized.dependency;
         let known = manifest
             .queues()
-            .any(|(of, name)| of == dependency && name == queue);
+            .any(|(owner, name)| owner == dependency && name == queue);
         if known {
             let own = consumers.entry(role.clone()).or_default();
             own.insert(format!("{dependency}/{queue}"));
@@ -49,17 +52,20 @@ pub(super) fn consumers(
     consumers
 }
 
-fn receives(action: &str) -> bool {
-    protocol::movement(action) == Some(Movement::Receive)
+fn is_receive(action: &str) -> bool {
+    protocol::queue_operation(action) == Some(QueueOperation::Receive)
 }
 
 /// Like [`consumers`], for Redis queues.
-fn of_redis(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<RoleName, BTreeSet<String>> {
+fn redis_consumers(
+    manifest: &Manifest,
+    runs: &[ObservedRun],
+) -> BTreeMap<RoleName, BTreeSet<String>> {
     let mut consumers: BTreeMap<RoleName, BTreeSet<String>> = BTreeMap::new();
-    for passed in runs.iter().flat_map(|run| &run.calls) {
+    for recorded in runs.iter().flat_map(|run| &run.calls) {
         let (Some(role), Some(request)) = (
-            Seen::role(passed),
-            passed.call.request.get::<RedisRequest>(),
+            ObservedRun::role(recorded),
+            recorded.call.request.get::<RedisRequest>(),
         ) else {
             continue;
         };
@@ -67,7 +73,7 @@ fn of_redis(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<RoleName, BTreeSet<S
         if process.is_none_or(|process| !process.consumes.is_empty()) {
             continue;
         }
-        let dependency = &passed.call.dependency;
+        let dependency = &recorded.call.dependency;
         let Some(RedisConfig { queues }) = manifest
             .dependencies
             .get(dependency)
@@ -75,7 +81,7 @@ fn of_redis(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<RoleName, BTreeSet<S
         else {
             continue;
         };
-        for command in request.commands.iter().filter(|one| takes(&one.name)) {
+        for command in request.commands.iter().filter(|one| is_pop(&one.name)) {
             // The first key of a move command is its source.
             let keys = command.keys();
             let moves = command.name.contains("MOVE") || command.name.contains("PUSH");
@@ -99,7 +105,7 @@ fn of_redis(manifest: &Manifest, runs: &[Seen]) -> BTreeMap<RoleName, BTreeSet<S
 }
 
 /// Returns whether a Redis command takes elements from a queue.
-fn takes(command: &str) -> bool {
+fn is_pop(command: &str) -> bool {
     matches!(
         command,
         "LPOP"
@@ -119,24 +125,24 @@ fn takes(command: &str) -> bool {
 }
 
 /// Returns a `background` entry for each process that polls a database.
-pub(super) fn polls(manifest: &Manifest, runs: &[Seen]) -> Vec<String> {
+pub(super) fn polls(manifest: &Manifest, runs: &[ObservedRun]) -> Vec<String> {
     let mut polls = Vec::new();
-    let of_redis = of_redis(manifest, runs);
+    let redis_consumers = redis_consumers(manifest, runs);
     let receiving = |role: &RoleName| {
-        let takes = of_redis.contains_key(role)
+        let is_consumer = redis_consumers.contains_key(role)
             || manifest
                 .processes
                 .get(role)
                 .is_some_and(|process| !process.consumes.is_empty());
         let mut calls = runs.iter().flat_map(|run| &run.calls);
-        takes || calls.any(|passed| {
-            Seen::role(passed) == Some(role)
-                && matches!(&passed.shape.asked, Asked::Action { action, .. } if receives(action))
+        is_consumer || calls.any(|recorded| {
+            ObservedRun::role(recorded) == Some(role)
+                && matches!(&recorded.normalized.signature, Signature::Action { action, .. } if is_receive(action))
         })
     };
     // Skip consumers, because their receive calls already show when they are idle.
     for role in manifest.processes.keys().filter(|role| !receiving(role)) {
-        let Some((dependency, statement)) = polled(role, runs) else {
+        let Some((dependency, statement)) = polling_query(role, runs) else {
             continue;
         };
         let all = all_statements(runs, &dependency);
@@ -154,30 +160,37 @@ pub(super) fn polls(manifest: &Manifest, runs: &[Seen]) -> Vec<String> {
 }
 
 /// Returns the query that a process repeats in every run, independently of any message.
-fn polled<'s>(role: &RoleName, runs: &'s [Seen]) -> Option<(DependencyName, &'s Statement)> {
+fn polling_query<'s>(
+    role: &RoleName,
+    runs: &'s [ObservedRun],
+) -> Option<(DependencyName, &'s Statement)> {
     let mut counts: BTreeMap<(&DependencyName, &str), (usize, &Statement)> = BTreeMap::new();
-    let mut least = usize::MAX;
+    let mut min_count = usize::MAX;
     for run in runs {
         counts.clear();
-        for passed in run.calls.iter().filter(|one| Seen::role(one) == Some(role)) {
-            let Some(request) = passed.call.request.get::<PgRequest>() else {
+        for recorded in run
+            .calls
+            .iter()
+            .filter(|one| ObservedRun::role(one) == Some(role))
+        {
+            let Some(request) = recorded.call.request.get::<PgRequest>() else {
                 continue;
             };
-            let anonymous = run.messages(passed).is_empty() && !passed.durable;
+            let anonymous = run.messages(recorded).is_empty() && !recorded.durable;
             for statement in request.statements.iter().filter(|_| anonymous) {
-                let text = statement.sql.written();
+                let text = statement.sql.original();
                 let reads = text.trim_start().get(..6);
                 if reads.is_some_and(|verb| verb.eq_ignore_ascii_case("select")) {
-                    let key = (&passed.call.dependency, text);
+                    let key = (&recorded.call.dependency, text);
                     counts.entry(key).or_insert((0, statement)).0 += 1;
                 }
             }
         }
-        least = least.min(counts.values().map(|(count, _)| *count).max().unwrap_or(0));
+        min_count = min_count.min(counts.values().map(|(count, _)| *count).max().unwrap_or(0));
     }
-    if least < LEAST {
+    if min_count < MIN_POLLS {
         return None;
     }
-    let most = counts.into_iter().max_by_key(|(_, (count, _))| *count);
-    most.map(|((dependency, _), (_, statement))| (dependency.clone(), statement))
+    let most_frequent = counts.into_iter().max_by_key(|(_, (count, _))| *count);
+    most_frequent.map(|((dependency, _), (_, statement))| (dependency.clone(), statement))
 }

@@ -8,12 +8,12 @@ use crate::python::Programs;
 use crate::summary::assert_evidence;
 
 const AMQP: Programs = Programs {
-    folder: "amqp",
+    directory: "amqp",
     imports: "import pika",
 };
 
 #[test]
-fn each_scenario_gets_its_verdict() {
+fn scenarios_have_expected_verdicts() {
     let Some(scenarios) = needs::rabbitmq().then(|| run(&AMQP, "pika", &[])).flatten() else {
         return;
     };

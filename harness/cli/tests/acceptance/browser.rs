@@ -6,15 +6,15 @@ use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use rehearsal_checker::check::Evidence;
 use rehearsal_checker::history;
-use rehearsal_checker::judge::Evidence;
 use rehearsal_checker::timeline::Record;
-use rehearsal_core::excerpt::RECORD;
+use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_gherkin::Exit;
 use rehearsal_manifest::Manifest;
 use serde_json::{Value, json};
 
-use crate::gherkin_toy::command::Workshop;
+use crate::gherkin_toy::command::Sandbox;
 use crate::needs;
 
 fn fixture(name: &str) -> PathBuf {
@@ -26,19 +26,19 @@ fn fixture(name: &str) -> PathBuf {
 fn record(history: &str) -> Record {
     let manifest = Manifest::load(&fixture("rehearsal.yaml")).unwrap();
     let entries = history::read(&fixture(history)).unwrap();
-    Record::of(Evidence {
+    Record::new(Evidence {
         manifest: &manifest,
         entries: &entries,
     })
 }
 
 /// Creates a run directory with one failed scenario.
-fn run_folder() -> tempfile::TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    let scenario = folder.path().join("parcels-7");
+fn run_directory() -> tempfile::TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    let scenario = directory.path().join("parcels-7");
     fs::create_dir(&scenario).unwrap();
     let record = record("failed.jsonl");
-    fs::write(scenario.join(RECORD), record.compressed().unwrap()).unwrap();
+    fs::write(scenario.join(TIMELINE_FILE), record.to_gzip().unwrap()).unwrap();
     let summary = json!({
         "version": 2, "run": "20261130-060000-abc123", "system": "parcels", "seed": 7,
         "state": "ended", "exit": "failed", "code": 1, "duration": 1.5, "counts": {"failed": 1},
@@ -58,12 +58,12 @@ fn run_folder() -> tempfile::TempDir {
             }],
         }],
     });
-    fs::write(folder.path().join("summary.json"), summary.to_string()).unwrap();
-    folder
+    fs::write(directory.path().join("summary.json"), summary.to_string()).unwrap();
+    directory
 }
 
 /// A script that interacts with the page like a user and stores its observations in the DOM.
-const VISIT: &str = r##"
+const SCRIPT: &str = r##"
 addEventListener("load", async () => {
   const observed = {};
   document.querySelector("#s0 > summary").click();
@@ -98,13 +98,13 @@ addEventListener("load", async () => {
 });
 "##;
 
-fn visit(browser: &str, page: &str, width: u32) -> Value {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("report.html");
-    let visited = page.replace("</body>", &format!("<script>{VISIT}</script></body>"));
-    fs::write(&path, visited).unwrap();
+fn run_script(browser: &str, page: &str, width: u32) -> Value {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("report.html");
+    let with_script = page.replace("</body>", &format!("<script>{SCRIPT}</script></body>"));
+    fs::write(&path, with_script).unwrap();
     // Kill the browser after two minutes in case it hangs.
-    let done = Command::new("timeout")
+    let output = Command::new("timeout")
         .arg("120")
         .arg(browser)
         .args([
@@ -117,91 +117,108 @@ fn visit(browser: &str, page: &str, width: u32) -> Value {
         .arg(format!("--window-size={width},900"))
         .arg(format!(
             "--user-data-dir={}",
-            folder.path().join("profile").display()
+            directory.path().join("profile").display()
         ))
         .arg(format!("file://{}", path.display()))
         .output()
         .unwrap();
-    let dom = String::from_utf8_lossy(&done.stdout);
-    let seen = dom
+    let dom = String::from_utf8_lossy(&output.stdout);
+    let observed = dom
         .split_once("data-observed=\"")
         .and_then(|(_, rest)| rest.split_once('"'))
         .unwrap_or_else(|| {
-            let said = String::from_utf8_lossy(&done.stderr);
+            let stderr = String::from_utf8_lossy(&output.stderr);
             panic!(
-                "{}: the script did not finish\n{said}\n{dom}",
-                done.status
+                "{}: the script did not finish\n{stderr}\n{dom}",
+                output.status
             )
         })
         .0;
-    let seen = STANDARD.decode(seen).unwrap();
-    serde_json::from_slice(&seen).unwrap()
+    let observed = STANDARD.decode(observed).unwrap();
+    serde_json::from_slice(&observed).unwrap()
 }
 
 #[test]
-fn a_message_is_selected_and_its_lane_is_read() {
+fn report_is_interactive() {
     let Some(browser) = needs::chromium() else {
         return;
     };
-    let folder = run_folder();
-    let done = Workshop::new(&[]).rehearse(&["report", folder.path().to_str().unwrap()]);
-    assert_eq!(done.exit, Exit::Passed, "{}", done.err);
-    let page = fs::read_to_string(folder.path().join("report.html")).unwrap();
+    let directory = run_directory();
+    let output = Sandbox::new(&[]).rehearse(&["report", directory.path().to_str().unwrap()]);
+    assert_eq!(output.exit, Exit::Passed, "{}", output.err);
+    let page = fs::read_to_string(directory.path().join("report.html")).unwrap();
     for width in [1280, 390] {
-        let seen = visit(browser, &page, width);
-        let of = |name: &str| -> Vec<String> {
-            let list = seen[name].as_array().unwrap();
+        let observed = run_script(browser, &page, width);
+        let strings = |name: &str| -> Vec<String> {
+            let list = observed[name].as_array().unwrap();
             list.iter()
-                .map(|one| one.as_str().unwrap().to_owned())
+                .map(|item| item.as_str().unwrap().to_owned())
                 .collect()
         };
-        assert!(of("all").contains(&"50 delivered".to_owned()), "{seen}");
-        let of_m2 = of("m2_only");
-        assert!(of_m2.contains(&"66 delivered".to_owned()), "{seen}");
-        assert!(of_m2.contains(&"71 exited".to_owned()), "{seen}");
-        assert!(!of_m2.iter().any(|mark| mark == "50 delivered"), "{seen}");
-        assert_eq!(of("rows").first().unwrap(), "66", "{seen}");
-        assert_eq!(of("cited"), ["63"]);
-        // Entry 87 is the deletion of M2.
-        let last = seen["last"].as_str().unwrap();
-        assert!(last.starts_with("87") && last.contains("M2"), "{seen}");
         assert!(
-            seen["before"].as_str().unwrap().contains("packer-1#3"),
-            "{seen}"
+            strings("all").contains(&"50 delivered".to_owned()),
+            "{observed}"
         );
-        let linked = seen["linked"].as_str().unwrap();
+        let m2_only = strings("m2_only");
+        assert!(m2_only.contains(&"66 delivered".to_owned()), "{observed}");
+        assert!(m2_only.contains(&"71 exited".to_owned()), "{observed}");
+        assert!(
+            !m2_only.iter().any(|mark| mark == "50 delivered"),
+            "{observed}"
+        );
+        assert_eq!(strings("rows").first().unwrap(), "66", "{observed}");
+        assert_eq!(strings("cited"), ["63"]);
+        // Entry 87 is the deletion of M2.
+        let last = observed["last"].as_str().unwrap();
+        assert!(last.starts_with("87") && last.contains("M2"), "{observed}");
+        assert!(
+            observed["before"].as_str().unwrap().contains("packer-1#3"),
+            "{observed}"
+        );
+        let linked = observed["linked"].as_str().unwrap();
         assert!(
             linked.starts_with("63") && linked.contains("0.060"),
-            "{seen}"
+            "{observed}"
         );
-        assert_eq!(seen["hidden"], true);
-        let shown = seen["shown"].as_str().unwrap();
+        assert_eq!(observed["hidden"], true);
+        let shown = observed["shown"].as_str().unwrap();
         assert_eq!(
             shown.replace(|c: char| !c.is_ascii_digit(), ""),
             "01",
-            "{seen}"
+            "{observed}"
         );
-        assert_eq!(seen["found"], true);
+        assert_eq!(observed["found"], true);
         assert_eq!(
-            seen["fits"], true,
+            observed["fits"], true,
             "the page overflows horizontally at width {width}"
         );
     }
 }
 
 #[test]
-fn where_every_message_ended_is_told_from_facts() {
+fn records_final_message_locations() {
     let record = record("failed.jsonl");
-    let at = |name: &str| -> Vec<String> {
-        let places = record.places.iter();
-        let of_name = places.filter(|place| format!("{:?} {}", place.part, place.name) == name);
-        of_name
-            .flat_map(|place| &place.messages)
+    let messages_at = |name: &str| -> Vec<String> {
+        let locations = record.locations.iter();
+        let matching =
+            locations.filter(|location| format!("{:?} {}", location.kind, location.name) == name);
+        matching
+            .flat_map(|location| &location.messages)
             .map(|(message, _)| message.to_string())
             .collect()
     };
     // M1's queue message was deleted, but M1 never reached a terminal state.
-    assert_eq!(at("Lost "), ["M1"], "{:?}", record.places);
-    assert_eq!(at("External carrier"), ["M1"], "{:?}", record.places);
-    assert_eq!(at("Finished put aside"), ["M2"], "{:?}", record.places);
+    assert_eq!(messages_at("Lost "), ["M1"], "{:?}", record.locations);
+    assert_eq!(
+        messages_at("External carrier"),
+        ["M1"],
+        "{:?}",
+        record.locations
+    );
+    assert_eq!(
+        messages_at("Finished put aside"),
+        ["M2"],
+        "{:?}",
+        record.locations
+    );
 }

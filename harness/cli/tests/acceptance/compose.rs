@@ -8,10 +8,10 @@ use std::process::Command;
 use serde_json::json;
 
 use crate::needs;
-use crate::python::{copy, said};
+use crate::python::{copy, output_text};
 use crate::summary::counts;
 
-const FIVE: &str = "Feature: five messages
+const FEATURE: &str = "Feature: five messages
 
   Scenario: each message is processed and reported once
     Given the messages M1 to M5
@@ -24,7 +24,7 @@ const FIVE: &str = "Feature: five messages
 ";
 
 #[test]
-fn a_compose_file_in_and_a_green_rehearsal_of_five_messages_out() {
+fn manifest_from_compose_file_passes() {
     if !needs::docker() {
         return;
     }
@@ -37,42 +37,42 @@ fn a_compose_file_in_and_a_green_rehearsal_of_five_messages_out() {
     assert!(built.unwrap().success());
     for image in ["process", "postgres"] {
         let name = format!("rehearsal/{image}:1");
-        let is_there = Command::new("docker")
+        let inspected = Command::new("docker")
             .args(["image", "inspect", &name])
             .output();
-        if !is_there.unwrap().status.success() {
-            let made = Command::new(root.join("docker/build")).arg(image).status();
-            assert!(made.unwrap().success());
+        if !inspected.unwrap().status.success() {
+            let status = Command::new(root.join("docker/build")).arg(image).status();
+            assert!(status.unwrap().success());
         }
     }
-    let place = tempfile::tempdir().unwrap();
-    copy(&crate_root.join("tests/compose"), place.path());
-    let before = fs::read_to_string(place.path().join("compose.yaml")).unwrap();
+    let project = tempfile::tempdir().unwrap();
+    copy(&crate_root.join("tests/compose"), project.path());
+    let before = fs::read_to_string(project.path().join("compose.yaml")).unwrap();
     let rehearse = |arguments: &[&str]| {
-        let done = Command::new(env!("CARGO_BIN_EXE_rehearse"))
+        let output = Command::new(env!("CARGO_BIN_EXE_rehearse"))
             .args(arguments)
-            .current_dir(place.path())
+            .current_dir(project.path())
             .env("PROGRAM", root.join("target/debug/document-service"))
             .output()
             .unwrap();
-        let seen = said(&done);
-        assert_eq!(done.status.code(), Some(0), "{arguments:?}: {seen}");
-        seen
+        let printed = output_text(&output);
+        assert_eq!(output.status.code(), Some(0), "{arguments:?}: {printed}");
+        printed
     };
-    let how = r#"POST /jobs {"document": "${message.name}"}"#;
-    rehearse(&["init", "--from", "compose.yaml", "--submit", how]);
-    let manifest = fs::read_to_string(place.path().join("rehearsal.yaml")).unwrap();
+    let submit = r#"POST /jobs {"document": "${message.name}"}"#;
+    rehearse(&["init", "--from", "compose.yaml", "--submit", submit]);
+    let manifest = fs::read_to_string(project.path().join("rehearsal.yaml")).unwrap();
     assert!(
         manifest.contains("provide: container, image: \"rehearsal/postgres:1\""),
         "{manifest}"
     );
     assert!(manifest.contains("AWS_REGION: eu-central-1"), "{manifest}");
-    fs::create_dir(place.path().join("features")).unwrap();
-    fs::write(place.path().join("features/five.feature"), FIVE).unwrap();
-    let seen = rehearse(&[]);
-    assert_eq!(counts(place.path()), json!({ "passed": 1 }), "{seen}");
+    fs::create_dir(project.path().join("features")).unwrap();
+    fs::write(project.path().join("features/five.feature"), FEATURE).unwrap();
+    let printed = rehearse(&[]);
+    assert_eq!(counts(project.path()), json!({ "passed": 1 }), "{printed}");
     assert_eq!(
-        fs::read_to_string(place.path().join("compose.yaml")).unwrap(),
+        fs::read_to_string(project.path().join("compose.yaml")).unwrap(),
         before
     );
 }

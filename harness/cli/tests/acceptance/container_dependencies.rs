@@ -13,7 +13,7 @@ use crate::summary::counts;
 
 /// Creates a project like the repository, but with its dependencies in containers. The manifest has
 /// no build step, because the project is outside the Cargo workspace.
-fn elsewhere(root: &Path) -> tempfile::TempDir {
+fn containerized_project(root: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
     for name in ["features", "target"] {
         symlink(root.join(name), copy.path().join(name)).unwrap();
@@ -30,7 +30,7 @@ fn elsewhere(root: &Path) -> tempfile::TempDir {
 }
 
 #[test]
-fn servers_in_containers_freeze_die_and_come_back_with_all_they_acknowledged() {
+fn containers_keep_data_across_outages() {
     if !needs::docker() {
         return;
     }
@@ -41,18 +41,18 @@ fn servers_in_containers_freeze_die_and_come_back_with_all_they_acknowledged() {
         .current_dir(&root)
         .status();
     assert!(built.unwrap().success());
-    let place = elsewhere(&root);
-    let done = Command::new(env!("CARGO_BIN_EXE_rehearse"))
+    let project = containerized_project(&root);
+    let output = Command::new(env!("CARGO_BIN_EXE_rehearse"))
         .args(["features/quarantine/ill-database.feature"])
         .args(["features/quarantine/ill-queue.feature"])
-        .current_dir(place.path())
+        .current_dir(project.path())
         .output()
         .unwrap();
-    let said = format!(
+    let printed = format!(
         "{}{}",
-        String::from_utf8_lossy(&done.stdout),
-        String::from_utf8_lossy(&done.stderr)
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
     );
-    assert_eq!(done.status.code(), Some(0), "{said}");
-    assert_eq!(counts(place.path()), json!({ "passed": 6 }), "{said}");
+    assert_eq!(output.status.code(), Some(0), "{printed}");
+    assert_eq!(counts(project.path()), json!({ "passed": 6 }), "{printed}");
 }

@@ -6,15 +6,15 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::python::{Programs, copy, said};
+use crate::python::{Programs, copy, output_text};
 
 const CROWD: Programs = Programs {
-    folder: "crowd",
+    directory: "crowd",
     imports: "",
 };
 
 #[test]
-fn a_crowd_at_one_tap_is_answered_under_the_usual_limit_of_open_files() {
+fn serves_many_connections_with_default_file_limit() {
     let root = TempDir::new().unwrap();
     copy(&CROWD.source(), root.path());
     if let Ok(size) = std::env::var("CROWD") {
@@ -23,11 +23,11 @@ fn a_crowd_at_one_tap_is_answered_under_the_usual_limit_of_open_files() {
         let text = text.replace("default: 1200", &format!("default: {size}"));
         fs::write(manifest, text).unwrap();
     }
-    let done = Command::new("sh")
+    let output = Command::new("sh")
         .args(["-c", "ulimit -S -n 1024 && exec \"$0\""])
         .arg(env!("CARGO_BIN_EXE_rehearse"))
         .current_dir(root.path())
         .output()
         .unwrap();
-    assert_eq!(done.status.code(), Some(0), "{}", said(&done));
+    assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
 }

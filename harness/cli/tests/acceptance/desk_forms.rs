@@ -9,16 +9,16 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::mentions::mentions;
-use crate::python::{Programs, copy, said};
+use crate::python::{Programs, copy, output_text};
 use crate::summary::has_evidence;
 
 const DESK: Programs = Programs {
-    folder: "python_system",
+    directory: "python_system",
     imports: "import boto3, psycopg",
 };
 
 /// Forms that write an invoice in a way that the proxy can observe.
-const SHOWN: [&str; 11] = [
+const VISIBLE_WRITES: [&str; 11] = [
     "plain",
     "quoted",
     "qualified",
@@ -33,10 +33,10 @@ const SHOWN: [&str; 11] = [
 ];
 
 /// Forms that write an invoice, but whose reply has no row count for the write.
-const UNTOLD: [&str; 2] = ["cte", "cte-twice"];
+const OPAQUE_WRITES: [&str; 2] = ["cte", "cte-twice"];
 
 /// Forms that do not write an invoice.
-const NOTHING: [&str; 11] = [
+const NON_WRITES: [&str; 11] = [
     "explain",
     "prepare-only",
     "in-a-comment",
@@ -50,25 +50,26 @@ const NOTHING: [&str; 11] = [
     "other-database",
 ];
 
-const CLAIM: &str = "    reported: { dependency: db, query: select count(*) from invoices }\n";
+const REPORTED_TOTAL: &str =
+    "    reported: { dependency: db, query: select count(*) from invoices }\n";
 
 /// The evidence that confirms an order's terminal state, in addition to the observed traffic.
 #[derive(Clone, Copy, PartialEq)]
-enum Backing {
-    Nothing,
+enum Confirmation {
+    TrafficOnly,
     /// A query reports the total number of invoices.
-    Claim,
+    ReportedTotal,
     /// An observation looks up the invoice of each order.
     Observation,
 }
 
-const END: &str = "  invoiced: { stage: invoiced, requires_write: true }\n";
-const OBSERVED: &str =
+const TERMINAL: &str = "  invoiced: { stage: invoiced, requires_write: true }\n";
+const TERMINAL_WITH_OBSERVATION: &str =
     "  invoiced: { stage: invoiced, requires_write: true, observation: invoice }\n";
-const INVOICE: &str = "observations:\n  invoice: { dependency: db, query: \"select amount from invoices where order_number = $1::bigint\" }\n";
+const INVOICE_OBSERVATION: &str = "observations:\n  invoice: { dependency: db, query: \"select amount from invoices where order_number = $1::bigint\" }\n";
 
 /// Runs one scenario for each form. Returns the summary and the output.
-fn run(forms: &[&str], backing: Backing) -> Option<(Value, String)> {
+fn run(forms: &[&str], confirmation: Confirmation) -> Option<(Value, String)> {
     let path = DESK.path()?;
     let root = TempDir::new().unwrap();
     copy(&DESK.source(), root.path());
@@ -87,11 +88,14 @@ fn run(forms: &[&str], backing: Backing) -> Option<(Value, String)> {
     let start = packer.find(
         "        with self.database.transaction():\n            self.execute(\"INSERT INTO invoices",
     );
-    let written = &packer[start.unwrap()..packer.find("\n\ndef run()").unwrap()];
+    let original = &packer[start.unwrap()..packer.find("\n\ndef run()").unwrap()];
     change(
         "desk/packer.py",
         &[
-            (written, "        forms.write(self, try_id, number, amount)\n"),
+            (
+                original,
+                "        forms.write(self, try_id, number, amount)\n",
+            ),
             ("from . import database,", "from . import database, forms,"),
         ],
     );
@@ -104,11 +108,14 @@ fn run(forms: &[&str], backing: Backing) -> Option<(Value, String)> {
             ("      DESK_STAGES: ${checkpoint.url}\n", variable),
         ],
     );
-    if backing != Backing::Claim {
-        change("rehearsal.yaml", &[(CLAIM, "")]);
+    if confirmation != Confirmation::ReportedTotal {
+        change("rehearsal.yaml", &[(REPORTED_TOTAL, "")]);
     }
-    if backing == Backing::Observation {
-        let observed = [(END, OBSERVED), ("observations:\n", INVOICE)];
+    if confirmation == Confirmation::Observation {
+        let observed = [
+            (TERMINAL, TERMINAL_WITH_OBSERVATION),
+            ("observations:\n", INVOICE_OBSERVATION),
+        ];
         change("rehearsal.yaml", &observed);
     }
     let mut feature = "Feature: forms\n".to_owned();
@@ -121,7 +128,7 @@ fn run(forms: &[&str], backing: Backing) -> Option<(Value, String)> {
         );
     }
     fs::write(root.path().join("features/forms.feature"), feature).unwrap();
-    let done = Command::new(env!("CARGO_BIN_EXE_rehearse"))
+    let output = Command::new(env!("CARGO_BIN_EXE_rehearse"))
         .args([
             "-j",
             "2",
@@ -133,65 +140,68 @@ fn run(forms: &[&str], backing: Backing) -> Option<(Value, String)> {
         .env("PATH", path)
         .output()
         .unwrap();
-    let seen = said(&done);
+    let printed = output_text(&output);
     let summary = fs::read(root.path().join("summary.json"));
     let summary: Value =
-        serde_json::from_slice(&summary.unwrap_or_else(|error| panic!("{error}\n{seen}"))).unwrap();
-    Some((summary, seen))
+        serde_json::from_slice(&summary.unwrap_or_else(|error| panic!("{error}\n{printed}")))
+            .unwrap();
+    Some((summary, printed))
 }
 
 /// Asserts the verdict of each form and returns the summary, unless the test is skipped.
-fn expect(forms: &[&str], backing: Backing, wanted: &str) -> Option<Value> {
-    let (summary, seen) = run(forms, backing)?;
+fn assert_verdicts(forms: &[&str], confirmation: Confirmation, expected: &str) -> Option<Value> {
+    let (summary, printed) = run(forms, confirmation)?;
     for form in forms {
         let mut scenarios = summary["scenarios"].as_array().unwrap().iter();
         let scenario = scenarios.find(|it| it["name"] == *form).expect(form);
-        assert_eq!(scenario["verdict"], wanted, "{form}\n{seen}");
+        assert_eq!(scenario["verdict"], expected, "{form}\n{printed}");
     }
     Some(summary)
 }
 
 #[test]
-fn an_invoice_that_is_written_is_found_in_whatever_form() {
-    expect(&SHOWN, Backing::Claim, "passed");
-    expect(&UNTOLD, Backing::Claim, "passed");
+fn every_form_of_write_passes() {
+    assert_verdicts(&VISIBLE_WRITES, Confirmation::ReportedTotal, "passed");
+    assert_verdicts(&OPAQUE_WRITES, Confirmation::ReportedTotal, "passed");
 }
 
 #[test]
-fn a_form_that_writes_nothing_is_no_end_though_no_claim_says_so() {
-    expect(&NOTHING, Backing::Nothing, "failed");
+fn non_write_fails_without_reported_total() {
+    assert_verdicts(&NON_WRITES, Confirmation::TrafficOnly, "failed");
 }
 
 #[test]
-fn a_form_of_which_the_wire_tells_nothing_needs_a_claim() {
-    expect(&["cte", "cte-nothing"], Backing::Nothing, "error");
-    expect(&["cte-nothing"], Backing::Claim, "failed");
-    expect(
+fn opaque_write_requires_reported_total() {
+    assert_verdicts(&["cte", "cte-nothing"], Confirmation::TrafficOnly, "error");
+    assert_verdicts(&["cte-nothing"], Confirmation::ReportedTotal, "failed");
+    assert_verdicts(
         &["deleted-later", "of-another-order"],
-        Backing::Nothing,
+        Confirmation::TrafficOnly,
         "error",
     );
-    expect(&["deleted-later"], Backing::Claim, "failed");
+    assert_verdicts(&["deleted-later"], Confirmation::ReportedTotal, "failed");
 }
 
 /// The total can be correct even if the invoices belong to the wrong orders. Only an observation
 /// detects that.
 #[test]
-fn an_observation_backs_an_end_and_tells_whose_it_is() {
-    let Some(summary) = expect(&["of-another-order"], Backing::Claim, "passed") else {
+fn observation_confirms_each_terminal_state() {
+    let Some(summary) =
+        assert_verdicts(&["of-another-order"], Confirmation::ReportedTotal, "passed")
+    else {
         return;
     };
-    let remarks = summary["warnings"].as_array().unwrap();
+    let warnings = summary["warnings"].as_array().unwrap();
     let is_advice =
-        |remark: &str| mentions(remark, "`invoiced`") && mentions(remark, "`observation`");
+        |warning: &str| mentions(warning, "`invoiced`") && mentions(warning, "`observation`");
     assert!(
-        remarks.iter().filter_map(Value::as_str).any(is_advice),
+        warnings.iter().filter_map(Value::as_str).any(is_advice),
         "{summary}"
     );
-    let innocent = ["plain", "cte", "cte-twice", "conflict-twice"];
-    expect(&innocent, Backing::Observation, "passed");
-    let guilty = ["of-another-order", "deleted-later", "cte-nothing"];
-    let summary = expect(&guilty, Backing::Observation, "failed").unwrap();
+    let correct = ["plain", "cte", "cte-twice", "conflict-twice"];
+    assert_verdicts(&correct, Confirmation::Observation, "passed");
+    let incorrect = ["of-another-order", "deleted-later", "cte-nothing"];
+    let summary = assert_verdicts(&incorrect, Confirmation::Observation, "failed").unwrap();
     let names = ["M1", "`invoiced`", "`invoice`"];
     let mismatch = json!({ "rule": "terminal-state-mismatch", "mentions": names });
     let mut scenarios = summary["scenarios"].as_array().unwrap().iter();

@@ -10,11 +10,11 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::mentions::{assert_mentions, mentions};
-use crate::python::{Programs, copy, said};
+use crate::python::{Programs, copy, output_text};
 use crate::summary::{confirmed_counterexamples, has_full_coverage, latest_report, outcomes};
 
 const SYSTEMS: Programs = Programs {
-    folder: "explore",
+    directory: "explore",
     imports: "import psycopg",
 };
 
@@ -26,19 +26,22 @@ struct System {
 
 impl System {
     /// Returns `None` if Python or its packages are unavailable.
-    fn new(folder: &str, variant: &str) -> Option<Self> {
+    fn new(fixture: &str, variant: &str) -> Option<Self> {
         let path = SYSTEMS.path()?;
         let root = TempDir::new().unwrap();
-        copy(&SYSTEMS.source().join(folder), &root.path().join("system"));
+        copy(&SYSTEMS.source().join(fixture), &root.path().join("system"));
         let kit = SYSTEMS.source().join("kit.py");
         fs::copy(kit, root.path().join("kit.py")).unwrap();
         let manifest = root.path().join("system/rehearsal.yaml");
         let text = fs::read_to_string(&manifest).unwrap();
         assert!(
             text.lines().count() <= 30,
-            "the manifest of {folder} has more than 30 lines"
+            "the manifest of {fixture} has more than 30 lines"
         );
-        assert!(!text.contains("stages:"), "the manifest of {folder} declares stages");
+        assert!(
+            !text.contains("stages:"),
+            "the manifest of {fixture} declares stages"
+        );
         assert!(text.contains("VARIANT: fixed"), "{text}");
         let text = text.replace("VARIANT: fixed", &format!("VARIANT: {variant}"));
         fs::write(manifest, text).unwrap();
@@ -60,92 +63,92 @@ impl System {
 }
 
 /// Returns the crash points that have the result `mark`, formatted as `SIDE CALL`.
-fn marked(outcomes: &[Value], mark: &str) -> Vec<String> {
-    let marked = outcomes.iter().filter(|outcome| outcome["mark"] == mark);
-    let mut places: Vec<String> = marked
+fn crash_points_with(outcomes: &[Value], mark: &str) -> Vec<String> {
+    let matching = outcomes.iter().filter(|outcome| outcome["mark"] == mark);
+    let mut crash_points: Vec<String> = matching
         .map(|outcome| {
-            let boundary = &outcome["point"]["group"]["crash_point"];
+            let crash_point = &outcome["point"]["group"]["crash_point"];
             format!(
                 "{} {}",
-                boundary["side"].as_str().unwrap(),
-                boundary["call"].as_str().unwrap()
+                crash_point["side"].as_str().unwrap(),
+                crash_point["call"].as_str().unwrap()
             )
         })
         .collect();
-    places.sort();
-    places
+    crash_points.sort();
+    crash_points
 }
 
-fn found_broken(folder: &str, mark: &str, place: &str) {
-    let Some(system) = System::new(folder, "broken") else {
+fn assert_finds_bug(fixture: &str, mark: &str, expected: &str) {
+    let Some(system) = System::new(fixture, "broken") else {
         return;
     };
-    let done = system.rehearse(&["explore"]);
-    let seen = said(&done);
-    assert_eq!(done.status.code(), Some(1), "{seen}");
+    let output = system.rehearse(&["explore"]);
+    let printed = output_text(&output);
+    assert_eq!(output.status.code(), Some(1), "{printed}");
     let outcomes = outcomes(&system.project());
-    assert_eq!(marked(&outcomes, mark), [place], "{seen}");
+    assert_eq!(crash_points_with(&outcomes, mark), [expected], "{printed}");
     assert_eq!(
-        marked(&outcomes, "survived").len(),
+        crash_points_with(&outcomes, "survived").len(),
         outcomes.len() - 1,
-        "{seen}"
+        "{printed}"
     );
     let confirmed = confirmed_counterexamples(&system.project());
-    assert_eq!(confirmed.len(), 1, "{seen}");
-    assert!(seen.contains(LEGEND), "{seen}");
-    assert!(seen.contains("/report.txt"), "{seen}");
-    let mut classes = outcomes.iter().map(|outcome| &outcome["point"]["group"]);
-    let merged = classes.find(|class| class["is_idle"] == false && class["merged"][0].is_object());
-    let boundary = &merged.expect(&seen)["merged"][0];
+    assert_eq!(confirmed.len(), 1, "{printed}");
+    assert!(printed.contains(LEGEND), "{printed}");
+    assert!(printed.contains("/report.txt"), "{printed}");
+    let mut groups = outcomes.iter().map(|outcome| &outcome["point"]["group"]);
+    let merged = groups.find(|group| group["is_idle"] == false && group["merged"][0].is_object());
+    let crash_point = &merged.expect(&printed)["merged"][0];
     let (side, call) = (
-        boundary["side"].as_str().unwrap(),
-        boundary["call"].as_str().unwrap(),
+        crash_point["side"].as_str().unwrap(),
+        crash_point["call"].as_str().unwrap(),
     );
     let report = latest_report(&system.project(), "report.txt");
     assert!(report.contains(&format!("{side} \"{call}\"")), "{report}");
-    assert!(has_full_coverage(&seen), "{seen}");
+    assert!(has_full_coverage(&printed), "{printed}");
 }
 
-fn survives(folder: &str) {
-    let Some(system) = System::new(folder, "fixed") else {
+fn assert_survives(fixture: &str) {
+    let Some(system) = System::new(fixture, "fixed") else {
         return;
     };
-    let done = system.rehearse(&["explore"]);
-    let seen = said(&done);
-    assert_eq!(done.status.code(), Some(0), "{seen}");
+    let output = system.rehearse(&["explore"]);
+    let printed = output_text(&output);
+    assert_eq!(output.status.code(), Some(0), "{printed}");
     let outcomes = outcomes(&system.project());
-    assert!(outcomes.len() >= 4, "{seen}");
+    assert!(outcomes.len() >= 4, "{printed}");
     assert_eq!(
-        marked(&outcomes, "survived").len(),
+        crash_points_with(&outcomes, "survived").len(),
         outcomes.len(),
-        "{seen}"
+        "{printed}"
     );
-    assert!(has_full_coverage(&seen), "{seen}");
+    assert!(has_full_coverage(&printed), "{printed}");
 }
 
 #[test]
-fn an_acknowledgement_before_the_work_is_found() {
-    found_broken("acknowledges-first", "lost", "after DeleteMessage");
+fn finds_early_ack() {
+    assert_finds_bug("acknowledges-first", "lost", "after DeleteMessage");
 }
 
 #[test]
-fn a_worker_that_acknowledges_last_survives_everywhere() {
-    survives("acknowledges-first");
+fn late_ack_survives() {
+    assert_survives("acknowledges-first");
 }
 
 #[test]
-fn an_outside_call_that_is_repeated_without_a_key_is_found() {
-    found_broken("calls-without-a-key", "duplicated", "after POST /labels");
+fn finds_missing_idempotency_key() {
+    assert_finds_bug("calls-without-a-key", "duplicated", "after POST /labels");
 }
 
 #[test]
-fn an_outside_call_with_a_key_survives_everywhere() {
-    survives("calls-without-a-key");
+fn idempotent_call_survives() {
+    assert_survives("calls-without-a-key");
 }
 
 #[test]
-fn an_outbox_that_is_marked_before_the_send_is_found() {
-    found_broken(
+fn finds_outbox_marked_before_send() {
+    assert_finds_bug(
         "marks-before-it-sends",
         "lost",
         "after commit of update outbox",
@@ -153,55 +156,57 @@ fn an_outbox_that_is_marked_before_the_send_is_found() {
 }
 
 #[test]
-fn an_outbox_that_is_marked_after_the_send_survives_everywhere() {
-    survives("marks-before-it-sends");
+fn outbox_marked_after_send_survives() {
+    assert_survives("marks-before-it-sends");
 }
 
 #[test]
-fn a_second_debit_of_a_row_that_names_no_message_is_found() {
-    found_broken("debits-twice", "wrong-state", "after update accounts");
+fn finds_double_debit_without_job_id() {
+    assert_finds_bug("debits-twice", "wrong-state", "after update accounts");
 }
 
 #[test]
-fn a_dead_letter_excuses_no_second_debit() {
+fn finds_double_debit_despite_dead_letter() {
     for (variant, code) in [("broken", 1), ("fixed", 0)] {
         let Some(system) = System::new("debits-twice", variant) else {
             return;
         };
-        let done = system.rehearse(&["explore", "--times", "every"]);
-        assert_eq!(done.status.code(), Some(code), "{}", said(&done));
+        let output = system.rehearse(&["explore", "--times", "every"]);
+        assert_eq!(output.status.code(), Some(code), "{}", output_text(&output));
     }
 }
 
 #[test]
-fn a_crash_between_two_functions_is_found() {
-    found_broken("marks-by-a-function", "lost", "after select is_new (?)");
+fn finds_crash_between_sql_functions() {
+    assert_finds_bug("marks-by-a-function", "lost", "after select is_new (?)");
 }
 
 #[test]
-fn what_a_timer_that_nobody_declared_mends_is_not_lost() {
-    survives("marks-by-a-function");
+fn recovery_by_undeclared_timer_survives() {
+    assert_survives("marks-by-a-function");
 }
 
 #[test]
-fn a_counterexample_has_only_the_message_that_it_needs() {
+fn minimizes_counterexample() {
     let Some(system) = System::new("calls-without-a-key", "broken") else {
         return;
     };
-    let seen = said(&system.rehearse(&["explore", "--messages", "3", "--target", "M2"]));
+    let printed = output_text(&system.rehearse(&["explore", "--messages", "3", "--target", "M2"]));
     let confirmed = confirmed_counterexamples(&system.project());
-    let feature = confirmed.first().expect(&seen)["feature"].as_str().unwrap();
+    let feature = confirmed.first().expect(&printed)["feature"]
+        .as_str()
+        .unwrap();
     let feature = fs::read_to_string(system.project().join(feature)).unwrap();
     assert!(feature.contains("Given the message M2\n"), "{feature}");
 }
 
 #[test]
-fn shards_together_are_the_whole_and_a_run_goes_on_where_it_was() {
+fn merges_and_resumes_shards() {
     let Some(system) = System::new("acknowledges-first", "fixed") else {
         return;
     };
     for shard in ["1/2", "2/2"] {
-        let done = system.rehearse(&[
+        let output = system.rehearse(&[
             "explore",
             "--seed",
             "7",
@@ -210,7 +215,7 @@ fn shards_together_are_the_whole_and_a_run_goes_on_where_it_was() {
             "--reports",
             shard,
         ]);
-        assert_eq!(done.status.code(), Some(0), "{}", said(&done));
+        assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
     }
     let run = |shard: &str| {
         let runs = system.root.path().join("system").join(shard);
@@ -219,53 +224,75 @@ fn shards_together_are_the_whole_and_a_run_goes_on_where_it_was() {
     };
     let (first, second) = (run("1/2"), run("2/2"));
     let half = system.rehearse(&["merge", &first]);
-    assert_eq!(half.status.code(), Some(4), "{}", said(&half));
-    assert!(!has_full_coverage(&said(&half)), "{}", said(&half));
+    assert_eq!(half.status.code(), Some(4), "{}", output_text(&half));
+    assert!(
+        !has_full_coverage(&output_text(&half)),
+        "{}",
+        output_text(&half)
+    );
     let merged = system.rehearse(&["merge", &first, &second]);
-    assert_eq!(merged.status.code(), Some(0), "{}", said(&merged));
-    assert!(has_full_coverage(&said(&merged)), "{}", said(&merged));
-    let twice = system.rehearse(&["merge", &first, &first, &second]);
-    assert_eq!(twice.status.code(), Some(2), "{}", said(&twice));
-    for gate in ["--accept", "--check"] {
-        let done = system.rehearse(&["merge", &first, &second, gate]);
-        assert_eq!(done.status.code(), Some(0), "{}", said(&done));
+    assert_eq!(merged.status.code(), Some(0), "{}", output_text(&merged));
+    assert!(
+        has_full_coverage(&output_text(&merged)),
+        "{}",
+        output_text(&merged)
+    );
+    let duplicate = system.rehearse(&["merge", &first, &first, &second]);
+    assert_eq!(
+        duplicate.status.code(),
+        Some(2),
+        "{}",
+        output_text(&duplicate)
+    );
+    for flag in ["--accept", "--check"] {
+        let output = system.rehearse(&["merge", &first, &second, flag]);
+        assert_eq!(output.status.code(), Some(0), "{}", output_text(&output));
     }
     let other = system.rehearse(&["explore", "--resume", &first, "--fault", "rejected"]);
-    assert_eq!(other.status.code(), Some(2), "{}", said(&other));
+    assert_eq!(other.status.code(), Some(2), "{}", output_text(&other));
     let resumed = system.rehearse(&["explore", "--resume", &first]);
-    assert!(said(&resumed).contains("seed 7"), "{}", said(&resumed));
-    assert_eq!(resumed.status.code(), Some(0), "{}", said(&resumed));
+    assert!(
+        output_text(&resumed).contains("seed 7"),
+        "{}",
+        output_text(&resumed)
+    );
+    assert_eq!(resumed.status.code(), Some(0), "{}", output_text(&resumed));
     // Match the wording, because no report marks the results that a resumed run reused.
     assert!(
-        said(&resumed).contains("reused from the earlier run"),
+        output_text(&resumed).contains("reused from the earlier run"),
         "{}",
-        said(&resumed)
+        output_text(&resumed)
     );
 }
 
 #[test]
-fn a_release_gate_passes_what_was_accepted_and_fails_what_is_worse() {
+fn check_fails_only_on_regression() {
     let Some(broken) = System::new("acknowledges-first", "broken") else {
         return;
     };
-    let list = broken.root.path().join("accepted.json");
-    let list = list.to_str().unwrap();
-    let done = broken.rehearse(&["explore", "--accept", list]);
-    assert_eq!(done.status.code(), Some(1), "{}", said(&done));
-    let same = broken.rehearse(&["explore", "--check", list]);
-    assert_eq!(same.status.code(), Some(0), "{}", said(&same));
-    let text = fs::read_to_string(list).unwrap();
-    fs::write(list, text.replace("\"lost\"", "\"survived\"")).unwrap();
-    let worse = broken.rehearse(&["explore", "--check", list]);
-    assert_eq!(worse.status.code(), Some(1), "{}", said(&worse));
-    let seen = said(&worse);
+    let results_path = broken.root.path().join("accepted.json");
+    let results_path = results_path.to_str().unwrap();
+    let output = broken.rehearse(&["explore", "--accept", results_path]);
+    assert_eq!(output.status.code(), Some(1), "{}", output_text(&output));
+    let same = broken.rehearse(&["explore", "--check", results_path]);
+    assert_eq!(same.status.code(), Some(0), "{}", output_text(&same));
+    let text = fs::read_to_string(results_path).unwrap();
+    fs::write(results_path, text.replace("\"lost\"", "\"survived\"")).unwrap();
+    let regressed = broken.rehearse(&["explore", "--check", results_path]);
+    assert_eq!(
+        regressed.status.code(),
+        Some(1),
+        "{}",
+        output_text(&regressed)
+    );
+    let printed = output_text(&regressed);
     let regression = ["DeleteMessage", "lost", "survived"];
     let is_regression = |line: &str| regression.iter().all(|data| mentions(line, data));
-    assert!(seen.lines().any(is_regression), "{seen}");
+    assert!(printed.lines().any(is_regression), "{printed}");
 }
 
 #[test]
-fn what_cannot_be_asked_for_is_refused_with_what_can() {
+fn rejects_invalid_arguments_with_hints() {
     let Some(system) = System::new("acknowledges-first", "fixed") else {
         return;
     };
@@ -277,8 +304,8 @@ fn what_cannot_be_asked_for_is_refused_with_what_can() {
         (&["explore", "--resume", "missing"], &["missing"]),
         (&["merge", "missing"], &["missing"]),
     ] {
-        let done = system.rehearse(arguments);
-        assert_eq!(done.status.code(), Some(2), "{}", said(&done));
-        assert_mentions(&said(&done), data);
+        let output = system.rehearse(arguments);
+        assert_eq!(output.status.code(), Some(2), "{}", output_text(&output));
+        assert_mentions(&output_text(&output), data);
     }
 }

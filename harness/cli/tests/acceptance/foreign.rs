@@ -11,11 +11,11 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::python::{Programs, copy, said};
+use crate::python::{Programs, copy, output_text};
 use crate::summary::{assert_evidence, has_evidence};
 
 const FOREIGN: Programs = Programs {
-    folder: "foreign",
+    directory: "foreign",
     imports: "import asyncpg, boto3, psycopg, celery",
 };
 
@@ -77,35 +77,35 @@ cases! {
 
 /// The harness infers consumers and ID selectors from traffic if the manifest omits them.
 #[test]
-fn consumers_and_ids_are_told_by_what_is_seen() {
-    let unsaid = [
+fn infers_consumers_and_ids() {
+    let omitted = [
         ("    consumes: queue/jobs\n", ""),
         ("    database: any-bind\n", ""),
     ];
-    let Some(scenarios) = run(&FOREIGN, "batch-callback", &unsaid) else {
+    let Some(scenarios) = run(&FOREIGN, "batch-callback", &omitted) else {
         return;
     };
     for scenario in scenarios {
         let name = scenario["name"].as_str().unwrap();
-        let wanted = if name.contains("broken") {
+        let expected = if name.contains("broken") {
             "failed"
         } else {
             "passed"
         };
-        assert_eq!(scenario["verdict"], wanted, "{scenario}");
+        assert_eq!(scenario["verdict"], expected, "{scenario}");
     }
 }
 
 /// A configurable finding is a warning by default. It fails the scenario only with `fail`, and
 /// `off` silences it.
 #[test]
-fn a_finding_is_what_the_manifest_makes_of_it() {
+fn finding_severity_is_configurable() {
     let fails = "findings: { finished_dead_letter: fail }";
-    for (instead, told) in [
+    for (replacement, is_reported) in [
         ("", true),
         ("findings: { finished_dead_letter: off }", false),
     ] {
-        let Some(scenarios) = run(&FOREIGN, "outlived-receipt", &[(fails, instead)]) else {
+        let Some(scenarios) = run(&FOREIGN, "outlived-receipt", &[(fails, replacement)]) else {
             return;
         };
         for scenario in scenarios {
@@ -114,7 +114,7 @@ fn a_finding_is_what_the_manifest_makes_of_it() {
             let warning = json!({ "rule": "finished-dead-letter", "mentions": ["M1"] });
             assert_eq!(
                 has_evidence(&scenario, &warning),
-                is_broken && told,
+                is_broken && is_reported,
                 "{scenario}"
             );
         }
@@ -123,7 +123,7 @@ fn a_finding_is_what_the_manifest_makes_of_it() {
 
 /// A receive from a queue with `consumed: false` contradicts the manifest.
 #[test]
-fn a_queue_that_nobody_consumes_is_asked_by_nobody() {
+fn receive_from_unconsumed_queue_is_error() {
     let consumed = "second: { attributes: { VisibilityTimeout: 30 } }";
     let unconsumed = "second: { attributes: { VisibilityTimeout: 30 }, consumed: false }";
     let Some(scenarios) = run(&FOREIGN, "relay", &[(consumed, unconsumed)]) else {
@@ -132,28 +132,28 @@ fn a_queue_that_nobody_consumes_is_asked_by_nobody() {
     for scenario in scenarios {
         assert_eq!(scenario["verdict"], "error", "{scenario}");
         let data = ["queue/second", "consumed: false", "finisher"];
-        let doubt = json!({ "finding": "ambiguous-observation", "mentions": data });
-        assert_evidence(&scenario, &doubt);
+        let finding = json!({ "finding": "ambiguous-observation", "mentions": data });
+        assert_evidence(&scenario, &finding);
     }
 }
 
 #[test]
-fn quiet_is_not_believed_where_nothing_tells_of_the_broker() {
+fn unproxied_broker_requires_backlog() {
     let manifest = FOREIGN.source().join("unproxied-broker/rehearsal.yaml");
     let text = fs::read_to_string(manifest).unwrap();
     let background = &text[text.find("background:").unwrap()..text.find("messages:").unwrap()];
-    let altered = [(background, ""), ("idle: 30s", "idle: 3s")];
-    for scenario in run(&FOREIGN, "unproxied-broker", &altered).unwrap_or_default() {
+    let replacements = [(background, ""), ("idle: 30s", "idle: 3s")];
+    for scenario in run(&FOREIGN, "unproxied-broker", &replacements).unwrap_or_default() {
         assert_eq!(scenario["verdict"], "error", "{scenario}");
         let keys = ["consumes", "background", "backlog"];
-        let doubt = json!({ "finding": "ambiguous-observation", "mentions": keys });
-        assert_evidence(&scenario, &doubt);
+        let finding = json!({ "finding": "ambiguous-observation", "mentions": keys });
+        assert_evidence(&scenario, &finding);
     }
 }
 
 /// If no selector can extract the job ID, the verdict is `error` and the hint suggests a decoder.
 #[test]
-fn what_celery_wraps_is_an_error_where_nobody_unwraps_it() {
+fn celery_envelope_requires_decoding() {
     let wrapped = r#"[{ body: "$ | base64 | json | $.body | base64 | json | $[0][0]" }]"#;
     let plain = "[{ body: $.headers.argsrepr }]";
     let Some(scenarios) = run(&FOREIGN, "celery-early-ack", &[(wrapped, plain)]) else {
@@ -167,51 +167,55 @@ fn what_celery_wraps_is_an_error_where_nobody_unwraps_it() {
 }
 
 /// Asserts that `cases` lists exactly the fixtures of `programs`.
-pub(crate) fn every_folder_is_tested(programs: &Programs, cases: &[&str]) {
+pub(crate) fn assert_all_fixtures_listed(programs: &Programs, cases: &[&str]) {
     let tests: BTreeSet<String> = cases.iter().map(|case| (*case).to_owned()).collect();
     let entries = fs::read_dir(programs.source()).unwrap();
-    let folders = entries
+    let fixtures = entries
         .map(|entry| entry.unwrap())
         .filter(|entry| entry.path().join("rehearsal.yaml").exists())
         .map(|entry| entry.file_name().into_string().unwrap());
-    assert_eq!(tests, folders.collect());
+    assert_eq!(tests, fixtures.collect());
 }
 
 /// Runs a fixture after applying the replacements to its manifest. Returns the scenarios from
 /// `summary.json`, or `None` if the test is skipped.
-pub(crate) fn run(programs: &Programs, case: &str, altered: &[(&str, &str)]) -> Option<Vec<Value>> {
+pub(crate) fn run(
+    programs: &Programs,
+    case: &str,
+    replacements: &[(&str, &str)],
+) -> Option<Vec<Value>> {
     let path = programs.path()?;
     let root = TempDir::new().unwrap();
     copy(&programs.source().join(case), root.path());
     for shared in ["base.py", "content.txt"] {
-        let shared_by_all = programs.source().join(shared);
-        if shared_by_all.exists() {
-            fs::copy(shared_by_all, root.path().join(shared)).unwrap();
+        let source = programs.source().join(shared);
+        if source.exists() {
+            fs::copy(source, root.path().join(shared)).unwrap();
         }
     }
     let manifest = root.path().join("rehearsal.yaml");
     let mut text = fs::read_to_string(&manifest).unwrap();
-    for (as_it_is, instead) in altered {
-        assert!(text.contains(as_it_is), "{case}: {as_it_is}");
-        text = text.replace(as_it_is, instead);
+    for (original, replacement) in replacements {
+        assert!(text.contains(original), "{case}: {original}");
+        text = text.replace(original, replacement);
     }
     fs::write(manifest, text).unwrap();
     let summary = root.path().join("summary.json");
-    let done = Command::new(env!("CARGO_BIN_EXE_rehearse"))
+    let output = Command::new(env!("CARGO_BIN_EXE_rehearse"))
         .args(["-j", "2", "--report", "json=summary.json", "features"])
         .current_dir(root.path())
         .env("PATH", path)
         .output()
         .unwrap();
-    let seen = said(&done);
-    let summary = fs::read(summary).unwrap_or_else(|error| panic!("{error}\n{seen}"));
+    let printed = output_text(&output);
+    let summary = fs::read(summary).unwrap_or_else(|error| panic!("{error}\n{printed}"));
     let summary: Value = serde_json::from_slice(&summary).unwrap();
     let scenarios = summary["scenarios"].as_array().unwrap().clone();
-    assert!(!scenarios.is_empty(), "{seen}");
+    assert!(!scenarios.is_empty(), "{printed}");
     Some(scenarios)
 }
 
-pub(crate) fn judged_as_expected(programs: &Programs, case: &str) {
+pub(crate) fn assert_expected_verdicts(programs: &Programs, case: &str) {
     let Some(scenarios) = run(programs, case, &[]) else {
         return;
     };
@@ -223,9 +227,9 @@ pub(crate) fn judged_as_expected(programs: &Programs, case: &str) {
             .into_iter()
             .find(|variant| name.contains(variant))
             .unwrap_or("other");
-        let wanted = &expected[variant];
-        assert_eq!(scenario["verdict"], wanted.verdict, "{name}\n{scenario}");
-        for pattern in &wanted.evidence {
+        let outcome = &expected[variant];
+        assert_eq!(scenario["verdict"], outcome.verdict, "{name}\n{scenario}");
+        for pattern in &outcome.evidence {
             assert_evidence(&scenario, pattern);
         }
     }

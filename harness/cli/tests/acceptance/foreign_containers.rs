@@ -7,13 +7,13 @@ use std::process::Command;
 use rehearsal_process::container::{Engine, Image};
 use rehearsal_process::sweep;
 
-use crate::driver_support::{begin, within};
+use crate::driver_support::{begin_run, with_timeout};
 use crate::needs;
 
-fn docker(words: &[&str]) -> String {
-    let done = Command::new("docker").args(words).output().unwrap();
-    assert!(done.status.success(), "{words:?}: {done:?}");
-    String::from_utf8(done.stdout).unwrap().trim().to_owned()
+fn docker(arguments: &[&str]) -> String {
+    let output = Command::new("docker").args(arguments).output().unwrap();
+    assert!(output.status.success(), "{arguments:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
 /// A container that does not belong to the harness. It is removed when dropped.
@@ -23,10 +23,10 @@ impl Foreign {
     fn start(image: &str, labels: &[String]) -> Self {
         let labels = labels.iter().map(|label| format!("--label={label}"));
         let labels: Vec<String> = labels.collect();
-        let mut words = vec!["run", "--detach", "--network=none"];
-        words.extend(labels.iter().map(String::as_str));
-        words.extend(["--env=POSTGRES_PASSWORD=secret", image]);
-        Self(docker(&words))
+        let mut arguments = vec!["run", "--detach", "--network=none"];
+        arguments.extend(labels.iter().map(String::as_str));
+        arguments.extend(["--env=POSTGRES_PASSWORD=secret", image]);
+        Self(docker(&arguments))
     }
 
     fn is_running(&self) -> bool {
@@ -36,14 +36,14 @@ impl Foreign {
 
 impl Drop for Foreign {
     fn drop(&mut self) {
-        let mut removing = Command::new("docker");
-        let _ = removing
+        let mut command = Command::new("docker");
+        let _ = command
             .args(["rm", "--force", "--volumes", &self.0])
             .output();
     }
 }
 
-fn labels_of(image: &str) -> String {
+fn image_labels(image: &str) -> String {
     docker(&[
         "image",
         "inspect",
@@ -53,21 +53,21 @@ fn labels_of(image: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_started_from_an_image_of_ours_survives_every_sweep() {
+async fn cleanup_keeps_user_containers() {
     if !needs::docker() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
     let user = nix::unistd::Uid::current();
     let state_root = directory.path().join(format!("rehearsal-{user}"));
-    let run = begin(&state_root, "foreign");
+    let run = begin_run(&state_root, "foreign");
     let id = run.id().to_string();
     let engine = Engine::connect(run.registry()).await.unwrap();
     let program = Path::new(env!("CARGO_BIN_EXE_rehearse"));
     let mut images = Vec::new();
     for image in [Image::Process, Image::Postgres, Image::queue(program)] {
         image.ensure(&engine, &|_| {}).await.unwrap();
-        let labels = labels_of(image.name());
+        let labels = image_labels(image.name());
         assert!(
             !labels.contains("rehearsal.run"),
             "{}: {labels}",
@@ -92,33 +92,33 @@ async fn a_container_started_from_an_image_of_ours_survives_every_sweep() {
     create.push(&images[0]);
     docker(&create);
 
-    let swept = within(run.finish()).await;
+    let swept = with_timeout(run.finish()).await;
     assert_eq!(swept.killed, [format!("container {own}")]);
     assert_eq!(swept.problems, [""; 0]);
     assert!(sweep(&state_root).unwrap().swept.is_empty());
     docker(&create);
     // Keep another run alive, so that `clean` does not delete this machine's cached databases.
-    let alive = begin(&state_root, "alive");
+    let alive = begin_run(&state_root, "alive");
     let cleaned = Command::new(program)
         .arg("clean")
         .env("TMPDIR", directory.path())
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&cleaned.stdout);
+    let stdout = String::from_utf8_lossy(&cleaned.stdout);
     let expected = format!(
         "skipped container {own} because its run has no record on this machine; remove it with \
          `docker rm --force --volumes {own}`\n"
     );
     docker(&["rm", &own]);
-    within(alive.finish()).await;
-    assert_eq!(said, expected, "{cleaned:?}");
+    with_timeout(alive.finish()).await;
+    assert_eq!(stdout, expected, "{cleaned:?}");
     for (image, container) in &foreign {
         assert!(container.is_running(), "{image}: {}", container.0);
     }
 }
 
 #[test]
-fn an_image_that_a_run_builds_bears_no_label_of_the_run() {
+fn built_image_has_no_run_labels() {
     if !needs::docker() {
         return;
     }
@@ -135,7 +135,7 @@ fn an_image_that_a_run_builds_bears_no_label_of_the_run() {
         .output()
         .unwrap();
     assert!(built.status.success(), "{built:?}");
-    let labels = labels_of(&image);
+    let labels = image_labels(&image);
     docker(&["rmi", &image]);
     assert!(
         !labels.contains("test-run") && !labels.contains("test-records"),

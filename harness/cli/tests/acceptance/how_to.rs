@@ -9,15 +9,15 @@ use std::process::Command;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::python::{Programs, copy, said};
+use crate::python::{Programs, copy, output_text};
 
 const HOW_TO: Programs = Programs {
-    folder: "how_to",
+    directory: "how_to",
     imports: "import boto3, psycopg",
 };
 
 /// Returns each pattern's manifest, keyed by the first word of its heading.
-fn printed() -> Vec<(String, String)> {
+fn documented_manifests() -> Vec<(String, String)> {
     let reference = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/patterns.md");
     let reference = fs::read_to_string(reference).unwrap();
     let sections = reference.split("\n## ").skip(1);
@@ -54,10 +54,10 @@ how_tos! {
     fifo_queue "fifo"
 }
 
-fn passes_as_printed(subject: &str) {
+fn assert_passes(subject: &str) {
     let Some(path) = HOW_TO.path() else { return };
-    let all = printed();
-    let (_, manifest) = all.iter().find(|(of, _)| of == subject).unwrap();
+    let all = documented_manifests();
+    let (_, manifest) = all.iter().find(|(name, _)| name == subject).unwrap();
     let root = TempDir::new().unwrap();
     copy(&HOW_TO.source().join(subject), root.path());
     let common = HOW_TO.source().join("common.py");
@@ -70,15 +70,15 @@ fn passes_as_printed(subject: &str) {
 }
 
 fn run(root: &Path, path: &std::ffi::OsStr) -> Value {
-    let done = Command::new(env!("CARGO_BIN_EXE_rehearse"))
+    let output = Command::new(env!("CARGO_BIN_EXE_rehearse"))
         .args(["-j", "2", "--report", "json=summary.json", "case.feature"])
         .current_dir(root)
         .env("PATH", path)
         .output()
         .unwrap();
-    let seen = said(&done);
+    let text = output_text(&output);
     let summary = fs::read(root.join("summary.json"));
-    let summary = summary.unwrap_or_else(|error| panic!("{error}\n{seen}"));
+    let summary = summary.unwrap_or_else(|error| panic!("{error}\n{text}"));
     let summary: Value = serde_json::from_slice(&summary).unwrap();
     summary["scenarios"].clone()
 }

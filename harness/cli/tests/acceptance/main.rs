@@ -14,7 +14,7 @@ mod mentions;
 #[path = "../it/needs.rs"]
 mod needs;
 #[allow(dead_code, unused_imports, reason = "shared with the fast tier")]
-#[path = "../it/tap_postgres/server.rs"]
+#[path = "../it/proxy_postgres/server.rs"]
 mod postgres_server;
 
 mod amqp_systems;

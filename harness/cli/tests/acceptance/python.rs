@@ -13,7 +13,7 @@ use crate::needs::Need;
 
 /// A directory of Python programs under `tests/`, with its own `requirements.txt`.
 pub(crate) struct Programs {
-    pub(crate) folder: &'static str,
+    pub(crate) directory: &'static str,
     /// A Python statement that succeeds only if the packages are installed.
     pub(crate) imports: &'static str,
 }
@@ -22,31 +22,34 @@ impl Programs {
     pub(crate) fn source(&self) -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("tests")
-            .join(self.folder)
+            .join(self.directory)
     }
 
     /// Returns a `PATH` whose `python3` has the packages, or `None` if they cannot be installed.
     pub(crate) fn path(&self) -> Option<OsString> {
-        let missing = |reason| Need::Packages.is_missing(format!("{}: {reason}", self.folder));
-        self.with_packages().map_err(missing).ok()
+        let missing =
+            |reason| Need::Packages.report_missing(format!("{}: {reason}", self.directory));
+        self.install_packages().map_err(missing).ok()
     }
 
-    fn with_packages(&self) -> Result<OsString, String> {
-        let home = self.below_target("");
-        let bin = home.join("bin");
+    fn install_packages(&self) -> Result<OsString, String> {
+        let venv = self.target_path("");
+        let bin = venv.join("bin");
         // Use a file lock, because tests may run in separate processes.
-        let lock = File::create(self.below_target(".lock")).map_err(|error| error.to_string())?;
+        let lock = File::create(self.target_path(".lock")).map_err(|error| error.to_string())?;
         lock.lock().map_err(|error| error.to_string())?;
         let requirements = self.source().join("requirements.txt");
-        let wanted = fs::read_to_string(&requirements).unwrap();
-        let installed = home.join("installed.txt");
-        if fs::read_to_string(&installed).is_ok_and(|text| text == wanted) && self.works(&bin) {
-            return Ok(first_on_path(&bin));
+        let required = fs::read_to_string(&requirements).unwrap();
+        let installed = venv.join("installed.txt");
+        if fs::read_to_string(&installed).is_ok_and(|text| text == required)
+            && self.can_import(&bin)
+        {
+            return Ok(prepend_to_path(&bin));
         }
-        attempt(
+        try_run(
             Command::new("python3")
                 .args(["-m", "venv", "--clear"])
-                .arg(&home),
+                .arg(&venv),
         )?;
         let pip = [
             "-m",
@@ -55,22 +58,22 @@ impl Programs {
             "--quiet",
             "--disable-pip-version-check",
         ];
-        attempt(
+        try_run(
             Command::new(bin.join("python3"))
                 .args(pip)
                 .arg("--requirement")
                 .arg(&requirements),
         )?;
-        fs::write(installed, wanted).unwrap();
-        Ok(first_on_path(&bin))
+        fs::write(installed, required).unwrap();
+        Ok(prepend_to_path(&bin))
     }
 
-    fn works(&self, bin: &Path) -> bool {
-        attempt(Command::new(bin.join("python3")).args(["-c", self.imports])).is_ok()
+    fn can_import(&self, bin: &Path) -> bool {
+        try_run(Command::new(bin.join("python3")).args(["-c", self.imports])).is_ok()
     }
 
-    fn below_target(&self, suffix: &str) -> PathBuf {
-        Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{}{suffix}", self.folder))
+    fn target_path(&self, suffix: &str) -> PathBuf {
+        Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{}{suffix}", self.directory))
     }
 }
 
@@ -91,7 +94,7 @@ pub(crate) fn copy(from: &Path, to: &Path) {
 }
 
 /// Returns a program's standard output followed by its standard error.
-pub(crate) fn said(output: &Output) -> String {
+pub(crate) fn output_text(output: &Output) -> String {
     format!(
         "{}{}",
         String::from_utf8_lossy(&output.stdout),
@@ -99,16 +102,19 @@ pub(crate) fn said(output: &Output) -> String {
     )
 }
 
-fn attempt(command: &mut Command) -> Result<(), String> {
+fn try_run(command: &mut Command) -> Result<(), String> {
     match command.output() {
         Ok(output) if output.status.success() => Ok(()),
-        Ok(output) => Err(format!("{command:?} failed: {}", said(&output).trim())),
+        Ok(output) => Err(format!(
+            "{command:?} failed: {}",
+            output_text(&output).trim()
+        )),
         Err(error) => Err(format!("cannot run {command:?}: {error}")),
     }
 }
 
-fn first_on_path(bin: &Path) -> OsString {
+fn prepend_to_path(bin: &Path) -> OsString {
     let path = env::var_os("PATH").unwrap_or_default();
-    let places = std::iter::once(bin.to_owned()).chain(env::split_paths(&path));
-    env::join_paths(places).unwrap()
+    let directories = std::iter::once(bin.to_owned()).chain(env::split_paths(&path));
+    env::join_paths(directories).unwrap()
 }

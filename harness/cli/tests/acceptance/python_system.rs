@@ -11,13 +11,13 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::mentions::{assert_mentions, mentions};
-use crate::python::{Programs, copy, said};
+use crate::python::{Programs, copy, output_text};
 use crate::summary::{
     assert_evidence, confirmed_counterexamples, counts, has_full_coverage, latest_json, outcomes,
 };
 
 const DESK: Programs = Programs {
-    folder: "python_system",
+    directory: "python_system",
     imports: "import boto3, psycopg",
 };
 
@@ -37,7 +37,7 @@ impl Desk {
     }
 
     /// Replaces text in one of the files. Panics if the text is not found.
-    fn break_rule(&self, file: &str, changes: &[(&str, &str)]) {
+    fn patch(&self, file: &str, changes: &[(&str, &str)]) {
         let file = self.root.path().join(file);
         let mut text = fs::read_to_string(&file).unwrap();
         for (from, to) in changes {
@@ -52,9 +52,9 @@ impl Desk {
         latest_json(self.root.path(), "summary.json")["scenarios"][0].take()
     }
 
-    fn rehearse(&self, selection: &[&str]) -> Output {
+    fn rehearse(&self, arguments: &[&str]) -> Output {
         Command::new(env!("CARGO_BIN_EXE_rehearse"))
-            .args(selection)
+            .args(arguments)
             .current_dir(self.root.path())
             .env("PATH", &self.path)
             .output()
@@ -63,30 +63,34 @@ impl Desk {
 }
 
 #[test]
-fn a_system_in_python_passes_through_its_manifest_alone() {
+fn passes_with_manifest_only() {
     let Some(desk) = Desk::new() else { return };
-    let done = desk.rehearse(&["--verbose"]);
-    let seen = said(&done);
-    assert_eq!(done.status.code(), Some(0), "{seen}");
-    for (begun, patience) in [(7, 3), (9, 5), (5, 1)] {
+    let output = desk.rehearse(&["--verbose"]);
+    let printed = output_text(&output);
+    assert_eq!(output.status.code(), Some(0), "{printed}");
+    for (started, counted) in [(7, 3), (9, 5), (5, 1)] {
         let totals = format!(
-            "dead letters 0 · failed tries {patience} · invoices 4 · left in queue 0 · outside requests 4 · \
-             set aside (too many tries) 1 · tries started {begun}"
+            "dead letters 0 · failed tries {counted} · invoices 4 · left in queue 0 · outside requests 4 · \
+             set aside (too many tries) 1 · tries started {started}"
         );
-        assert!(seen.contains(&totals), "no `{totals}` in\n{seen}");
+        assert!(printed.contains(&totals), "no `{totals}` in\n{printed}");
     }
-    assert_eq!(counts(desk.root.path()), json!({ "passed": 6 }), "{seen}");
+    assert_eq!(
+        counts(desk.root.path()),
+        json!({ "passed": 6 }),
+        "{printed}"
+    );
 }
 
 #[test]
-fn every_wire_mutant_that_was_accepted_as_seen_is_seen() {
+fn catches_all_protocol_mutants() {
     let Some(desk) = Desk::new() else { return };
-    let done = desk.rehearse(&["mutate", "--only", "protocol", "--check"]);
-    let seen = said(&done);
-    assert_eq!(done.status.code(), Some(0), "{seen}");
+    let output = desk.rehearse(&["mutate", "--only", "protocol", "--check"]);
+    let printed = output_text(&output);
+    assert_eq!(output.status.code(), Some(0), "{printed}");
     let results = latest_json(desk.root.path(), "mutants.json");
     let mutants = results["mutants"].as_array().unwrap();
-    assert_eq!(mutants.len(), 18, "{seen}");
+    assert_eq!(mutants.len(), 18, "{printed}");
     for mutant in mutants {
         let mark = mutant["mark"].as_str().unwrap();
         assert!(matches!(mark, "caught" | "caught-by-rule"), "{mutant}");
@@ -94,63 +98,75 @@ fn every_wire_mutant_that_was_accepted_as_seen_is_seen() {
 }
 
 #[test]
-fn a_list_that_rests_on_a_changed_scenario_is_not_current() {
+fn detects_stale_mutation_results() {
     let Some(desk) = Desk::new() else { return };
     let current = ["mutate", "--current"];
     assert_eq!(desk.rehearse(&current).status.code(), Some(0));
-    desk.break_rule(
+    desk.patch(
         "features/once.feature",
-        &[("    Then the response has the job ID of M1\n    And", "    Then")],
+        &[(
+            "    Then the response has the job ID of M1\n    And",
+            "    Then",
+        )],
     );
-    let done = desk.rehearse(&current);
-    let seen = said(&done);
-    assert_eq!(done.status.code(), Some(1), "{seen}");
+    let output = desk.rehearse(&current);
+    let printed = output_text(&output);
+    assert_eq!(output.status.code(), Some(1), "{printed}");
     // Match the wording, because the reasons for a stale result have no IDs.
-    assert!(seen.contains("its scenario has changed"), "{seen}");
-    assert!(seen.contains("--only protocol --stale --accept"), "{seen}");
-    assert!(!seen.contains("the manifest has changed"), "{seen}");
-    desk.break_rule("rehearsal.yaml", &[(", requires_write: true", "")]);
-    let seen = said(&desk.rehearse(&current));
-    assert!(seen.contains("the manifest has changed"), "{seen}");
+    assert!(printed.contains("its scenario has changed"), "{printed}");
+    assert!(
+        printed.contains("--only protocol --stale --accept"),
+        "{printed}"
+    );
+    assert!(!printed.contains("the manifest has changed"), "{printed}");
+    desk.patch("rehearsal.yaml", &[(", requires_write: true", "")]);
+    let printed = output_text(&desk.rehearse(&current));
+    assert!(printed.contains("the manifest has changed"), "{printed}");
 }
 
 #[test]
-fn exploring_without_stages_names_where_an_order_is_set_aside() {
+fn explore_without_stages_finds_set_aside_orders() {
     let Some(desk) = Desk::new() else { return };
     let manifest = "without-stages.yaml";
-    let done = desk.rehearse(&["explore", "--manifest", manifest, "--process", "packer"]);
-    let seen = said(&done);
-    assert_eq!(done.status.code(), Some(1), "{seen}");
+    let output = desk.rehearse(&["explore", "--manifest", manifest, "--process", "packer"]);
+    let printed = output_text(&output);
+    assert_eq!(output.status.code(), Some(1), "{printed}");
     let outcomes = outcomes(desk.root.path());
-    let marks = outcomes.iter().map(|one| one["mark"].as_str().unwrap());
-    let bad: Vec<&str> = marks.filter(|mark| *mark != "survived").collect();
-    assert_eq!(bad, ["lost", "lost"], "{seen}");
-    assert!(has_full_coverage(&seen), "{seen}");
+    let marks = outcomes
+        .iter()
+        .map(|outcome| outcome["mark"].as_str().unwrap());
+    let failures: Vec<&str> = marks.filter(|mark| *mark != "survived").collect();
+    assert_eq!(failures, ["lost", "lost"], "{printed}");
+    assert!(has_full_coverage(&printed), "{printed}");
     let confirmed = confirmed_counterexamples(desk.root.path());
-    assert_eq!(confirmed.len(), 2, "{seen}");
+    assert_eq!(confirmed.len(), 2, "{printed}");
     for call in ["insert-into-parcels", "post-parcels"] {
-        let repeat = format!("after-{call}-of-m1.feature --manifest {manifest}");
-        assert!(seen.contains(&repeat), "no `{repeat}` in\n{seen}");
+        let rerun = format!("after-{call}-of-m1.feature --manifest {manifest}");
+        assert!(printed.contains(&rerun), "no `{rerun}` in\n{printed}");
     }
 }
 
 #[test]
-fn a_packer_that_counts_after_its_work_is_seen() {
+fn catches_attempt_counted_after_work() {
     let Some(desk) = Desk::new() else { return };
     let begin = "                self.begin(try_id, number)\n";
     let pack = "                self.pack(try_id, number, article, message[\"MessageId\"])\n";
     let after = format!("{pack}{begin}");
-    desk.break_rule("desk/packer.py", &[(begin, ""), (pack, &after)]);
-    let done = desk.rehearse(&["--name", "limit: 1"]);
-    let seen = said(&done);
-    assert_eq!(done.status.code(), Some(1), "{seen}");
+    desk.patch("desk/packer.py", &[(begin, ""), (pack, &after)]);
+    let output = desk.rehearse(&["--name", "limit: 1"]);
+    let printed = output_text(&output);
+    assert_eq!(output.status.code(), Some(1), "{printed}");
     assert_evidence(&desk.scenario(), &json!({ "differs": "tries started" }));
-    assert_eq!(counts(desk.root.path()), json!({ "failed": 1 }), "{seen}");
+    assert_eq!(
+        counts(desk.root.path()),
+        json!({ "failed": 1 }),
+        "{printed}"
+    );
 }
 
 /// The built-in rule catches these bugs, regardless of the feature's own assertions.
 #[test]
-fn a_record_at_the_limit_that_is_cut_or_too_early_is_seen() {
+fn catches_truncated_or_early_exhaustion_record() {
     let changes = [
         (
             "reached, article, body.encode()",
@@ -165,48 +181,51 @@ fn a_record_at_the_limit_that_is_cut_or_too_early_is_seen() {
     ];
     for (from, to, evidence) in changes {
         let Some(desk) = Desk::new() else { return };
-        desk.break_rule("desk/packer.py", &[(from, to)]);
-        let done = desk.rehearse(&["--name", "limit: 3"]);
-        let seen = said(&done);
-        assert_eq!(done.status.code(), Some(1), "{seen}");
+        desk.patch("desk/packer.py", &[(from, to)]);
+        let output = desk.rehearse(&["--name", "limit: 3"]);
+        let printed = output_text(&output);
+        assert_eq!(output.status.code(), Some(1), "{printed}");
         assert_evidence(&desk.scenario(), &evidence);
     }
 }
 
 /// The report quotes the process's output, but does not repeat it for each restart.
 #[test]
-fn a_process_that_dies_at_once_is_an_error_of_its_start_with_its_last_words() {
+fn startup_crash_reports_output_tail() {
     let packer = ("[python3, -m, desk, packer]", "[python3, -m, disk, packer]");
     let ready = "    ready: { call: { dependency: sqs, action: ReceiveMessage } }\n";
-    for at_once in ["", "    ready: started\n"] {
+    for readiness in ["", "    ready: started\n"] {
         let Some(desk) = Desk::new() else { return };
-        desk.break_rule("rehearsal.yaml", &[packer, (ready, at_once)]);
-        let done = desk.rehearse(&["--name", "limit: 1"]);
-        let seen = said(&done);
-        assert_eq!(done.status.code(), Some(3), "{seen}");
-        assert!(seen.contains("No module named disk"), "{seen}");
-        assert!(seen.contains("/processes/packer-1#"), "{seen}");
-        assert!(seen.matches("No module named disk").count() <= 2, "{seen}");
+        desk.patch("rehearsal.yaml", &[packer, (ready, readiness)]);
+        let output = desk.rehearse(&["--name", "limit: 1"]);
+        let printed = output_text(&output);
+        assert_eq!(output.status.code(), Some(3), "{printed}");
+        assert!(printed.contains("No module named disk"), "{printed}");
+        assert!(printed.contains("/processes/packer-1#"), "{printed}");
+        assert!(
+            printed.matches("No module named disk").count() <= 2,
+            "{printed}"
+        );
     }
 }
 
 #[test]
-fn a_misspelt_announcement_is_told_with_its_process_and_the_nearest_stage() {
+fn misspelled_checkpoint_suggests_stage() {
     let Some(desk) = Desk::new() else { return };
     let changes = [("announce(\"pricing\"", "announce(\"prising\"")];
-    desk.break_rule("desk/packer.py", &changes);
-    let done = desk.rehearse(&["--name", "limit: 1"]);
-    let seen = said(&done);
-    assert_ne!(done.status.code(), Some(0), "{seen}");
+    desk.patch("desk/packer.py", &changes);
+    let output = desk.rehearse(&["--name", "limit: 1"]);
+    let printed = output_text(&output);
+    assert_ne!(output.status.code(), Some(0), "{printed}");
     let names = ["packer", "prising", "pricing"];
-    let doubt = json!({ "finding": "ambiguous-observation", "mentions": names });
-    assert_evidence(&desk.scenario(), &doubt);
+    let finding = json!({ "finding": "ambiguous-observation", "mentions": names });
+    assert_evidence(&desk.scenario(), &finding);
 }
 
 #[test]
-fn a_stage_that_nothing_passed_is_told_with_the_calls_that_were_seen_instead() {
+fn unreached_stage_suggests_observed_calls() {
     let Some(desk) = Desk::new() else { return };
-    desk.break_rule(
+    desk.patch(
         "rehearsal.yaml",
         &[
             (
@@ -231,9 +250,9 @@ fn a_stage_that_nothing_passed_is_told_with_the_calls_that_were_seen_instead() {
         fs::remove_file(entry.unwrap().path()).unwrap();
     }
     fs::write(features.join("misspelled.feature"), feature).unwrap();
-    let done = desk.rehearse(&[]);
-    let seen = said(&done);
-    assert_eq!(done.status.code(), Some(3), "{seen}");
+    let output = desk.rehearse(&[]);
+    let printed = output_text(&output);
+    assert_eq!(output.status.code(), Some(3), "{printed}");
     let scenario = desk.scenario();
     for (finding, data) in [
         (
@@ -245,21 +264,22 @@ fn a_stage_that_nothing_passed_is_told_with_the_calls_that_were_seen_instead() {
             ["`recorded`", "insert into attempts", "insert into tries"],
         ),
     ] {
-        assert_mentions(&seen, &data);
+        assert_mentions(&printed, &data);
         assert_evidence(&scenario, &json!({ "finding": finding, "mentions": data }));
     }
     let summary = latest_json(desk.root.path(), "summary.json");
-    let remarks = summary["warnings"].as_array().unwrap();
-    let names_both = |remark: &str| mentions(remark, "invoiced") && mentions(remark, "recorded");
+    let warnings = summary["warnings"].as_array().unwrap();
+    let mentions_both =
+        |warning: &str| mentions(warning, "invoiced") && mentions(warning, "recorded");
     assert!(
-        remarks.iter().filter_map(Value::as_str).any(names_both),
-        "{seen}"
+        warnings.iter().filter_map(Value::as_str).any(mentions_both),
+        "{printed}"
     );
 }
 
 /// A misspelled call is never made, so an assertion of zero calls would otherwise pass.
 #[test]
-fn a_misspelt_call_is_not_counted_as_never_made() {
+fn rejects_misspelled_call_in_zero_count() {
     let Some(desk) = Desk::new() else { return };
     let feature = desk.root.path().join("none.feature");
     for (call, exit, suggestion) in [
@@ -272,9 +292,9 @@ fn a_misspelt_call_is_not_counted_as_never_made() {
              submitted\n    Then the packer made 0 calls of \"{call}\"\n"
         );
         fs::write(&feature, text).unwrap();
-        let done = desk.rehearse(&["none.feature"]);
-        let seen = said(&done);
-        assert_eq!(done.status.code(), Some(exit), "{seen}");
-        assert_mentions(&seen, suggestion.as_slice());
+        let output = desk.rehearse(&["none.feature"]);
+        let printed = output_text(&output);
+        assert_eq!(output.status.code(), Some(exit), "{printed}");
+        assert_mentions(&printed, suggestion.as_slice());
     }
 }

@@ -8,17 +8,17 @@ use std::process::{Command, Output};
 use tempfile::TempDir;
 
 use crate::mentions::assert_mentions;
-use crate::python::{Programs, copy, said};
+use crate::python::{Programs, copy, output_text};
 use crate::summary::has_full_coverage;
 
 const SYSTEMS: Programs = Programs {
-    folder: "explore",
+    directory: "explore",
     imports: "import psycopg",
 };
 
 /// A minimal handwritten manifest. It has comments, mixes block and flow style, and omits
 /// everything that `record` can infer.
-const SPARSE: &str = r#"# a handwritten manifest
+const MINIMAL_MANIFEST: &str = r#"# a handwritten manifest
 version: 1
 name: parcels
 dependencies:
@@ -42,10 +42,10 @@ struct System {
 
 impl System {
     /// Returns `None` if Python or its packages are unavailable.
-    fn new(folder: &str) -> Option<Self> {
+    fn new(fixture: &str) -> Option<Self> {
         let path = SYSTEMS.path()?;
         let root = TempDir::new().unwrap();
-        copy(&SYSTEMS.source().join(folder), &root.path().join("system"));
+        copy(&SYSTEMS.source().join(fixture), &root.path().join("system"));
         fs::copy(SYSTEMS.source().join("kit.py"), root.path().join("kit.py")).unwrap();
         Some(Self { root, path })
     }
@@ -67,32 +67,35 @@ impl System {
             .unwrap()
     }
 
-    fn ends(&self, code: i32, arguments: &[&str]) -> String {
-        let done = self.rehearse(arguments);
-        let seen = said(&done);
-        assert_eq!(done.status.code(), Some(code), "{arguments:?}: {seen}");
-        seen
+    fn expect_exit(&self, code: i32, arguments: &[&str]) -> String {
+        let output = self.rehearse(arguments);
+        let printed = output_text(&output);
+        assert_eq!(output.status.code(), Some(code), "{arguments:?}: {printed}");
+        printed
     }
 }
 
 /// Returns whether `after` contains every line of `before`, in the same order.
-fn keeps(after: &str, before: &str) -> bool {
+fn contains_lines_in_order(after: &str, before: &str) -> bool {
     let mut lines = after.lines();
     before.lines().all(|line| lines.any(|other| other == line))
 }
 
 #[test]
-fn what_is_missing_is_put_in_and_nothing_else_is_touched() {
+fn record_only_adds_missing_keys() {
     let Some(system) = System::new("acknowledges-first") else {
         return;
     };
-    fs::write(system.manifest(), SPARSE).unwrap();
-    let seen = system.ends(0, &["record"]);
-    assert_mentions(&seen, &["--write"]);
-    assert_eq!(system.text(), SPARSE);
-    system.ends(0, &["record", "--write"]);
+    fs::write(system.manifest(), MINIMAL_MANIFEST).unwrap();
+    let printed = system.expect_exit(0, &["record"]);
+    assert_mentions(&printed, &["--write"]);
+    assert_eq!(system.text(), MINIMAL_MANIFEST);
+    system.expect_exit(0, &["record", "--write"]);
     let written = system.text();
-    assert!(keeps(&written, SPARSE), "{written}");
+    assert!(
+        contains_lines_in_order(&written, MINIMAL_MANIFEST),
+        "{written}"
+    );
     for line in [
         "    database: any-bind",
         "    queue: [{ body: $.id }]",
@@ -103,21 +106,21 @@ fn what_is_missing_is_put_in_and_nothing_else_is_touched() {
     ] {
         assert!(written.contains(line), "no `{line}` in {written}");
     }
-    let checked = system.ends(0, &["check"]);
+    let checked = system.expect_exit(0, &["check"]);
     assert!(!checked.contains("warning"), "{checked}");
-    system.ends(0, &["record", "--write"]);
+    system.expect_exit(0, &["record", "--write"]);
     assert_eq!(system.text(), written);
-    let explored = system.ends(0, &["explore"]);
+    let explored = system.expect_exit(0, &["explore"]);
     assert!(has_full_coverage(&explored), "{explored}");
     // A manifest recorded from the correct variant catches the broken one without any fault.
     let broken = written.replace("VARIANT: fixed", "VARIANT: broken");
     fs::write(system.manifest(), broken).unwrap();
-    let found = system.ends(1, &["explore"]);
+    let found = system.expect_exit(1, &["explore"]);
     assert!(found.contains("early-delete"), "{found}");
 }
 
 #[test]
-fn the_routes_of_a_service_and_the_key_that_it_gets_are_learnt() {
+fn init_infers_routes_and_selectors() {
     let Some(system) = System::new("calls-without-a-key") else {
         return;
     };
@@ -137,32 +140,32 @@ fn the_routes_of_a_service_and_the_key_that_it_gets_are_learnt() {
         "--env",
         "VARIANT=broken",
     ];
-    let seen = system.ends(0, &arguments);
+    let printed = system.expect_exit(0, &arguments);
     let text = system.text();
     assert!(text.contains("on: POST /labels, write: true"), "{text}");
     assert!(text.contains("PARTNER: \"${partner.url}\""), "{text}");
     assert!(text.contains("ORDERS: \"${queue.orders.url}\""), "{text}");
     assert!(
         text.contains("partner: [{ body: $.order }]"),
-        "{text}{seen}"
+        "{text}{printed}"
     );
-    let found = system.ends(1, &["explore"]);
+    let found = system.expect_exit(1, &["explore"]);
     assert!(found.contains("after \"POST /labels\" of M1"), "{found}");
-    let refused = system.ends(2, &arguments);
-    assert_mentions(&refused, &["rehearsal.yaml", "--force"]);
+    let rejected = system.expect_exit(2, &arguments);
+    assert_mentions(&rejected, &["rehearsal.yaml", "--force"]);
     assert_eq!(system.text(), text);
 }
 
 #[test]
-fn what_cannot_be_made_a_manifest_of_says_what_is_missing() {
+fn init_rejects_invalid_input_with_hints() {
     let directory = TempDir::new().unwrap();
     let run = |arguments: &[&str]| {
-        let done = Command::new(env!("CARGO_BIN_EXE_rehearse"))
+        let output = Command::new(env!("CARGO_BIN_EXE_rehearse"))
             .args(arguments)
             .current_dir(directory.path())
             .output()
             .unwrap();
-        (done.status.code(), said(&done))
+        (output.status.code(), output_text(&output))
     };
     let write = |name: &str, text: &str| fs::write(directory.path().join(name), text).unwrap();
     write("kafka.yaml", "services: { broker: { image: 'kafka:4' } }");
@@ -211,9 +214,9 @@ fn what_cannot_be_made_a_manifest_of_says_what_is_missing() {
         ),
         (&["record"], &["rehearse init"]),
     ] {
-        let (code, seen) = run(arguments);
-        assert_eq!(code, Some(2), "{arguments:?}: {seen}");
-        assert_mentions(&seen, data);
+        let (code, printed) = run(arguments);
+        assert_eq!(code, Some(2), "{arguments:?}: {printed}");
+        assert_mentions(&printed, data);
     }
     assert!(!Path::new(&directory.path().join("rehearsal.yaml")).exists());
 }

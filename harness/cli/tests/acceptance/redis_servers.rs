@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::foreign::run;
 use crate::needs;
-use crate::python::said;
+use crate::python::output_text;
 use crate::redis_systems::REDIS;
 
 /// A password that must be percent-encoded in a URL.
@@ -50,13 +50,13 @@ impl Server {
         format!("redis://:s3c%2Fr%40t@127.0.0.1:{}", self.port)
     }
 
-    fn ask(&self, words: &[&str]) -> String {
-        let asked = Command::new("redis-cli")
+    fn query(&self, arguments: &[&str]) -> String {
+        let output = Command::new("redis-cli")
             .args(["-p", &self.port.to_string()])
-            .args(words)
+            .args(arguments)
             .env("REDISCLI_AUTH", PASSWORD)
             .output();
-        said(&asked.unwrap())
+        output_text(&output.unwrap())
     }
 }
 
@@ -67,60 +67,60 @@ impl Drop for Server {
     }
 }
 
-fn all_pass(case: &str, altered: &[(&str, &str)]) {
-    for scenario in run(&REDIS, case, altered).unwrap_or_default() {
+fn assert_all_pass(case: &str, replacements: &[(&str, &str)]) {
+    for scenario in run(&REDIS, case, replacements).unwrap_or_default() {
         assert_eq!(scenario["verdict"], "passed", "{scenario}");
     }
 }
 
 #[test]
-fn an_embedded_server_freezes_dies_and_keeps_what_it_acknowledged() {
+fn embedded_server_keeps_data_across_outages() {
     if needs::redis() {
-        all_pass("server-outage", &[]);
+        assert_all_pass("server-outage", &[]);
     }
 }
 
 #[test]
-fn a_server_in_a_container_freezes_dies_and_keeps_what_it_acknowledged() {
+fn container_keeps_data_across_outages() {
     if !needs::redis() || !needs::docker() {
         return;
     }
     let image = "rehearsal/redis:1";
-    let known = Command::new("docker")
+    let inspected = Command::new("docker")
         .args(["image", "inspect", image])
         .output();
-    if !known.unwrap().status.success() {
+    if !inspected.unwrap().status.success() {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docker/build");
         let built = Command::new(script).arg("redis").output().unwrap();
-        assert!(built.status.success(), "{}", said(&built));
+        assert!(built.status.success(), "{}", output_text(&built));
     }
     let provide = format!("provide: container\n    image: {image}");
-    all_pass("server-outage", &[("provide: embedded", &provide)]);
+    assert_all_pass("server-outage", &[("provide: embedded", &provide)]);
 }
 
 #[test]
-fn of_an_external_server_only_an_empty_database_is_used_and_emptied() {
+fn external_server_data_is_untouched() {
     if !needs::redis() {
         return;
     }
     let server = Server::start();
-    server.ask(&["RPUSH", "jobs", "theirs"]);
+    server.query(&["RPUSH", "jobs", "theirs"]);
     let provide = format!("provide: external\n    url: {}", server.url());
     let scenarios = run(&REDIS, "scripted", &[("provide: embedded", &provide)]);
     for scenario in scenarios.unwrap_or_default() {
         let is_broken = scenario["name"].as_str().unwrap().contains("broken");
-        let wanted = if is_broken { "failed" } else { "passed" };
-        assert_eq!(scenario["verdict"], wanted, "{scenario}");
+        let expected = if is_broken { "failed" } else { "passed" };
+        assert_eq!(scenario["verdict"], expected, "{scenario}");
     }
-    assert_eq!(server.ask(&["LRANGE", "jobs", "0", "-1"]), "theirs\n");
-    let databases = server.ask(&["INFO", "keyspace"]);
+    assert_eq!(server.query(&["LRANGE", "jobs", "0", "-1"]), "theirs\n");
+    let databases = server.query(&["INFO", "keyspace"]);
     assert_eq!(databases.matches(":keys=").count(), 1, "{databases}");
 }
 
 #[test]
-fn a_published_client_is_answered_through_a_tap_as_by_a_server() {
+fn proxied_replies_match_direct_replies() {
     if needs::redis() {
         let server = Server::start();
-        all_pass("conformance", &[("DIRECT_REDIS_URL", &server.url())]);
+        assert_all_pass("conformance", &[("DIRECT_REDIS_URL", &server.url())]);
     }
 }

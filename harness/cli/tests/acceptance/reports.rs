@@ -8,7 +8,7 @@ use rehearsal_gherkin::Exit;
 use rehearsal_gherkin::report::Ci;
 use serde_json::Value;
 
-use crate::gherkin_toy::command::Workshop;
+use crate::gherkin_toy::command::Sandbox;
 use crate::mentions::assert_mentions;
 use crate::python::Programs;
 
@@ -31,58 +31,58 @@ Feature: Delivery
     When the environment fails
 ";
 
-fn workshop() -> Workshop {
-    Workshop::new(&[("features/delivery.feature", FEATURE)])
+fn sandbox() -> Sandbox {
+    Sandbox::new(&[("features/delivery.feature", FEATURE)])
 }
 
 #[test]
-fn the_summary_is_as_documented() {
-    let workshop = workshop();
-    workshop.run(&["DIR/features"]);
-    let summary: Value = serde_json::from_str(&workshop.report("summary.json")).unwrap();
+fn summary_keys_are_documented() {
+    let sandbox = sandbox();
+    sandbox.run(&["DIR/features"]);
+    let summary: Value = serde_json::from_str(&sandbox.report("summary.json")).unwrap();
     let documented =
         fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../reports/README.md"))
             .unwrap();
     let table = documented.split("## `summary.json`").nth(1).unwrap();
     let table = table.split("\n## ").next().unwrap();
-    let mut members: Vec<String> = Vec::new();
-    collect("", &summary, &mut members);
-    members.sort();
-    members.dedup();
-    for member in &members {
+    let mut keys: Vec<String> = Vec::new();
+    collect_keys("", &summary, &mut keys);
+    keys.sort();
+    keys.dedup();
+    for key in &keys {
         assert!(
-            table.contains(&format!("`{member}`")),
-            "reports/README.md does not describe `{member}`"
+            table.contains(&format!("`{key}`")),
+            "reports/README.md does not describe `{key}`"
         );
     }
     assert_eq!(summary["version"], 1);
-    let words: Vec<&str> = summary["scenarios"]
+    let verdicts: Vec<&str> = summary["scenarios"]
         .as_array()
         .unwrap()
         .iter()
         .map(|scenario| scenario["verdict"].as_str().unwrap())
         .collect();
-    assert_eq!(words, ["passed", "failed", "error"]);
+    assert_eq!(verdicts, ["passed", "failed", "error"]);
 }
 
 /// Collects the dotted path of every key in `value`.
-fn collect(within: &str, value: &Value, members: &mut Vec<String>) {
+fn collect_keys(parent: &str, value: &Value, keys: &mut Vec<String>) {
     match value {
         Value::Object(object) => {
             for (name, value) in object {
                 // The keys of `counts` are verdicts, not fields.
-                if within == "counts" {
+                if parent == "counts" {
                     continue;
                 }
-                let dot = if within.is_empty() { "" } else { "." };
-                let path = format!("{within}{dot}{name}");
-                members.push(path.clone());
-                collect(&path, value, members);
+                let dot = if parent.is_empty() { "" } else { "." };
+                let path = format!("{parent}{dot}{name}");
+                keys.push(path.clone());
+                collect_keys(&path, value, keys);
             }
         }
         Value::Array(array) => {
             for value in array {
-                collect(within, value, members);
+                collect_keys(parent, value, keys);
             }
         }
         _ => {}
@@ -90,8 +90,8 @@ fn collect(within: &str, value: &Value, members: &mut Vec<String>) {
 }
 
 #[test]
-fn a_report_for_a_program_is_alone_on_standard_output() {
-    for (kind, begins) in [
+fn report_to_stdout_has_no_other_output() {
+    for (kind, prefix) in [
         ("json", "{"),
         ("junit", "<?xml"),
         ("markdown", "## Rehearsal: failed"),
@@ -99,26 +99,30 @@ fn a_report_for_a_program_is_alone_on_standard_output() {
         ("rerun", "# failed"),
         ("html", "<!doctype html>"),
     ] {
-        let workshop = workshop();
-        let done = workshop.run(&["DIR/features", "--report", &format!("{kind}=-")]);
-        assert_eq!(done.exit, Exit::Failed);
-        assert!(done.out.starts_with(begins), "{kind}: {}", done.out);
-        assert_mentions(&done.err, &["1 passed", "2 failed"]);
-        assert!(!workshop.path("-").exists());
+        let sandbox = sandbox();
+        let output = sandbox.run(&["DIR/features", "--report", &format!("{kind}=-")]);
+        assert_eq!(output.exit, Exit::Failed);
+        assert!(output.out.starts_with(prefix), "{kind}: {}", output.out);
+        assert_mentions(&output.err, &["1 passed", "2 failed"]);
+        assert!(!sandbox.path("-").exists());
     }
-    let done = workshop().run(&["DIR/features", "--report", "json=-", "--report", "html=-"]);
-    assert_eq!(done.exit, Exit::Invalid);
-    assert_mentions(&done.err, &["`-`"]);
-    let done = workshop().run(&["DIR/features", "--report", "pdf=x"]);
-    assert_eq!(done.exit, Exit::Invalid);
-    assert!(done.err.contains("`html`, `junit`, `json`"), "{}", done.err);
+    let output = sandbox().run(&["DIR/features", "--report", "json=-", "--report", "html=-"]);
+    assert_eq!(output.exit, Exit::Invalid);
+    assert_mentions(&output.err, &["`-`"]);
+    let output = sandbox().run(&["DIR/features", "--report", "pdf=x"]);
+    assert_eq!(output.exit, Exit::Invalid);
+    assert!(
+        output.err.contains("`html`, `junit`, `json`"),
+        "{}",
+        output.err
+    );
 }
 
 #[test]
-fn the_markdown_page_tells_what_did_not_pass_and_nothing_in_it_is_markup_of_others() {
-    let workshop = workshop();
-    workshop.run(&["DIR/features"]);
-    let page = workshop.report("summary.md");
+fn markdown_lists_failures_and_escapes_html() {
+    let sandbox = sandbox();
+    sandbox.run(&["DIR/features"]);
+    let page = sandbox.report("summary.md");
     assert_mentions(&page, &["1 error", "1 failed", "1 passed"]);
     assert!(
         page.contains("too few &lt;b&gt;of them&lt;/b&gt;"),
@@ -129,21 +133,21 @@ fn the_markdown_page_tells_what_did_not_pass_and_nothing_in_it_is_markup_of_othe
 }
 
 #[test]
-fn github_gets_annotations_and_its_summary_is_appended_to() {
-    let mut workshop = workshop();
-    let summary = workshop.path("step-summary.md");
+fn writes_github_annotations_and_step_summary() {
+    let mut sandbox = sandbox();
+    let summary = sandbox.path("step-summary.md");
     fs::write(&summary, "existing content\n").unwrap();
-    workshop.ci = Ci {
+    sandbox.ci = Ci {
         annotations: true,
         summary: Some(summary.clone()),
     };
-    let done = workshop.run(&["DIR/features"]);
-    let annotations: Vec<&str> = done
+    let output = sandbox.run(&["DIR/features"]);
+    let annotations: Vec<&str> = output
         .out
         .lines()
         .filter(|line| line.starts_with("::error "))
         .collect();
-    assert_eq!(annotations.len(), 2, "{}", done.out);
+    assert_eq!(annotations.len(), 2, "{}", output.out);
     assert!(
         annotations[0].starts_with(
             "::error file=DIR/features/delivery.feature,line=11,title=failed%3A too few"
@@ -158,35 +162,35 @@ fn github_gets_annotations_and_its_summary_is_appended_to() {
 }
 
 #[test]
-fn cucumber_messages_are_read_by_their_published_reader() {
-    let workshop = workshop();
-    workshop.run(&["DIR/features", "--report", "messages=DIR/messages.ndjson"]);
+fn official_library_parses_cucumber_messages() {
+    let sandbox = sandbox();
+    sandbox.run(&["DIR/features", "--report", "messages=DIR/messages.ndjson"]);
     let programs = Programs {
-        folder: "messages",
+        directory: "messages",
         imports: "import cucumber_messages",
     };
     let Some(path) = programs.path() else { return };
-    let done = Command::new("python3")
+    let output = Command::new("python3")
         .env("PATH", path)
         .arg(programs.source().join("read.py"))
-        .arg(workshop.path("messages.ndjson"))
+        .arg(sandbox.path("messages.ndjson"))
         .output()
         .unwrap();
-    let told = String::from_utf8_lossy(&done.stdout);
+    let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(
-        done.status.success(),
+        output.status.success(),
         "{}",
-        String::from_utf8_lossy(&done.stderr)
+        String::from_utf8_lossy(&output.stderr)
     );
-    assert_eq!(told.trim(), "no success failed passed");
+    assert_eq!(stdout.trim(), "no success failed passed");
 }
 
 #[test]
-fn the_page_needs_nothing_but_itself() {
-    let workshop = workshop();
-    workshop.run(&["DIR/features"]);
-    let page = workshop.report("report.html");
-    for outside in [
+fn html_is_self_contained() {
+    let sandbox = sandbox();
+    sandbox.run(&["DIR/features"]);
+    let page = sandbox.report("report.html");
+    for forbidden in [
         "src=",
         "href=\"http",
         "url(http",
@@ -194,38 +198,38 @@ fn the_page_needs_nothing_but_itself() {
         "<link",
         "<b>of them",
     ] {
-        assert!(!page.contains(outside), "{outside}");
+        assert!(!page.contains(forbidden), "{forbidden}");
     }
     assert!(page.contains("default-src 'none'"));
     assert!(!page.contains("{{"), "the page has an unfilled placeholder");
 }
 
 #[test]
-fn reports_are_made_again_from_a_runs_folder() {
-    let workshop = workshop();
-    workshop.run(&["DIR/features"]);
-    let latest = workshop.path("reports/latest");
+fn regenerates_reports_from_run_directory() {
+    let sandbox = sandbox();
+    sandbox.run(&["DIR/features"]);
+    let latest = sandbox.path("reports/latest");
     let names = ["report.html", "junit.xml", "summary.md", "rerun.txt"];
     let read = |name: &str| fs::read_to_string(latest.join(name)).unwrap();
     let before: Vec<String> = names.iter().map(|name| read(name)).collect();
     for name in names {
         fs::remove_file(latest.join(name)).unwrap();
     }
-    let done = workshop.rehearse(&["report", "DIR/reports/latest"]);
-    assert_eq!(done.exit, Exit::Passed, "{}", done.err);
-    assert_eq!(done.out, "DIR/reports/latest/report.html\n");
+    let output = sandbox.rehearse(&["report", "DIR/reports/latest"]);
+    assert_eq!(output.exit, Exit::Passed, "{}", output.err);
+    assert_eq!(output.out, "DIR/reports/latest/report.html\n");
     for (name, before) in names.iter().zip(before) {
         // Reports refer to the directory by the path that was passed in, so normalize it.
-        let folder = fs::read_link(&latest).unwrap();
-        let told = before.replace(folder.to_str().unwrap(), "RUN");
-        let again = read(name)
-            .replace(folder.to_str().unwrap(), "RUN")
+        let directory = fs::read_link(&latest).unwrap();
+        let expected = before.replace(directory.to_str().unwrap(), "RUN");
+        let regenerated = read(name)
+            .replace(directory.to_str().unwrap(), "RUN")
             .replace("reports/latest", "reports/RUN");
-        assert_eq!(again, told, "{name}");
+        assert_eq!(regenerated, expected, "{name}");
     }
-    let done = workshop.rehearse(&["report", "DIR/reports/latest", "--report", "junit=-"]);
-    assert!(done.out.starts_with("<?xml"), "{}", done.out);
-    let done = workshop.rehearse(&["report", "DIR/features"]);
-    assert_eq!(done.exit, Exit::Invalid);
-    assert_mentions(&done.err, &["reports/latest", "summary.json"]);
+    let output = sandbox.rehearse(&["report", "DIR/reports/latest", "--report", "junit=-"]);
+    assert!(output.out.starts_with("<?xml"), "{}", output.out);
+    let output = sandbox.rehearse(&["report", "DIR/features"]);
+    assert_eq!(output.exit, Exit::Invalid);
+    assert_mentions(&output.err, &["reports/latest", "summary.json"]);
 }

@@ -16,21 +16,21 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::needs;
-use crate::python::{Programs, copy, said};
+use crate::python::{Programs, copy, output_text};
 
 const FIXTURES: Programs = Programs {
-    folder: "security",
+    directory: "security",
     imports: "import pika, psycopg, redis",
 };
-const NOBODY: u32 = 65534;
+const UNPRIVILEGED_UID: u32 = 65534;
 
 /// A copy of a fixture.
 struct Project(TempDir);
 
 /// A process that is killed when the test ends.
-struct Running(Child);
+struct ChildGuard(Child);
 
-impl Drop for Running {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -67,7 +67,7 @@ impl Project {
     }
 
     /// Starts the Redis server that `manifest` expects, on a free port.
-    fn external_redis(&self, manifest: &str) -> Running {
+    fn external_redis(&self, manifest: &str) -> ChildGuard {
         let port = free_port().unwrap();
         let text = fs::read_to_string(self.path(manifest)).unwrap();
         fs::write(
@@ -80,7 +80,7 @@ impl Project {
             .args(["--requirepass", "CANARYexternal", "--save", ""])
             .stdout(Stdio::null())
             .spawn();
-        let server = Running(server.unwrap());
+        let server = ChildGuard(server.unwrap());
         let deadline = Instant::now() + Duration::from_secs(30);
         while TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err() {
             assert!(Instant::now() < deadline, "Redis did not start");
@@ -94,7 +94,7 @@ impl Project {
     ///
     /// Returns the number of generated passwords that the fixture disclosed as `reversed:...`.
     fn assert_clean(&self, output: &Output) -> usize {
-        let text = said(output);
+        let text = output_text(output);
         for forbidden in ["\x1b", "\x07", "\u{9b}", "\u{202e}", "##["] {
             assert!(!text.contains(forbidden), "{forbidden:?} in {text:?}");
         }
@@ -152,17 +152,17 @@ fn unpack(bytes: &[u8]) -> String {
 }
 
 /// Writes the record of a crashed run into `state`.
-fn plant(state: &Path, leftovers: &[Value]) {
+fn write_run_record(state: &Path, leftovers: &[Value]) {
     let record = state.join("planted");
     fs::create_dir_all(&record).unwrap();
-    let harness = json!({"pid": 1, "started": 1, "boot": procfs::boot().unwrap()});
+    let harness = json!({"pid": 1, "started": 1, "boot": procfs::boot_id().unwrap()});
     fs::write(record.join("harness"), harness.to_string()).unwrap();
     let lines: Vec<String> = leftovers.iter().map(Value::to_string).collect();
     fs::write(record.join("leftovers"), lines.join("\n") + "\n").unwrap();
 }
 
 #[test]
-fn a_state_directory_that_another_user_controls_is_refused() {
+fn rejects_state_directory_of_another_user() {
     let mut attacks: Vec<fn(&Path)> = vec![
         |state| fs::set_permissions(state, fs::Permissions::from_mode(0o777)).unwrap(),
         |state| {
@@ -175,34 +175,38 @@ fn a_state_directory_that_another_user_controls_is_refused() {
         },
     ];
     if Uid::effective().is_root() {
-        attacks.push(|state| chown(state, Some(NOBODY), Some(NOBODY)).unwrap());
+        attacks.push(|state| chown(state, Some(UNPRIVILEGED_UID), Some(UNPRIVILEGED_UID)).unwrap());
     }
     for attack in attacks {
         let project = Project::new("planted");
-        let precious = project.path("tmp/rehearse-planted-data");
-        fs::create_dir_all(&precious).unwrap();
-        let mut victim = Running(Command::new("sleep").arg("600").spawn().unwrap());
+        let data_directory = project.path("tmp/rehearse-planted-data");
+        fs::create_dir_all(&data_directory).unwrap();
+        let mut victim = ChildGuard(Command::new("sleep").arg("600").spawn().unwrap());
         let pid = i32::try_from(victim.0.id()).unwrap();
         let started = procfs::stat(Pid::from_raw(pid)).unwrap().started;
         let state = project.path(&format!("tmp/rehearsal-{}", Uid::current()));
-        let directory = json!({"kind": "directory", "path": precious});
+        let directory = json!({"kind": "directory", "path": data_directory});
         let process = json!({"kind": "process", "name": "x", "pid": pid, "started": started});
-        plant(&state, &[directory, process]);
+        write_run_record(&state, &[directory, process]);
         attack(&state);
         for command in ["explore", "clean"] {
             let mut command = project.rehearse(&[command]);
             let output = command.env("TMPDIR", project.path("tmp")).output().unwrap();
-            assert_eq!(output.status.code(), Some(3), "{}", said(&output));
+            assert_eq!(output.status.code(), Some(3), "{}", output_text(&output));
             // Match the wording, because errors outside a scenario have no IDs.
-            assert!(said(&output).contains("refusing"), "{}", said(&output));
-            assert!(precious.exists());
+            assert!(
+                output_text(&output).contains("refusing"),
+                "{}",
+                output_text(&output)
+            );
+            assert!(data_directory.exists());
             assert_eq!(victim.0.try_wait().unwrap(), None);
         }
     }
 }
 
 #[test]
-fn cleanup_removes_only_directories_of_the_harness() {
+fn cleanup_removes_only_harness_directories() {
     let project = Project::new("planted");
     let paths = [
         "tmp/rehearse-planted-data",
@@ -214,28 +218,32 @@ fn cleanup_removes_only_directories_of_the_harness() {
         fs::create_dir_all(path).unwrap();
         json!({"kind": "directory", "path": path})
     });
-    plant(&project.path("tmp/state"), &leftovers);
+    write_run_record(&project.path("tmp/state"), &leftovers);
     let report = rehearsal_process::sweep(&project.path("tmp/state")).unwrap();
     assert_eq!(report.swept[0].problems.len(), 2);
     assert_eq!(paths.map(|path| path.exists()), [false, true, true]);
 }
 
 #[test]
-fn the_password_of_an_external_server_is_masked() {
+fn masks_external_server_password() {
     if !needs::redis() {
         return;
     }
     let project = Project::new("external");
     let _redis = project.external_redis("rehearsal.yaml");
     let output = project.rehearse(&[]).output().unwrap();
-    assert!(said(&output).contains("redis://:***@"), "{}", said(&output));
+    assert!(
+        output_text(&output).contains("redis://:***@"),
+        "{}",
+        output_text(&output)
+    );
     project.assert_clean(&output);
     let run = fs::metadata(project.path("reports/latest")).unwrap();
     assert_eq!(run.mode() & 0o777, 0o700);
 }
 
 #[test]
-fn the_output_of_a_container_is_masked() {
+fn masks_container_output() {
     if !needs::redis() || !needs::docker() {
         return;
     }
@@ -243,20 +251,24 @@ fn the_output_of_a_container_is_masked() {
     let _redis = project.external_redis("containers.yaml");
     let mut run = project.rehearse(&["--manifest", "containers.yaml"]);
     let output = run.output().unwrap();
-    assert!(said(&output).contains("generated=***"), "{}", said(&output));
+    assert!(
+        output_text(&output).contains("generated=***"),
+        "{}",
+        output_text(&output)
+    );
     project.assert_clean(&output);
 }
 
 #[test]
-fn a_process_that_drops_privileges_can_read_the_ca_certificate() {
+fn unprivileged_process_can_read_ca_certificate() {
     let project = Project::new("external");
     let mut run = project.rehearse(&["--manifest", "certificates.yaml"]);
-    let text = said(&run.output().unwrap());
+    let text = output_text(&run.output().unwrap());
     assert!(text.contains("read -----BEGIN CERTIFICATE"), "{text}");
 }
 
 #[test]
-fn no_canary_of_any_protocol_leaks_from_a_host_process() {
+fn host_process_leaks_no_secrets() {
     if !needs::redis() || !needs::rabbitmq() {
         return;
     }
@@ -265,7 +277,7 @@ fn no_canary_of_any_protocol_leaks_from_a_host_process() {
 }
 
 #[test]
-fn no_canary_of_any_protocol_leaks_from_a_container() {
+fn container_leaks_no_secrets() {
     if !needs::redis() || !needs::rabbitmq() || !needs::docker() {
         return;
     }
@@ -276,7 +288,7 @@ fn no_canary_of_any_protocol_leaks_from_a_container() {
     build.arg(FIXTURES.source().join("image.py")).arg(&image.0);
     build.arg(project.path("worker.py")).env("PATH", &path);
     let output = build.output().unwrap();
-    assert!(output.status.success(), "{}", said(&output));
+    assert!(output.status.success(), "{}", output_text(&output));
     let manifest = fs::read_to_string(project.path("rehearsal.yaml")).unwrap();
     let manifest = manifest.replace("rehearsal/test-canary", &format!("\"{}\"", image.0));
     fs::write(project.path("rehearsal.yaml"), manifest).unwrap();
@@ -289,7 +301,11 @@ fn assert_no_canary_leaks(project: &Project, path: &OsStr, driver: &str) {
         let output = command.env("PATH", path).output().unwrap();
         // There is one password for PostgreSQL, one for RabbitMQ, and one for each of the three
         // scenarios' Redis servers.
-        assert!(project.assert_clean(&output) >= 5, "{}", said(&output));
+        assert!(
+            project.assert_clean(&output) >= 5,
+            "{}",
+            output_text(&output)
+        );
         output
     };
     let output = rehearse(&["--driver", driver]);
@@ -301,15 +317,24 @@ fn assert_no_canary_leaks(project: &Project, path: &OsStr, driver: &str) {
         verdicts,
         ["passed", "failed", "failed"],
         "{}",
-        said(&output)
+        output_text(&output)
     );
     for expected in ["digest:", "\\u{1b}"] {
-        assert!(said(&output).contains(expected), "{}", said(&output));
+        assert!(
+            output_text(&output).contains(expected),
+            "{}",
+            output_text(&output)
+        );
     }
     for (scenario, code) in [(0, 0), (2, 1)] {
         let history = scenarios[scenario]["history"].as_str().unwrap();
-        let judged = rehearse(&["analyze", history]);
-        assert_eq!(judged.status.code(), Some(code), "{}", said(&judged));
+        let analyzed = rehearse(&["analyze", history]);
+        assert_eq!(
+            analyzed.status.code(),
+            Some(code),
+            "{}",
+            output_text(&analyzed)
+        );
         assert!(rehearse(&["show", "--all", history]).status.success());
     }
     assert!(rehearse(&["show", "reports/latest"]).status.success());
@@ -321,7 +346,7 @@ fn each_embedded_database_has_its_own_password() {
     let project = Project::new("planted");
     let passwords = [(); 2].map(|()| {
         let mut serve = project.rehearse(&["serve", "database"]);
-        let mut server = Running(serve.stdout(Stdio::piped()).spawn().unwrap());
+        let mut server = ChildGuard(serve.stdout(Stdio::piped()).spawn().unwrap());
         let stdout = std::io::BufReader::new(server.0.stdout.take().unwrap());
         let mut lines = std::io::BufRead::lines(stdout).map(Result::unwrap);
         let url = lines.find(|line| line.starts_with("postgres://")).unwrap();
@@ -332,7 +357,7 @@ fn each_embedded_database_has_its_own_password() {
 }
 
 #[test]
-fn the_redis_proxy_does_not_trust_another_user() {
+fn redis_proxy_distrusts_other_users() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let address = listener.local_addr().unwrap();
     let client = TcpStream::connect(address).unwrap();
@@ -347,9 +372,9 @@ fn the_redis_proxy_does_not_trust_another_user() {
         "exec 3<>/dev/tcp/127.0.0.1/{}; cat <&3 >/dev/null 2>&1 &",
         address.port()
     );
-    let mut stranger = Command::new("bash");
-    std::os::unix::process::CommandExt::uid(&mut stranger, NOBODY);
-    assert!(stranger.args(["-c", &script]).status().unwrap().success());
+    let mut other_user = Command::new("bash");
+    std::os::unix::process::CommandExt::uid(&mut other_user, UNPRIVILEGED_UID);
+    assert!(other_user.args(["-c", &script]).status().unwrap().success());
     let (_accepted, peer) = listener.accept().unwrap();
     assert!(!sockets::is_trusted((peer, address)));
 }

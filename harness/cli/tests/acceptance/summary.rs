@@ -40,7 +40,7 @@ pub(crate) fn outcomes(project: &Path) -> Vec<Value> {
 pub(crate) fn confirmed_counterexamples(project: &Path) -> Vec<Value> {
     let all = latest_json(project, "counterexamples.json");
     let all = all.as_object().unwrap().values();
-    all.filter(|one| one["result"] == "confirmed")
+    all.filter(|counterexample| counterexample["result"] == "confirmed")
         .cloned()
         .collect()
 }
@@ -59,7 +59,7 @@ struct Pattern {
     /// The ID of the reason for `error` or `inconclusive`.
     finding: Option<String>,
     /// Whether the item is a timeout.
-    late: Option<bool>,
+    timed_out: Option<bool>,
     /// The position of the step, from 0.
     step: Option<usize>,
     /// The number of history entries that the item cites.
@@ -81,13 +81,15 @@ impl Pattern {
                 .any(|row| row["name"] == *name && row["expected"] != row["actual"])
         };
         let message = item["message"].as_str().unwrap();
-        let is_late = item["timed_out"] == true;
+        let is_timeout = item["timed_out"] == true;
         self.rule.as_ref().is_none_or(|id| item["rule"] == *id)
             && self
                 .finding
                 .as_ref()
                 .is_none_or(|id| item["finding"] == *id)
-            && self.late.is_none_or(|late| late == is_late)
+            && self
+                .timed_out
+                .is_none_or(|timed_out| timed_out == is_timeout)
             && self.step.is_none_or(|step| item["step"] == step)
             && self
                 .entries

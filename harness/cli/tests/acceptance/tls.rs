@@ -13,11 +13,11 @@ use tempfile::TempDir;
 use crate::mentions::assert_mentions;
 use crate::needs::{self, Need};
 use crate::postgres_server as server;
-use crate::python::{Programs, copy, said};
+use crate::python::{Programs, copy, output_text};
 use crate::summary::counts;
 
 const TLS: Programs = Programs {
-    folder: "tls",
+    directory: "tls",
     imports: "import asyncpg, boto3, psycopg, redis",
 };
 const REHEARSE: &str = env!("CARGO_BIN_EXE_rehearse");
@@ -50,7 +50,7 @@ impl Project {
 
     fn with_servers() -> Option<Self> {
         let Some(postgres) = server::find() else {
-            Need::Postgres.is_missing("no server is installed");
+            Need::Postgres.report_missing("no server is installed");
             return None;
         };
         let mut project = Self::new()?;
@@ -74,11 +74,11 @@ impl Project {
     }
 
     /// Applies the replacements to `manifest` and returns the command that runs `feature` with it.
-    fn rehearse(&self, manifest: &str, altered: &[(&str, &str)], feature: &str) -> Command {
+    fn rehearse(&self, manifest: &str, replacements: &[(&str, &str)], feature: &str) -> Command {
         let mut text = fs::read_to_string(self.root.path().join(manifest)).unwrap();
-        for (as_it_is, instead) in altered {
-            assert!(text.contains(as_it_is), "{as_it_is}");
-            text = text.replace(as_it_is, instead);
+        for (original, replacement) in replacements {
+            assert!(text.contains(original), "{original}");
+            text = text.replace(original, replacement);
         }
         for (name, port) in &self.ports {
             text = text.replace(name, &port.to_string());
@@ -99,64 +99,66 @@ impl Drop for Project {
 
 /// Runs the command, checks its exit code, and returns its output.
 #[track_caller]
-fn ends(command: &mut Command, code: i32) -> String {
-    let done = command.output().unwrap();
-    let seen = said(&done);
-    assert_eq!(done.status.code(), Some(code), "{seen}");
-    holds_no_credentials(&seen);
-    seen
+fn expect_exit(command: &mut Command, code: i32) -> String {
+    let output = command.output().unwrap();
+    let printed = output_text(&output);
+    assert_eq!(output.status.code(), Some(code), "{printed}");
+    assert_no_credentials(&printed);
+    printed
 }
 
 #[track_caller]
-fn passes(command: &mut Command) {
-    let seen = ends(command, 0);
+fn assert_passes(command: &mut Command) {
+    let printed = expect_exit(command, 0);
     let project = command.get_current_dir().unwrap();
-    assert_eq!(counts(project), json!({ "passed": 1 }), "{seen}");
+    assert_eq!(counts(project), json!({ "passed": 1 }), "{printed}");
 }
 
-fn holds_no_credentials(text: &str) {
+fn assert_no_credentials(text: &str) {
     for (name, secret) in CREDENTIALS {
         assert!(!text.contains(secret), "{name} in\n{text}");
     }
 }
 
-fn no_file_holds_credentials(path: &Path) {
+fn assert_no_credentials_in_files(path: &Path) {
     match fs::read_dir(path) {
-        Ok(entries) => entries.for_each(|entry| no_file_holds_credentials(&entry.unwrap().path())),
-        Err(_) => holds_no_credentials(&String::from_utf8_lossy(&fs::read(path).unwrap())),
+        Ok(entries) => {
+            entries.for_each(|entry| assert_no_credentials_in_files(&entry.unwrap().path()))
+        }
+        Err(_) => assert_no_credentials(&String::from_utf8_lossy(&fs::read(path).unwrap())),
     }
 }
 
 #[test]
-fn kills_are_exact_where_every_wire_is_encrypted() {
+fn kills_are_exact_over_tls() {
     let Some(project) = Project::with_servers() else {
         return;
     };
-    passes(&mut project.rehearse("template.yaml", &[], "kills"));
+    assert_passes(&mut project.rehearse("template.yaml", &[], "kills"));
     // The service writes this file itself, so it is independent of the proxies.
     let charges = fs::read_to_string(project.root.path().join("charges")).unwrap();
     assert_eq!(charges.lines().count(), 3);
-    no_file_holds_credentials(project.root.path());
+    assert_no_credentials_in_files(project.root.path());
 
     // Also test the system's root certificates, a mismatched host name and a plaintext client.
-    let altered = [
+    let replacements = [
         (", ca: ca.pem", ""),
         ("localhost:POSTGRES_PORT", "127.0.0.1:POSTGRES_PORT"),
         ("verify-full&", "verify-ca&"),
         ("verify-full", "disable"),
     ];
-    let mut other = project.rehearse("template.yaml", &altered, "one");
-    passes(other.env("SSL_CERT_FILE", "ca.pem"));
+    let mut other = project.rehearse("template.yaml", &replacements, "one");
+    assert_passes(other.env("SSL_CERT_FILE", "ca.pem"));
 }
 
 #[test]
-fn what_cannot_be_verified_is_an_error_and_never_a_verdict_on_the_system() {
+fn connection_failures_are_harness_errors() {
     let Some(project) = Project::with_servers() else {
         return;
     };
-    let distrust = "SSL_CERT_FILE: ca.pem\n      BANK: ";
+    let untrusted_ca = "SSL_CERT_FILE: ca.pem\n      BANK: ";
     // TLS errors have no IDs, so match some of them by their wording.
-    for (as_it_is, instead, cause) in [
+    for (original, replacement, cause) in [
         ("=ca.pem", "=self-signed.pem", "`ca`"),
         (", ca: ca.pem", "", "`ca`"),
         (
@@ -167,24 +169,31 @@ fn what_cannot_be_verified_is_an_error_and_never_a_verdict_on_the_system() {
         ("localhost:BANK", "127.0.0.1:BANK", "alternative names"),
         ("AWS_PORT", "PLAIN_PORT", "accepts TLS on this port"),
         ("POSTGRES_PORT", "PLAIN_PORT", "does not support TLS"),
-        ("REDIS_PORT", "MUTUAL_PORT", "client certificates are not supported"),
+        (
+            "REDIS_PORT",
+            "MUTUAL_PORT",
+            "client certificates are not supported",
+        ),
         ("pg%40secret", "incorrect", "password authentication failed"),
         ("eu-north-1", "eu-west-1", "token ***"),
-        ("BANK: ", distrust, "${bank.ca}"),
+        ("BANK: ", untrusted_ca, "${bank.ca}"),
     ] {
-        let altered = [(as_it_is, instead), ("idle: 30s", "idle: 4s")];
-        let seen = ends(&mut project.rehearse("template.yaml", &altered, "one"), 3);
-        assert_mentions(&seen, &[cause]);
+        let replacements = [(original, replacement), ("idle: 30s", "idle: 4s")];
+        let printed = expect_exit(
+            &mut project.rehearse("template.yaml", &replacements, "one"),
+            3,
+        );
+        assert_mentions(&printed, &[cause]);
     }
     let mut unsigned = project.rehearse("template.yaml", &[], "one");
-    let seen = ends(unsigned.env_remove("AWS_SECRET_ACCESS_KEY"), 3);
-    assert_mentions(&seen, &["AWS_SECRET_ACCESS_KEY"]);
-    no_file_holds_credentials(project.root.path());
+    let printed = expect_exit(unsigned.env_remove("AWS_SECRET_ACCESS_KEY"), 3);
+    assert_mentions(&printed, &["AWS_SECRET_ACCESS_KEY"]);
+    assert_no_credentials_in_files(project.root.path());
 }
 
 #[test]
-fn a_process_in_a_container_trusts_its_tap() {
+fn container_trusts_proxy_certificate() {
     if let Some(project) = needs::docker().then(Project::new).flatten() {
-        passes(&mut project.rehearse("containers.yaml", &[], "one"));
+        assert_passes(&mut project.rehearse("containers.yaml", &[], "one"));
     }
 }

@@ -55,23 +55,23 @@ pub(crate) fn scenario(steps: &str) -> String {
 
 /// Asserts that `check` and a run both reject the steps with the diagnostics in the snapshot `name`.
 /// `data` lists the locations and suggestions that the diagnostics must contain.
-fn refused(name: &str, steps: &str, data: &[&str]) {
+fn assert_rejected(name: &str, steps: &str, data: &[&str]) {
     let feature = scenario(steps);
-    let [checked, run] = [&["check"][..], &[]].map(|command| {
+    let [check_stderr, run] = [&["check"][..], &[]].map(|command| {
         let (output, started) = rehearse(command, &feature);
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(2), "{said}");
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(2), "{stderr}");
         assert!(!started, "no run should have started");
-        said
+        stderr
     });
-    assert_eq!(checked, run);
-    assert_mentions(&checked, data);
-    assert_wording(&format!("check_{name}"), &checked);
+    assert_eq!(check_stderr, run);
+    assert_mentions(&check_stderr, data);
+    assert_wording(&format!("check_{name}"), &check_stderr);
 }
 
 #[test]
-fn a_message_that_was_never_declared() {
-    refused(
+fn rejects_undeclared_message() {
+    assert_rejected(
         "undeclared_message",
         "Given the messages M1 to M3
          When all messages are submitted
@@ -81,8 +81,8 @@ fn a_message_that_was_never_declared() {
 }
 
 #[test]
-fn a_message_that_is_declared_too_late_or_waited_for_by_a_fault() {
-    refused(
+fn rejects_message_used_before_declaration() {
+    assert_rejected(
         "late_declaration",
         "Given the packer is killed at weighing of M1 once
          And the message M1
@@ -92,8 +92,8 @@ fn a_message_that_is_declared_too_late_or_waited_for_by_a_fault() {
 }
 
 #[test]
-fn a_message_in_the_table_of_an_outage() {
-    refused(
+fn rejects_undeclared_message_in_outage_table() {
+    assert_rejected(
         "undeclared_message_in_outage",
         "Given the message M1
          And the carrier hangs
@@ -104,7 +104,7 @@ fn a_message_in_the_table_of_an_outage() {
 }
 
 #[test]
-fn a_message_that_is_put_on_a_queue_is_declared_by_that() {
+fn enqueuing_a_message_declares_it() {
     let steps = "Given the message M1
          When all messages are submitted
          And M2 is put on the queue orders with the body \"x\"
@@ -114,21 +114,21 @@ fn a_message_that_is_put_on_a_queue_is_declared_by_that() {
 }
 
 #[test]
-fn a_total_of_an_end_that_nothing_backs() {
+fn rejects_total_of_unconfirmed_terminal_state() {
     let feature = scenario("Given the message M1\nWhen all messages are submitted");
     let (output, _) = rehearse_with(&fixture("rehearsal.yaml"), &["check"], &feature);
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(2), "{said}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(2), "{stderr}");
     assert!(
-        said.contains("`shipments`") && !said.contains("`tries`"),
-        "{said}"
+        stderr.contains("`shipments`") && !stderr.contains("`tries`"),
+        "{stderr}"
     );
-    assert_wording("check_unconfirmed_total", &said);
+    assert_wording("check_unconfirmed_total", &stderr);
 }
 
 #[test]
-fn totals_and_labels_that_there_are_not() {
-    refused(
+fn rejects_unknown_totals_and_labels() {
+    assert_rejected(
         "unknown_totals",
         "Given the message M1
          When all messages are submitted
@@ -150,8 +150,8 @@ fn totals_and_labels_that_there_are_not() {
 }
 
 #[test]
-fn what_would_be_ignored_or_could_never_hold() {
-    refused(
+fn rejects_ignored_or_impossible_expectations() {
+    assert_rejected(
         "impossible_expectations",
         "Given the messages M1 to M2
          When all messages are submitted
@@ -167,8 +167,8 @@ fn what_would_be_ignored_or_could_never_hold() {
 }
 
 #[test]
-fn a_label_in_the_moment_of_an_outage() {
-    refused(
+fn rejects_label_in_outage_trigger() {
+    assert_rejected(
         "label_in_outage",
         "Given the message M1
          And the carrier hangs
@@ -179,8 +179,8 @@ fn a_label_in_the_moment_of_an_outage() {
 }
 
 #[test]
-fn a_stage_of_another_process() {
-    refused(
+fn rejects_stage_of_another_process() {
+    assert_rejected(
         "stage_of_other_process",
         "Given the message M1
          And the shop is killed at weighing of M1 once
@@ -190,8 +190,8 @@ fn a_stage_of_another_process() {
 }
 
 #[test]
-fn a_fault_that_its_stage_cannot_have() {
-    refused(
+fn rejects_fault_unsupported_by_stage() {
+    assert_rejected(
         "unsupported_faults",
         "Given the message M1
          And the packer loses its request at weighing of M1 once
@@ -203,8 +203,8 @@ fn a_fault_that_its_stage_cannot_have() {
 }
 
 #[test]
-fn a_setting_that_there_is_not() {
-    refused(
+fn rejects_unknown_setting() {
+    assert_rejected(
         "unknown_setting",
         "Given the timeout is 3
          And the message M1
@@ -214,8 +214,8 @@ fn a_setting_that_there_is_not() {
 }
 
 #[test]
-fn a_figure_of_one_message_that_nobody_witnesses_and_a_value_that_is_not_captured() {
-    refused(
+fn rejects_unobserved_total_and_unknown_capture() {
+    assert_rejected(
         "uncountable_total_and_unknown_capture",
         "Given the message M1
          When all messages are submitted
@@ -226,8 +226,8 @@ fn a_figure_of_one_message_that_nobody_witnesses_and_a_value_that_is_not_capture
 }
 
 #[test]
-fn a_scenario_that_submits_nothing() {
-    refused(
+fn rejects_scenario_without_submission() {
+    assert_rejected(
         "no_submission",
         "Given the messages M1 to M3
          When the system is running
@@ -237,8 +237,8 @@ fn a_scenario_that_submits_nothing() {
 }
 
 #[test]
-fn a_scenario_that_declares_nothing_to_submit() {
-    refused(
+fn rejects_scenario_without_messages() {
+    assert_rejected(
         "no_messages",
         "When all messages are submitted
          Then the system is idle",
@@ -247,8 +247,8 @@ fn a_scenario_that_declares_nothing_to_submit() {
 }
 
 #[test]
-fn what_a_dependency_cannot_answer_and_what_is_no_moment() {
-    refused(
+fn rejects_invalid_status_and_trigger() {
+    assert_rejected(
         "invalid_status_and_moment",
         "Given the message M1
          And the carrier responds with 99
@@ -261,33 +261,33 @@ fn what_a_dependency_cannot_answer_and_what_is_no_moment() {
 }
 
 /// Asserts that `check` rejects `feature` with a syntax error at `location`.
-fn unreadable(name: &str, feature: &str, place: &str) {
+fn assert_syntax_error(name: &str, feature: &str, location: &str) {
     let (output, started) = rehearse(&["check"], feature);
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(2), "{said}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(2), "{stderr}");
     assert!(!started);
-    assert_mentions(&said, &[place]);
-    assert_wording(&format!("check_{name}"), &said);
+    assert_mentions(&stderr, &[location]);
+    assert_wording(&format!("check_{name}"), &stderr);
 }
 
 #[test]
-fn headings_rows_and_texts_that_are_not_whole() {
-    unreadable(
+fn rejects_malformed_gherkin() {
+    assert_syntax_error(
         "misspelled_heading",
         "Feature: F\n  Scenaro: S\n    Given the message M1\n",
         "a.feature:2",
     );
-    unreadable(
+    assert_syntax_error(
         "unclosed_row",
         "Feature: F\n  Scenario: S\n    Then the totals are\n      | tries | 3\n",
         "a.feature:4",
     );
-    unreadable(
+    assert_syntax_error(
         "unclosed_doc_string",
         "Feature: F\n  Scenario: S\n    Given the message M1\n      \"\"\"\n      text\n",
         "a.feature:4",
     );
-    unreadable(
+    assert_syntax_error(
         "second_feature",
         "Feature: F\n  Scenario: S\n    Given the message M1\nFeature: G\n",
         "a.feature:4",
@@ -295,25 +295,25 @@ fn headings_rows_and_texts_that_are_not_whole() {
 }
 
 #[test]
-fn a_tag_near_one_with_a_meaning() {
+fn rejects_misspelled_reserved_tag() {
     for tag in ["container", "Containers", "proceses"] {
         let steps = scenario("Given the message M1\nWhen all messages are submitted");
         let feature = steps.replace("  Scenario", &format!("  @slow @{tag}\n  Scenario"));
         let (output, started) = rehearse(&["check"], &feature);
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(2), "{said}");
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(2), "{stderr}");
         assert!(!started);
-        assert_mentions(&said, &[&format!("`@{tag}`")]);
+        assert_mentions(&stderr, &[&format!("`@{tag}`")]);
         assert!(
-            said.contains("a.feature:2:3") && !said.contains("@slow`"),
-            "{said}"
+            stderr.contains("a.feature:2:3") && !stderr.contains("@slow`"),
+            "{stderr}"
         );
     }
 }
 
 #[test]
-fn instances_that_there_are_not_or_cannot_be() {
-    refused(
+fn rejects_unknown_and_excessive_instances() {
+    assert_rejected(
         "invalid_instances",
         "Given the message M1
          And 10001 instances of the packer run
@@ -326,8 +326,8 @@ fn instances_that_there_are_not_or_cannot_be() {
 }
 
 #[test]
-fn all_rows_of_an_outage_at_once() {
-    refused(
+fn reports_all_invalid_outage_rows() {
+    assert_rejected(
         "invalid_outage_rows",
         "Given the message M1
          And the carrier hangs
@@ -341,7 +341,7 @@ fn all_rows_of_an_outage_at_once() {
 }
 
 #[test]
-fn a_star_continues_the_step_before_it() {
+fn star_keyword_continues_previous_step() {
     let steps = "* the message M1
          When all messages are submitted
          * the system is idle";

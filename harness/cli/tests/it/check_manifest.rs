@@ -8,7 +8,7 @@ use crate::mentions::assert_mentions;
 use crate::wording::assert_wording;
 
 /// A manifest with a database and a worker that these tests never start.
-const BOOKS: &str = "\
+const MANIFEST: &str = "\
 version: 1
 name: books
 dependencies:
@@ -34,7 +34,7 @@ observations:
 ";
 
 /// Runs `check` on `manifest` and one scenario. Returns the exit code and the combined output.
-fn checked(manifest: &str, options: &[&str]) -> (Option<i32>, String) {
+fn run_check(manifest: &str, options: &[&str]) -> (Option<i32>, String) {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("rehearsal.yaml"), manifest).unwrap();
     let feature = scenario("Given the message M1\nWhen all messages are submitted");
@@ -46,39 +46,39 @@ fn checked(manifest: &str, options: &[&str]) -> (Option<i32>, String) {
         .current_dir(directory.path().join("features/deep"))
         .output()
         .unwrap();
-    let said = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8(said).unwrap())
+    let text = [output.stdout, output.stderr].concat();
+    (output.status.code(), String::from_utf8(text).unwrap())
 }
 
 #[test]
-fn queries_are_looked_at_by_a_prepared_database_with_their_line() {
-    let (code, said) = checked(BOOKS, &[]);
-    assert_eq!(code, Some(0), "{said}");
+fn validates_queries_against_prepared_database() {
+    let (code, text) = run_check(MANIFEST, &[]);
+    assert_eq!(code, Some(0), "{text}");
     // Matches wording because `check` has no JSON output that shows whether queries were validated.
-    if said.contains("skipped validating") {
+    if text.contains("skipped validating") {
         // No PostgreSQL server is available, so only the static checks ran. Other tests report the
         // missing server.
         return;
     }
-    assert!(said.contains("2 queries"), "{said}");
+    assert!(text.contains("2 queries"), "{text}");
     // Without a `prepare` command, a missing table is allowed: the processes may create it.
-    let (code, said) = checked(&BOOKS.replace("from pg_class", "from parcels"), &[]);
-    assert_eq!(code, Some(0), "{said}");
-    let prepared = BOOKS
+    let (code, text) = run_check(&MANIFEST.replace("from pg_class", "from parcels"), &[]);
+    assert_eq!(code, Some(0), "{text}");
+    let prepared = MANIFEST
         .replace("from pg_class", "from parcels")
         .replace("processes:", "prepare: [\"true\"]\nprocesses:");
-    let (code, said) = checked(&prepared, &[]);
+    let (code, text) = run_check(&prepared, &[]);
     assert!(
-        code == Some(2) && said.contains("\"parcels\" does not exist"),
-        "{said}"
+        code == Some(2) && text.contains("\"parcels\" does not exist"),
+        "{text}"
     );
-    let wrong = BOOKS
+    let invalid = MANIFEST
         .replace("where relname = 'parcels'", "where relnam = 'parcels'")
         .replace("select relname from", "select relname, oid from");
-    let (code, said) = checked(&wrong, &[]);
-    assert_eq!(code, Some(2), "{said}");
+    let (code, text) = run_check(&invalid, &[]);
+    assert_eq!(code, Some(2), "{text}");
     assert_mentions(
-        &said,
+        &text,
         &[
             "column \"relnam\" does not exist",
             "rehearsal.yaml:20:15",
@@ -86,22 +86,22 @@ fn queries_are_looked_at_by_a_prepared_database_with_their_line() {
             "rehearsal.yaml:22",
         ],
     );
-    assert_eq!(said.matches("rehearsal.yaml:").count(), 2, "{said}");
-    let (code, said) = checked(&wrong, &["--static"]);
-    assert_eq!(code, Some(0), "{said}");
-    assert_wording("manifest_static_check", &said);
+    assert_eq!(text.matches("rehearsal.yaml:").count(), 2, "{text}");
+    let (code, text) = run_check(&invalid, &["--static"]);
+    assert_eq!(code, Some(0), "{text}");
+    assert_wording("manifest_static_check", &text);
 }
 
 #[test]
-fn what_a_query_cannot_be_is_found_without_a_database() {
-    let wrong = BOOKS.replace("select count(*)", "delete from x; select count(*");
-    let (code, said) = checked(&wrong, &["--static"]);
-    assert_eq!(code, Some(2), "{said}");
-    assert_wording("manifest_two_statements", &said);
+fn rejects_malformed_query_without_database() {
+    let invalid = MANIFEST.replace("select count(*)", "delete from x; select count(*");
+    let (code, text) = run_check(&invalid, &["--static"]);
+    assert_eq!(code, Some(2), "{text}");
+    assert_wording("manifest_two_statements", &text);
 }
 
 #[test]
-fn a_slip_at_the_top_is_one_mistake() {
+fn misspelled_top_level_key_is_one_error() {
     for key in [
         "dependencies:",
         "processes:",
@@ -110,25 +110,25 @@ fn a_slip_at_the_top_is_one_mistake() {
         "name:",
         "totals:",
     ] {
-        let slip = format!("{}{}", &key[..3], &key[4..]);
-        let wrong = BOOKS.replacen(&format!("\n{key}"), &format!("\n{slip}"), 1);
-        let wrong = if key == "version:" {
-            BOOKS.replacen(key, &slip, 1)
+        let typo = format!("{}{}", &key[..3], &key[4..]);
+        let invalid = MANIFEST.replacen(&format!("\n{key}"), &format!("\n{typo}"), 1);
+        let invalid = if key == "version:" {
+            MANIFEST.replacen(key, &typo, 1)
         } else {
-            wrong
+            invalid
         };
-        let (code, said) = checked(&wrong, &["--static"]);
-        assert_eq!(code, Some(2), "{said}");
+        let (code, text) = run_check(&invalid, &["--static"]);
+        assert_eq!(code, Some(2), "{text}");
 
-        let meant = key.trim_end_matches(':');
-        assert_mentions(&said, &[&format!("`{meant}`")]);
-        assert_wording(&format!("manifest_misspelled_{meant}"), &said);
+        let suggestion = key.trim_end_matches(':');
+        assert_mentions(&text, &[&format!("`{suggestion}`")]);
+        assert_wording(&format!("manifest_misspelled_{suggestion}"), &text);
     }
 }
 
 #[test]
-fn what_nothing_uses_is_remarked_and_setting_it_is_a_mistake() {
-    let idle = BOOKS
+fn warns_about_unused_declarations() {
+    let with_unused = MANIFEST
         .replace(
             "  queue: {",
             "  spare: { protocol: http, provide: stub, routes: [{ on: GET /x }] }\n  queue: {",
@@ -138,23 +138,23 @@ fn what_nothing_uses_is_remarked_and_setting_it_is_a_mistake() {
             "messages:",
             "settings:\n  timeout: { default: 3 }\nmessages:",
         );
-    let (code, said) = checked(&idle, &["--static"]);
-    assert_eq!(code, Some(0), "{said}");
-    assert_mentions(&said, &["`timeout`", "`spare`", "`queue/orders`"]);
-    assert_wording("manifest_unused_parts", &said);
+    let (code, text) = run_check(&with_unused, &["--static"]);
+    assert_eq!(code, Some(0), "{text}");
+    assert_mentions(&text, &["`timeout`", "`spare`", "`queue/orders`"]);
+    assert_wording("manifest_unused_parts", &text);
 }
 
 #[test]
-fn attributes_of_queues_that_no_service_takes() {
+fn rejects_out_of_range_queue_attributes() {
     let queue = "{ orders: { attributes: { VisibilityTimeout: 30s, DelaySeconds: 901 }, dead_letter: { queue: dead, max_receives: ten } }, dead: {} }";
-    let (code, said) = checked(&BOOKS.replace("{ orders: {} }", queue), &["--static"]);
-    assert_eq!(code, Some(2), "{said}");
-    assert_mentions(&said, &["43200", "`30s`", "900", "1000", "`ten`"]);
-    assert_wording("manifest_invalid_queue_attributes", &said);
+    let (code, text) = run_check(&MANIFEST.replace("{ orders: {} }", queue), &["--static"]);
+    assert_eq!(code, Some(2), "{text}");
+    assert_mentions(&text, &["43200", "`30s`", "900", "1000", "`ten`"]);
+    assert_wording("manifest_invalid_queue_attributes", &text);
 }
 
 #[test]
-fn a_manifest_without_features_and_reports_that_cannot_be_written() {
+fn reports_missing_inputs_and_unwritable_reports() {
     let directory = tempfile::tempdir().unwrap();
     let rehearse = |arguments: &[&str]| {
         let output = Command::new(env!("CARGO_BIN_EXE_rehearse"))
@@ -162,25 +162,25 @@ fn a_manifest_without_features_and_reports_that_cannot_be_written() {
             .current_dir(directory.path())
             .output()
             .unwrap();
-        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        (output.status.code(), said)
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        (output.status.code(), text)
     };
-    let (code, said) = rehearse(&[]);
-    assert_eq!(code, Some(2), "{said}");
-    assert_wording("run_without_manifest", &said);
-    fs::write(directory.path().join("rehearsal.yaml"), BOOKS).unwrap();
-    let (code, said) = rehearse(&[]);
-    assert_eq!(code, Some(2), "{said}");
-    assert_wording("run_without_features", &said);
+    let (code, text) = rehearse(&[]);
+    assert_eq!(code, Some(2), "{text}");
+    assert_wording("run_without_manifest", &text);
+    fs::write(directory.path().join("rehearsal.yaml"), MANIFEST).unwrap();
+    let (code, text) = rehearse(&[]);
+    assert_eq!(code, Some(2), "{text}");
+    assert_wording("run_without_features", &text);
     let feature = scenario("Given the message M1\nWhen all messages are submitted");
     fs::create_dir(directory.path().join("features")).unwrap();
     fs::write(directory.path().join("features/a.feature"), feature).unwrap();
-    let (code, said) = rehearse(&["--reports", "/proc/reports"]);
-    assert_eq!(code, Some(3), "{said}");
+    let (code, text) = rehearse(&["--reports", "/proc/reports"]);
+    assert_eq!(code, Some(3), "{text}");
     assert_eq!(
-        said.matches("/proc/reports").count(),
+        text.matches("/proc/reports").count(),
         1,
-        "the error should appear once: {said}"
+        "the error should appear once: {text}"
     );
-    assert!(said.contains("`--reports DIR`"), "{said}");
+    assert!(text.contains("`--reports DIR`"), "{text}");
 }

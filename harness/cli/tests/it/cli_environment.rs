@@ -23,11 +23,11 @@ fn repository() -> &'static Path {
 }
 
 #[test]
-fn options_of_every_command_are_heard_from_the_environment() {
+fn reads_options_from_environment() {
     let json = rehearse(repository(), &["steps"], &[("REHEARSE_JSON", "true")]);
-    let asked = rehearse(repository(), &["steps", "--json"], &[]);
+    let with_flag = rehearse(repository(), &["steps", "--json"], &[]);
     assert_eq!(json.status.code(), Some(0));
-    assert!(json.stdout == asked.stdout && json.stdout.starts_with(b"["));
+    assert!(json.stdout == with_flag.stdout && json.stdout.starts_with(b"["));
     for (command, variable, value) in [
         ("explore", "REHEARSE_JOBS", "none"),
         ("explore", "REHEARSE_SEED", "none"),
@@ -37,52 +37,64 @@ fn options_of_every_command_are_heard_from_the_environment() {
         ("check", "REHEARSE_STATIC", "none"),
         ("run", "REHEARSE_JOBS", "none"),
     ] {
-        let done = rehearse(repository(), &[command], &[(variable, value)]);
-        let told = String::from_utf8_lossy(&done.stderr).into_owned();
-        assert_eq!(done.status.code(), Some(2), "{command} {variable}: {told}");
-        assert!(told.contains(value), "{command} {variable}: {told}");
+        let output = rehearse(repository(), &[command], &[(variable, value)]);
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert_eq!(
+            output.status.code(),
+            Some(2),
+            "{command} {variable}: {stderr}"
+        );
+        assert!(stderr.contains(value), "{command} {variable}: {stderr}");
     }
     // A flag overrides its environment variable.
-    let done = rehearse(
+    let output = rehearse(
         repository(),
         &["explore", "--seed", "many"],
         &[("REHEARSE_SEED", "few")],
     );
-    let told = String::from_utf8_lossy(&done.stderr).into_owned();
-    assert!(told.contains("many") && !told.contains("few"), "{told}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(
+        stderr.contains("many") && !stderr.contains("few"),
+        "{stderr}"
+    );
 }
 
 #[test]
-fn the_list_of_proved_variants_stands_beside_the_manifest() {
-    let elsewhere = TempDir::new().unwrap();
+fn mutation_baseline_path_is_relative_to_manifest() {
+    let directory = TempDir::new().unwrap();
     let manifest = repository().join("harness/fixtures/judge/rehearsal.yaml");
-    let beside = manifest.with_file_name("features/rehearsal-mutants.json");
-    let given = ["mutate", "--manifest", manifest.to_str().unwrap(), "--check"];
-    let done = rehearse(elsewhere.path(), &given, &[]);
-    let told = String::from_utf8_lossy(&done.stderr).into_owned();
-    let joined: String = told
+    let default_path = manifest.with_file_name("features/rehearsal-mutants.json");
+    let arguments = [
+        "mutate",
+        "--manifest",
+        manifest.to_str().unwrap(),
+        "--check",
+    ];
+    let output = rehearse(directory.path(), &arguments, &[]);
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    let joined: String = stderr
         .split_whitespace()
         .filter(|word| *word != "│")
         .collect();
-    assert_eq!(done.status.code(), Some(2), "{told}");
-    assert!(joined.contains(beside.to_str().unwrap()), "{told}");
-    let own = [&given[..], &["mine.json"]].concat();
-    let told = rehearse(elsewhere.path(), &own, &[]).stderr;
-    assert!(String::from_utf8_lossy(&told).contains("mine.json"));
-    assert_eq!(elsewhere.path().read_dir().unwrap().count(), 0);
+    assert_eq!(output.status.code(), Some(2), "{stderr}");
+    assert!(joined.contains(default_path.to_str().unwrap()), "{stderr}");
+    let with_path = [&arguments[..], &["mine.json"]].concat();
+    let stderr = rehearse(directory.path(), &with_path, &[]).stderr;
+    assert!(String::from_utf8_lossy(&stderr).contains("mine.json"));
+    assert_eq!(directory.path().read_dir().unwrap().count(), 0);
 }
 
 #[test]
-fn a_proof_tells_where_a_feature_is_wrong_before_anything_is_built() {
-    let elsewhere = TempDir::new().unwrap();
+fn mutate_reports_invalid_feature_before_building() {
+    let directory = TempDir::new().unwrap();
     let feature = "Feature: f\n  Scenario: s\n    When the moon rises\n";
-    std::fs::write(elsewhere.path().join("moon.feature"), feature).unwrap();
+    std::fs::write(directory.path().join("moon.feature"), feature).unwrap();
     let manifest = repository().join("rehearsal.yaml");
     let manifest = manifest.to_str().unwrap();
-    let given = ["mutate", "moon.feature", "--manifest", manifest];
-    let done = rehearse(elsewhere.path(), &given, &[]);
-    let told = String::from_utf8_lossy(&done.stderr);
-    assert_eq!(done.status.code(), Some(2), "{told}");
-    assert!(told.contains("moon.feature:3"), "{told}");
-    assert!(done.stdout.is_empty());
+    let arguments = ["mutate", "moon.feature", "--manifest", manifest];
+    let output = rehearse(directory.path(), &arguments, &[]);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(2), "{stderr}");
+    assert!(stderr.contains("moon.feature:3"), "{stderr}");
+    assert!(output.stdout.is_empty());
 }

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use insta::Settings;
 use rehearsal_gherkin::Exit;
 
-use crate::gherkin_toy::command::Workshop;
+use crate::gherkin_toy::command::Sandbox;
 use crate::mentions::assert_mentions;
 use crate::wording::assert_wording;
 
@@ -27,7 +27,7 @@ Feature: Delivery
       | M3       |
 ";
 
-fn plain() -> impl Drop {
+fn snapshot_settings() -> impl Drop {
     let mut settings = Settings::clone_current();
     settings.set_prepend_module_to_snapshot(false);
     settings.add_filter(r"mod\.rs:\d+:\d+", "mod.rs:LINE");
@@ -36,69 +36,72 @@ fn plain() -> impl Drop {
 }
 
 /// Asserts that the feature is rejected and returns the error output.
-fn refused(text: &str) -> String {
-    let workshop = Workshop::new(&[("a.feature", text)]);
-    let done = workshop.run(&["DIR/a.feature"]);
-    assert_eq!(done.exit, Exit::Invalid, "{}{}", done.out, done.err);
-    assert!(!workshop.path("reports").exists(), "no run should have started");
-    assert_eq!(done.out, "");
-    done.err
+fn rejection(text: &str) -> String {
+    let sandbox = Sandbox::new(&[("a.feature", text)]);
+    let output = sandbox.run(&["DIR/a.feature"]);
+    assert_eq!(output.exit, Exit::Invalid, "{}{}", output.out, output.err);
+    assert!(
+        !sandbox.path("reports").exists(),
+        "no run should have started"
+    );
+    assert_eq!(output.out, "");
+    output.err
 }
 
-fn scenario(steps: &str) -> String {
-    refused(&format!("Feature: F\n  Scenario: S\n    {steps}\n"))
+fn scenario_rejection(steps: &str) -> String {
+    rejection(&format!("Feature: F\n  Scenario: S\n    {steps}\n"))
 }
 
 #[test]
-fn an_undefined_step_comes_with_the_nearest_phrase() {
-    let _plain = plain();
+fn undefined_step_suggests_closest_definition() {
+    let _settings = snapshot_settings();
     insta::assert_snapshot!(
         "undefined",
-        scenario("When nothing much happens for M3 (or 4)")
+        scenario_rejection("When nothing much happens for M3 (or 4)")
     );
 }
 
 #[test]
-fn an_ambiguous_step_names_both_phrases() {
-    let _plain = plain();
-    insta::assert_snapshot!("ambiguous", scenario("Then it is the same"));
+fn ambiguous_step_lists_both_definitions() {
+    let _settings = snapshot_settings();
+    insta::assert_snapshot!("ambiguous", scenario_rejection("Then it is the same"));
 }
 
 #[test]
-fn an_unknown_stage_comes_with_the_nearest_and_its_place() {
-    let _plain = plain();
+fn unknown_stage_has_location_and_suggestion() {
+    let _settings = snapshot_settings();
     let step = "When the worker is killed with SIGKILL at procesing of M3";
-    insta::assert_snapshot!("unknown_stage", scenario(step));
+    insta::assert_snapshot!("unknown_stage", scenario_rejection(step));
 }
 
 #[test]
-fn all_problems_of_a_file_are_told_at_once() {
-    let _plain = plain();
+fn reports_all_errors_in_a_file() {
+    let _settings = snapshot_settings();
     let text = "Feature: F\n  Background:\n    Given the atempt limit is 3\n  Scenario: S\n    When the worker is killed with SIGKIL at processing of M3\n    When nothing happens for 2 parsecs\n    Given M1 is handled\n  Scenario: T\n    When M1 is handled\n";
-    insta::assert_snapshot!("all_problems", refused(text));
+    insta::assert_snapshot!("all_problems", rejection(text));
 }
 
 #[test]
-fn a_complaint_about_a_whole_scenario_starts_nothing() {
-    let _plain = plain();
+fn failed_scenario_check_starts_nothing() {
+    let _settings = snapshot_settings();
     let steps = "Given the attempt limit is 3\n    And the attempt limit is 3";
-    insta::assert_snapshot!("scenario_check", scenario(steps));
+    insta::assert_snapshot!("scenario_check", scenario_rejection(steps));
 }
 
 #[test]
-fn a_file_that_is_no_gherkin_is_told_with_the_line() {
-    let _plain = plain();
+fn syntax_error_has_line_number() {
+    let _settings = snapshot_settings();
     insta::assert_snapshot!(
         "unreadable",
-        scenario("Given the attempt limit is 3\n    Whan M1 is handled")
+        scenario_rejection("Given the attempt limit is 3\n    Whan M1 is handled")
     );
 }
 
 #[test]
-fn arguments_that_make_no_sense_are_refused() {
-    let _plain = plain();
-    let workshop = Workshop::new(&[("features/a.feature", FEATURE)]);
-    let mut told = String::new();
+fn rejects_invalid_arguments() {
+    let _settings = snapshot_settings();
+    let sandbox = Sandbox::new(&[("features/a.feature", FEATURE)]);
+    let mut text = String::new();
     for arguments in [
         &["--frobnicate"][..],
         &["DIR/none.feature"],
@@ -116,40 +119,40 @@ fn arguments_that_make_no_sense_are_refused() {
         &["DIR/features", "--manifest", "DIR/none.yaml"],
         &["check", "DIR/features", "--manifest", "DIR/none.yaml"],
     ] {
-        let done = workshop.rehearse(arguments);
-        assert_eq!(done.exit, Exit::Invalid, "{arguments:?}: {}", done.err);
-        assert_eq!(done.out, "");
-        let _ = writeln!(told, "$ rehearse {}\n{}", arguments.join(" "), done.err);
+        let output = sandbox.rehearse(arguments);
+        assert_eq!(output.exit, Exit::Invalid, "{arguments:?}: {}", output.err);
+        assert_eq!(output.out, "");
+        let _ = writeln!(text, "$ rehearse {}\n{}", arguments.join(" "), output.err);
     }
-    insta::assert_snapshot!("arguments", told);
+    insta::assert_snapshot!("arguments", text);
 }
 
 #[test]
-fn the_list_shows_places_names_and_tags() {
-    let _plain = plain();
-    let workshop = Workshop::new(&[("features/a.feature", FEATURE)]);
-    let done = workshop.rehearse(&["--list", "DIR/features"]);
-    assert_eq!(done.exit, Exit::Passed);
-    insta::assert_snapshot!("list", done.out);
+fn list_shows_locations_names_and_tags() {
+    let _settings = snapshot_settings();
+    let sandbox = Sandbox::new(&[("features/a.feature", FEATURE)]);
+    let output = sandbox.rehearse(&["--list", "DIR/features"]);
+    assert_eq!(output.exit, Exit::Passed);
+    insta::assert_snapshot!("list", output.out);
 }
 
 #[test]
-fn the_list_is_json_for_programs() {
-    let workshop = Workshop::new(&[("features/a.feature", FEATURE)]);
-    let done = workshop.rehearse(&["--list", "--format", "json", "DIR/features"]);
-    let list: serde_json::Value = serde_json::from_str(&done.out).unwrap();
+fn list_supports_json() {
+    let sandbox = Sandbox::new(&[("features/a.feature", FEATURE)]);
+    let output = sandbox.rehearse(&["--list", "--format", "json", "DIR/features"]);
+    let list: serde_json::Value = serde_json::from_str(&output.out).unwrap();
     assert_eq!(list[2]["location"], "DIR/features/a.feature:14");
     assert_eq!(list[0]["tags"][0], "fast");
-    assert_eq!(workshop.rehearse(&["--format", "json"]).exit, Exit::Invalid);
+    assert_eq!(sandbox.rehearse(&["--format", "json"]).exit, Exit::Invalid);
 }
 
 #[test]
-fn the_command_explains_itself() {
-    let workshop = Workshop::new(&[]);
+fn prints_help_completions_man_pages_and_schema() {
+    let sandbox = Sandbox::new(&[]);
     let out = |arguments: &[&str]| {
-        let done = workshop.rehearse(arguments);
-        assert_eq!(done.exit, Exit::Passed, "{arguments:?}: {}", done.err);
-        done.out
+        let output = sandbox.rehearse(arguments);
+        assert_eq!(output.exit, Exit::Passed, "{arguments:?}: {}", output.err);
+        output.out
     };
     for shell in ["bash", "zsh", "fish"] {
         let script = out(&["completions", shell]);
@@ -162,22 +165,22 @@ fn the_command_explains_itself() {
     assert_mentions(&out(&["help"]), &["explore", "130"]);
     let schema: serde_json::Value = serde_json::from_str(&out(&["schema"])).unwrap();
     assert_eq!(schema["required"][0], "version");
-    let done = workshop.rehearse(&["help", "chek"]);
-    assert!(done.exit == Exit::Invalid && done.err.contains("`check`"));
+    let output = sandbox.rehearse(&["help", "chek"]);
+    assert!(output.exit == Exit::Invalid && output.err.contains("`check`"));
 }
 
 #[test]
-fn the_phrases_are_glue_for_the_language_server() {
-    let workshop = Workshop::new(&[]);
-    let done = workshop.rehearse(&[
+fn writes_language_server_glue() {
+    let sandbox = Sandbox::new(&[]);
+    let output = sandbox.rehearse(&[
         "steps",
         "--glue",
         "DIR/glue",
         "--manifest",
         "DIR/rehearsal.yaml",
     ]);
-    assert_eq!(done.exit, Exit::Passed, "{}", done.err);
-    let glue = std::fs::read_to_string(workshop.path("glue/rehearse.steps.ts")).unwrap();
+    assert_eq!(output.exit, Exit::Passed, "{}", output.err);
+    let glue = std::fs::read_to_string(sandbox.path("glue/rehearse.steps.ts")).unwrap();
     assert!(
         glue.contains("Given('the {setting} is {int}', () => {})"),
         "{glue}"
@@ -190,7 +193,7 @@ fn the_phrases_are_glue_for_the_language_server() {
 }
 
 #[test]
-fn phrases_are_listed_where_there_is_no_manifest() {
+fn lists_steps_without_manifest() {
     let rehearse = |arguments: &[&str]| {
         let directory = tempfile::tempdir().unwrap();
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_rehearse"));
@@ -204,11 +207,11 @@ fn phrases_are_listed_where_there_is_no_manifest() {
             String::from_utf8(output.stdout).unwrap(),
         )
     };
-    let (code, told) = rehearse(&["steps"]);
+    let (code, stdout) = rehearse(&["steps"]);
     assert_eq!(code, Some(0));
-    assert!(told.contains("the {process} is killed"));
+    assert!(stdout.contains("the {process} is killed"));
     // Matches wording because nothing else shows that the list was built without a manifest.
-    assert!(told.contains("No manifest was found"));
+    assert!(stdout.contains("No manifest was found"));
     assert!(
         rehearse(&["steps", "crash"])
             .1
@@ -218,12 +221,12 @@ fn phrases_are_listed_where_there_is_no_manifest() {
 }
 
 #[test]
-fn the_vocabulary_is_listed_for_people_and_programs() {
-    let _plain = plain();
-    let workshop = Workshop::new(&[]);
-    let done = workshop.rehearse(&["steps", "--manifest", "DIR/rehearsal.yaml"]);
-    insta::assert_snapshot!("steps", done.out);
-    let json = workshop
+fn lists_steps_as_text_and_json() {
+    let _settings = snapshot_settings();
+    let sandbox = Sandbox::new(&[]);
+    let output = sandbox.rehearse(&["steps", "--manifest", "DIR/rehearsal.yaml"]);
+    insta::assert_snapshot!("steps", output.out);
+    let json = sandbox
         .rehearse(&["steps", "--json", "--manifest", "DIR/rehearsal.yaml"])
         .out;
     let json: serde_json::Value = serde_json::from_str(&json).unwrap();
@@ -232,23 +235,23 @@ fn the_vocabulary_is_listed_for_people_and_programs() {
 }
 
 #[test]
-fn a_check_starts_nothing() {
-    let workshop = Workshop::new(&[("features/a.feature", FEATURE)]);
-    let done = workshop.rehearse(&["check", "DIR/features", "--manifest", "DIR/rehearsal.yaml"]);
-    assert_eq!(done.exit, Exit::Passed, "{}", done.err);
-    assert_wording("check_passed", &done.out);
+fn check_accepts_valid_features() {
+    let sandbox = Sandbox::new(&[("features/a.feature", FEATURE)]);
+    let output = sandbox.rehearse(&["check", "DIR/features", "--manifest", "DIR/rehearsal.yaml"]);
+    assert_eq!(output.exit, Exit::Passed, "{}", output.err);
+    assert_wording("check_passed", &output.out);
 }
 
 #[test]
-fn the_help_documents_the_exit_codes() {
-    let _plain = plain();
-    let done = Workshop::new(&[]).rehearse(&["--help"]);
-    assert_eq!(done.exit, Exit::Passed);
-    insta::assert_snapshot!("help", done.out);
+fn help_lists_exit_codes() {
+    let _settings = snapshot_settings();
+    let output = Sandbox::new(&[]).rehearse(&["--help"]);
+    assert_eq!(output.exit, Exit::Passed);
+    insta::assert_snapshot!("help", output.out);
 }
 
 #[test]
-fn the_real_binary_maps_to_the_same_codes() {
+fn binary_uses_same_exit_codes() {
     let rehearse = |arguments: &[&str]| {
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_rehearse"));
         let output = command.args(arguments).output().unwrap();
@@ -258,11 +261,14 @@ fn the_real_binary_maps_to_the_same_codes() {
         )
     };
     assert_eq!(rehearse(&["--help"]).0, Some(0));
-    let (code, told) = rehearse(&["--frobnicate"]);
-    assert!(code == Some(2) && told.contains("--frobnicate"), "{told}");
-    let (code, told) = rehearse(&["no/such.feature"]);
+    let (code, stderr) = rehearse(&["--frobnicate"]);
     assert!(
-        code == Some(2) && told.contains("no/such.feature"),
-        "{told}"
+        code == Some(2) && stderr.contains("--frobnicate"),
+        "{stderr}"
+    );
+    let (code, stderr) = rehearse(&["no/such.feature"]);
+    assert!(
+        code == Some(2) && stderr.contains("no/such.feature"),
+        "{stderr}"
     );
 }

@@ -10,19 +10,19 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rehearsal_cli::cli;
-use rehearsal_cli::cli::{Application, Surroundings};
+use rehearsal_cli::cli::{Application, Console};
 use rehearsal_gherkin::{Limits, StepError};
 use rehearsal_postgres::provider::Search;
 use rehearsal_process::{RunError, RunGuard};
 
-use crate::gherkin_toy::command::Workshop;
-use crate::gherkin_toy::{Diary, ToyProject};
+use crate::gherkin_toy::command::Sandbox;
+use crate::gherkin_toy::{EventLog, ToyProject};
 
-const DIRECTORY: &str = "REHEARSAL_TOY_DIRECTORY";
+const DIRECTORY_VARIABLE: &str = "REHEARSAL_TOY_DIRECTORY";
 
-struct Patient(Arc<Diary>);
+struct NoTimeouts(Arc<EventLog>);
 
-impl Application for Patient {
+impl Application for NoTimeouts {
     type Project = ToyProject;
 
     fn load(&self, _: &Path) -> Result<ToyProject, miette::Report> {
@@ -34,8 +34,8 @@ impl Application for Patient {
             grace: Duration::from_secs(2),
         };
         Ok(ToyProject {
-            diary: Arc::clone(&self.0),
-            ill: false,
+            log: Arc::clone(&self.0),
+            fail_prepare: false,
             limits,
         })
     }
@@ -53,14 +53,14 @@ impl Application for Patient {
 #[test]
 #[ignore = "helper process started by other tests"]
 fn toy_process() {
-    let Ok(directory) = std::env::var(DIRECTORY) else {
+    let Ok(directory) = std::env::var(DIRECTORY_VARIABLE) else {
         return;
     };
-    let diary = Diary {
+    let log = EventLog {
         file: Some(Path::new(&directory).join("events.log")),
-        ..Diary::default()
+        ..EventLog::default()
     };
-    let mut surroundings = Surroundings::of_process().unwrap();
+    let mut terminal = Console::from_process().unwrap();
     let arguments = [
         "rehearse",
         &format!("{directory}/a.feature"),
@@ -68,14 +68,14 @@ fn toy_process() {
         &format!("{directory}/reports"),
     ];
     let exit = cli::main(
-        &Patient(Arc::new(diary)),
+        &NoTimeouts(Arc::new(log)),
         arguments.map(Into::into),
-        &mut surroundings,
+        &mut terminal,
     );
     std::process::exit(exit.code().into());
 }
 
-fn start(workshop: &Workshop) -> (Child, impl Iterator<Item = String>) {
+fn start(sandbox: &Sandbox) -> (Child, impl Iterator<Item = String>) {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args([
             "--exact",
@@ -83,7 +83,7 @@ fn start(workshop: &Workshop) -> (Child, impl Iterator<Item = String>) {
             "--ignored",
             "--nocapture",
         ])
-        .env(DIRECTORY, workshop.path(""))
+        .env(DIRECTORY_VARIABLE, sandbox.path(""))
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
@@ -97,11 +97,11 @@ fn signal(child: &Child, signal: Signal) {
 }
 
 /// Waits until the event log contains `line`.
-fn await_diary(workshop: &Workshop, line: &str) {
+fn wait_for_log_line(sandbox: &Sandbox, line: &str) {
     let deadline = std::time::Instant::now() + Duration::from_mins(1);
     while std::time::Instant::now() < deadline {
-        let diary = std::fs::read_to_string(workshop.path("events.log")).unwrap_or_default();
-        if diary.lines().any(|written| written == line) {
+        let log = std::fs::read_to_string(sandbox.path("events.log")).unwrap_or_default();
+        if log.lines().any(|written| written == line) {
             return;
         }
         std::thread::sleep(Duration::from_millis(5));
@@ -110,23 +110,23 @@ fn await_diary(workshop: &Workshop, line: &str) {
 }
 
 #[test]
-fn a_signal_closes_the_world_completes_the_reports_and_exits_130() {
+fn signal_closes_world_writes_reports_and_exits_130() {
     for sent in [Signal::SIGINT, Signal::SIGTERM] {
         let feature = "Feature: F\n  Scenario: S\n    When nothing happens for 1 hour\n";
-        let workshop = Workshop::new(&[("a.feature", feature)]);
-        let (mut child, lines) = start(&workshop);
-        await_diary(&workshop, "open S");
+        let sandbox = Sandbox::new(&[("a.feature", feature)]);
+        let (mut child, lines) = start(&sandbox);
+        wait_for_log_line(&sandbox, "open S");
         signal(&child, sent);
         let printed: Vec<String> = lines.collect();
         assert_eq!(child.wait().unwrap().code(), Some(130), "{printed:?}");
-        await_diary(&workshop, "close S interrupted");
-        await_diary(&workshop, "finish");
+        wait_for_log_line(&sandbox, "close S interrupted");
+        wait_for_log_line(&sandbox, "finish");
         assert!(
             printed.iter().any(|line| line == "0 passed, 1 failed"),
             "{printed:?}"
         );
         let summary: serde_json::Value =
-            serde_json::from_str(&workshop.report("summary.json")).unwrap();
+            serde_json::from_str(&sandbox.report("summary.json")).unwrap();
         let evidence = &summary["scenarios"][0]["evidence"][0];
         assert_eq!(evidence["verdict"], "interrupted", "{summary}");
         let message = evidence["message"].as_str().unwrap();
@@ -134,29 +134,29 @@ fn a_signal_closes_the_world_completes_the_reports_and_exits_130() {
             message.contains("When nothing happens for 1 hour"),
             "{message}"
         );
-        assert!(workshop.report("junit.xml").contains(message));
-        assert!(workshop.report("summary.json").contains("\"code\": 130"));
+        assert!(sandbox.report("junit.xml").contains(message));
+        assert!(sandbox.report("summary.json").contains("\"code\": 130"));
     }
 }
 
 #[test]
-fn a_second_signal_waits_for_no_closing() {
+fn second_signal_skips_closing() {
     let feature = "Feature: F\n  Scenario: S\n    When closing takes 1 hour\n    And nothing happens for 1 hour\n";
-    let workshop = Workshop::new(&[("a.feature", feature)]);
-    let (mut child, mut lines) = start(&workshop);
-    await_diary(&workshop, "open S");
+    let sandbox = Sandbox::new(&[("a.feature", feature)]);
+    let (mut child, mut lines) = start(&sandbox);
+    wait_for_log_line(&sandbox, "open S");
     signal(&child, Signal::SIGINT);
     assert!(lines.any(|line| line.starts_with("interrupted")));
     signal(&child, Signal::SIGINT);
     let printed: Vec<String> = lines.collect();
     assert_eq!(child.wait().unwrap().code(), Some(130), "{printed:?}");
-    assert!(workshop.report("summary.json").contains("\"code\": 130"));
-    let diary = std::fs::read_to_string(workshop.path("events.log")).unwrap();
-    assert!(!diary.contains("close"), "{diary}");
+    assert!(sandbox.report("summary.json").contains("\"code\": 130"));
+    let log = std::fs::read_to_string(sandbox.path("events.log")).unwrap();
+    assert!(!log.contains("close"), "{log}");
 }
 
 #[test]
-fn a_served_queue_says_where_it_is_and_ends_well() {
+fn serve_queue_prints_address_and_exits_cleanly() {
     let mut child = Command::new(env!("CARGO_BIN_EXE_rehearse"))
         .args(["serve", "queue", "--port", "0"])
         .stdout(Stdio::piped())

@@ -4,7 +4,7 @@ use insta::Settings;
 use rehearsal_gherkin::Exit;
 use serde_json::{Value, json};
 
-use crate::gherkin_toy::command::Workshop;
+use crate::gherkin_toy::command::Sandbox;
 use crate::mentions::assert_mentions;
 use crate::wording::assert_wording;
 
@@ -35,7 +35,7 @@ Feature: Delivery
     Then the verdict is inconclusive
 ";
 
-fn masked() -> impl Drop {
+fn snapshot_settings() -> impl Drop {
     let mut settings = Settings::clone_current();
     settings.set_prepend_module_to_snapshot(false);
     settings.add_filter(r"\d{8}-\d{6}-[0-9a-f]{6}", "RUN");
@@ -47,150 +47,161 @@ fn masked() -> impl Drop {
 
 fn verdict(steps: &str) -> (Exit, u8) {
     let text = format!("Feature: F\n  Scenario: S\n    {steps}\n");
-    let done = Workshop::new(&[("a.feature", &text)]).run(&["DIR/a.feature"]);
-    (done.exit, done.exit.code())
+    let output = Sandbox::new(&[("a.feature", &text)]).run(&["DIR/a.feature"]);
+    (output.exit, output.exit.code())
 }
 
 /// Returns the number of scenarios per verdict in the latest run.
-fn counts(workshop: &Workshop) -> Value {
-    let summary = std::fs::read(workshop.path("reports/latest/summary.json")).unwrap();
+fn counts(sandbox: &Sandbox) -> Value {
+    let summary = std::fs::read(sandbox.path("reports/latest/summary.json")).unwrap();
     serde_json::from_slice::<Value>(&summary).unwrap()["counts"].take()
 }
 
 #[test]
-fn each_way_to_end_has_its_code() {
+fn each_verdict_has_its_exit_code() {
     assert_eq!(verdict("When M1 is handled"), (Exit::Passed, 0));
     assert_eq!(verdict("Then the verdict is failed"), (Exit::Failed, 1));
     assert_eq!(verdict("Given the concurrency is 0"), (Exit::Invalid, 2));
     assert_eq!(verdict("Given something undefined"), (Exit::Invalid, 2));
-    assert_eq!(verdict("When the environment fails"), (Exit::Broken, 3));
-    assert_eq!(verdict("When the harness panics"), (Exit::Broken, 3));
-    assert_eq!(verdict("Then the verdict is inconclusive"), (Exit::Unproven, 4));
+    assert_eq!(
+        verdict("When the environment fails"),
+        (Exit::HarnessError, 3)
+    );
+    assert_eq!(verdict("When the harness panics"), (Exit::HarnessError, 3));
+    assert_eq!(
+        verdict("Then the verdict is inconclusive"),
+        (Exit::Inconclusive, 4)
+    );
 }
 
 #[test]
-fn a_broken_promise_outranks_a_broken_harness() {
-    let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
-    assert_eq!(workshop.run(&["DIR/features"]).exit, Exit::Failed);
+fn failure_outranks_harness_error() {
+    let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
+    assert_eq!(sandbox.run(&["DIR/features"]).exit, Exit::Failed);
     assert_eq!(
-        workshop
+        sandbox
             .run(&["DIR/features", "--tags", "@broken or @fast"])
             .exit,
-        Exit::Broken
+        Exit::HarnessError
     );
     assert_eq!(
-        workshop.run(&["DIR/features", "--tags", "@fast"]).exit,
+        sandbox.run(&["DIR/features", "--tags", "@fast"]).exit,
         Exit::Passed
     );
 }
 
 #[test]
-fn the_terminal_shows_how_each_scenario_ended_and_the_totals() {
-    let _masked = masked();
-    let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
-    let done = workshop.run(&["DIR/features/delivery.feature"]);
-    insta::assert_snapshot!("terminal", done.out);
-    assert_eq!(done.err, "");
+fn terminal_shows_verdicts_and_totals() {
+    let _settings = snapshot_settings();
+    let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
+    let output = sandbox.run(&["DIR/features/delivery.feature"]);
+    insta::assert_snapshot!("terminal", output.out);
+    assert_eq!(output.err, "");
 }
 
 #[test]
-fn the_junit_report_has_a_case_for_each_row() {
-    let _masked = masked();
-    let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
-    workshop.run(&["DIR/features", "--report", "junit=DIR/own.xml"]);
-    let junit = workshop.report("junit.xml");
-    let own = std::fs::read_to_string(workshop.path("own.xml")).unwrap();
-    assert_eq!(own.lines().count(), junit.lines().count());
+fn junit_has_one_case_per_example_row() {
+    let _settings = snapshot_settings();
+    let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
+    sandbox.run(&["DIR/features", "--report", "junit=DIR/own.xml"]);
+    let junit = sandbox.report("junit.xml");
+    let custom = std::fs::read_to_string(sandbox.path("own.xml")).unwrap();
+    assert_eq!(custom.lines().count(), junit.lines().count());
     insta::assert_snapshot!("junit", junit);
 }
 
 #[test]
-fn the_summary_holds_verdicts_evidence_and_figures() {
-    let _masked = masked();
-    let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
-    workshop.run(&["DIR/features", "--name", "M4"]);
-    insta::assert_snapshot!("summary", workshop.report("summary.json"));
+fn summary_has_verdicts_evidence_and_totals() {
+    let _settings = snapshot_settings();
+    let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
+    sandbox.run(&["DIR/features", "--name", "M4"]);
+    insta::assert_snapshot!("summary", sandbox.report("summary.json"));
 }
 
 #[test]
-fn what_did_not_pass_is_run_again_from_its_list() {
-    let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
-    workshop.run(&["DIR/features"]);
+fn rerun_list_runs_scenarios_that_did_not_pass() {
+    let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
+    sandbox.run(&["DIR/features"]);
     assert_eq!(
-        counts(&workshop),
+        counts(&sandbox),
         json!({ "error": 1, "failed": 1, "passed": 2 })
     );
-    workshop.run(&["@DIR/reports/rerun.txt"]);
-    assert_eq!(counts(&workshop), json!({ "error": 1, "failed": 1 }));
+    sandbox.run(&["@DIR/reports/rerun.txt"]);
+    assert_eq!(counts(&sandbox), json!({ "error": 1, "failed": 1 }));
 }
 
 #[test]
-fn a_part_leaves_the_list_of_the_whole_as_it_is() {
-    let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
-    let listed = || std::fs::read_to_string(workshop.path("reports/rerun.txt")).unwrap();
-    workshop.run(&[]);
-    let whole = listed();
+fn partial_run_keeps_other_rerun_entries() {
+    let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
+    let rerun_list = || std::fs::read_to_string(sandbox.path("reports/rerun.txt")).unwrap();
+    sandbox.run(&[]);
+    let full_list = rerun_list();
     assert_eq!(
-        whole.lines().filter(|line| !line.starts_with('#')).count(),
+        full_list
+            .lines()
+            .filter(|line| !line.starts_with('#'))
+            .count(),
         2
     );
-    workshop.run(&["--tags", "@fast"]);
-    assert_eq!(listed(), whole);
-    workshop.run(&["-n", "M4"]);
-    assert_eq!(listed().lines().count(), whole.lines().count());
-    let mended = FEATURE.replace("M1 and M4 | 3 ", "M1 and M4 | 2 ");
-    std::fs::write(workshop.path("features/delivery.feature"), mended).unwrap();
-    workshop.run(&["@DIR/reports/rerun.txt", "-n", "M4"]);
-    assert_eq!(listed().lines().count(), whole.lines().count() - 2);
+    sandbox.run(&["--tags", "@fast"]);
+    assert_eq!(rerun_list(), full_list);
+    sandbox.run(&["-n", "M4"]);
+    assert_eq!(rerun_list().lines().count(), full_list.lines().count());
+    let fixed = FEATURE.replace("M1 and M4 | 3 ", "M1 and M4 | 2 ");
+    std::fs::write(sandbox.path("features/delivery.feature"), fixed).unwrap();
+    sandbox.run(&["@DIR/reports/rerun.txt", "-n", "M4"]);
+    assert_eq!(rerun_list().lines().count(), full_list.lines().count() - 2);
 }
 
 #[test]
-fn nothing_is_to_run_again_after_a_green_run() {
-    let green = "Feature: F\n  Scenario: S\n    When M1 is handled\n";
-    let workshop = Workshop::new(&[("features/a.feature", green)]);
-    assert_eq!(workshop.run(&[]).exit, Exit::Passed);
-    let again = workshop.run(&["@DIR/reports/rerun.txt"]);
-    assert_eq!(again.exit, Exit::Passed);
-    assert_wording("rerun_of_nothing", &again.out);
-    assert_eq!(again.err, "");
+fn rerun_list_is_empty_after_passing_run() {
+    let passing = "Feature: F\n  Scenario: S\n    When M1 is handled\n";
+    let sandbox = Sandbox::new(&[("features/a.feature", passing)]);
+    assert_eq!(sandbox.run(&[]).exit, Exit::Passed);
+    let rerun = sandbox.run(&["@DIR/reports/rerun.txt"]);
+    assert_eq!(rerun.exit, Exit::Passed);
+    assert_wording("rerun_of_nothing", &rerun.out);
+    assert_eq!(rerun.err, "");
 }
 
 #[test]
-fn no_further_scenario_starts_after_the_first_that_did_not_pass() {
-    let scenario =
-        |name: &str, end: &str| format!("  Scenario: {name}\n    Then the verdict is {end}\n");
-    let bad: String = ["a", "b", "c"]
+fn fail_fast_skips_remaining_scenarios() {
+    let scenario = |name: &str, verdict: &str| {
+        format!("  Scenario: {name}\n    Then the verdict is {verdict}\n")
+    };
+    let failing: String = ["a", "b", "c"]
         .map(|name| scenario(name, "failed"))
         .concat();
-    let workshop = Workshop::new(&[("features/a.feature", &format!("Feature: F\n{bad}"))]);
+    let sandbox = Sandbox::new(&[("features/a.feature", &format!("Feature: F\n{failing}"))]);
     // CI parses the last line, so its format is stable.
     for (option, last) in [
         ("--fail-fast", "0 passed, 1 failed, 2 skipped\n"),
         ("--fail-fast=2", "0 passed, 2 failed, 1 skipped\n"),
     ] {
-        let done = workshop.run(&[option]);
-        assert_eq!(done.exit, Exit::Failed);
-        assert!(done.out.ends_with(last), "{}", done.out);
+        let output = sandbox.run(&[option]);
+        assert_eq!(output.exit, Exit::Failed);
+        assert!(output.out.ends_with(last), "{}", output.out);
     }
-    let rerun = std::fs::read_to_string(workshop.path("reports/rerun.txt")).unwrap();
+    let rerun = std::fs::read_to_string(sandbox.path("reports/rerun.txt")).unwrap();
     assert!(rerun.contains("# not run: c"), "{rerun}");
 }
 
 #[test]
-fn repetitions_are_counted_and_none_hides_another() {
-    let _masked = masked();
-    let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
-    let done = workshop.run(&["--repeat", "3", "-n", "totals"]);
-    assert_eq!(done.exit, Exit::Failed);
+fn reports_each_repetition() {
+    let _settings = snapshot_settings();
+    let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
+    let output = sandbox.run(&["--repeat", "3", "-n", "totals"]);
+    assert_eq!(output.exit, Exit::Failed);
     assert!(
-        done.out
+        output
+            .out
             .contains("totals (messages: M1 to M2, handled: 2) (3 of 3)"),
         "{}",
-        done.out
+        output.out
     );
-    let ending = done.out.split("\n\n").last().unwrap().to_owned();
-    insta::assert_snapshot!("repeated", ending);
-    let summary: Value = serde_json::from_str(&workshop.report("summary.json")).unwrap();
+    let totals = output.out.split("\n\n").last().unwrap().to_owned();
+    insta::assert_snapshot!("repeated", totals);
+    let summary: Value = serde_json::from_str(&sandbox.report("summary.json")).unwrap();
     assert_eq!(summary["scenarios"][5]["repetition"], 3);
     assert_eq!(
         summary["scenarios"][0]["seed"],
@@ -199,111 +210,124 @@ fn repetitions_are_counted_and_none_hides_another() {
 }
 
 #[test]
-fn a_quiet_run_shows_what_did_not_pass_and_how_many() {
-    let _masked = masked();
-    let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
-    let done = workshop.run(&["-q", "-n", "M4", "-n", "five"]);
-    insta::assert_snapshot!("quiet", done.out);
-    assert_eq!(workshop.run(&["-q", "-v"]).exit, Exit::Invalid);
+fn quiet_shows_only_failures_and_counts() {
+    let _settings = snapshot_settings();
+    let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
+    let output = sandbox.run(&["-q", "-n", "M4", "-n", "five"]);
+    insta::assert_snapshot!("quiet", output.out);
+    assert_eq!(sandbox.run(&["-q", "-v"]).exit, Exit::Invalid);
 }
 
 #[test]
-fn colours_are_as_they_are_asked_for() {
-    let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
-    let coloured = |word: &str| {
-        workshop
-            .run(&["--color", word, "-t", "@fast"])
+fn color_flag_controls_color() {
+    let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
+    let has_color = |mode: &str| {
+        sandbox
+            .run(&["--color", mode, "-t", "@fast"])
             .out
             .contains('\x1b')
     };
     assert_eq!(
-        ["auto", "always", "never"].map(coloured),
+        ["auto", "always", "never"].map(has_color),
         [false, true, false]
     );
 }
 
 #[test]
-fn a_profile_says_what_nobody_else_does() {
-    let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
-    workshop.run(&["--profile", "fast"]);
-    assert_eq!(counts(&workshop), json!({ "passed": 2 }));
-    workshop.run(&["--profile", "fast", "--repeat", "1"]);
-    assert_eq!(counts(&workshop), json!({ "passed": 1 }));
-    let done = workshop.run(&["run", "--profile", "fast"]);
-    assert_eq!(done.exit, Exit::Invalid, "options must follow the subcommand");
-    let done = workshop.run(&["--profile", "fst"]);
-    assert_eq!(done.exit, Exit::Invalid);
-    assert_mentions(&done.err, &["`fst`", "`fast`"]);
+fn profile_supplies_default_options() {
+    let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
+    sandbox.run(&["--profile", "fast"]);
+    assert_eq!(counts(&sandbox), json!({ "passed": 2 }));
+    sandbox.run(&["--profile", "fast", "--repeat", "1"]);
+    assert_eq!(counts(&sandbox), json!({ "passed": 1 }));
+    let output = sandbox.run(&["run", "--profile", "fast"]);
+    assert_eq!(
+        output.exit,
+        Exit::Invalid,
+        "options must follow the subcommand"
+    );
+    let output = sandbox.run(&["--profile", "fst"]);
+    assert_eq!(output.exit, Exit::Invalid);
+    assert_mentions(&output.err, &["`fst`", "`fast`"]);
 }
 
 #[test]
-fn an_empty_place_runs_nothing_and_says_so() {
-    let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
-    let done = workshop.run(&["DIR/features", "--tags", "@unused"]);
-    assert_eq!(done.exit, Exit::Invalid);
-    assert_wording("no_scenario_with_tags", &done.err);
-    assert_eq!(done.out, "");
+fn rejects_empty_selection() {
+    let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
+    let output = sandbox.run(&["DIR/features", "--tags", "@unused"]);
+    assert_eq!(output.exit, Exit::Invalid);
+    assert_wording("no_scenario_with_tags", &output.err);
+    assert_eq!(output.out, "");
 }
 
 #[test]
-fn a_report_that_cannot_be_written_is_the_harnesss_failure() {
-    let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
+fn unwritable_report_is_harness_error() {
+    let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
     let request = "junit=DIR/rehearsal.yaml/junit.xml";
-    let done = workshop.run(&["DIR/features", "--tags", "@fast", "--report", request]);
-    assert_eq!(done.exit, Exit::Broken);
-    assert_mentions(&done.err, &["DIR/rehearsal.yaml/junit.xml"]);
-    assert!(done.out.contains("1 passed, 0 failed"));
+    let output = sandbox.run(&["DIR/features", "--tags", "@fast", "--report", request]);
+    assert_eq!(output.exit, Exit::HarnessError);
+    assert_mentions(&output.err, &["DIR/rehearsal.yaml/junit.xml"]);
+    assert!(output.out.contains("1 passed, 0 failed"));
 }
 
 #[test]
 fn merged_shards_have_all_scenarios_and_the_worst_verdict() {
-    let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
+    let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
     let shard = |name: &str, options: &[&str]| {
         let reports = format!("DIR/{name}");
         let common = ["--manifest", "DIR/rehearsal.yaml", "--reports", &reports];
-        workshop.rehearse(&[&common, options].concat());
+        sandbox.rehearse(&[&common, options].concat());
         format!("{reports}/latest")
     };
     let (first, second) = (
         shard("a", &["--shard", "1/2"]),
         shard("b", &["--shard", "2/2"]),
     );
-    let foreign = shard("c", &["--shard", "2/2", "--tags", "not @fast"]);
+    let mismatched = shard("c", &["--shard", "2/2", "--tags", "not @fast"]);
     let merge = |runs: &[&str]| {
-        let words = [&["merge", "--reports", "DIR/reports"], runs].concat();
-        workshop.rehearse(&words).exit
+        let arguments = [&["merge", "--reports", "DIR/reports"], runs].concat();
+        sandbox.rehearse(&arguments).exit
     };
     assert_eq!(merge(&[&first]), Exit::Invalid);
     assert_eq!(merge(&[&first, &second, &second]), Exit::Invalid);
-    assert_eq!(merge(&[&first, &foreign]), Exit::Invalid);
+    assert_eq!(merge(&[&first, &mismatched]), Exit::Invalid);
     assert_eq!(merge(&[&second, &first]), Exit::Failed);
-    let summary: Value = serde_json::from_str(&workshop.report("summary.json")).unwrap();
+    let summary: Value = serde_json::from_str(&sandbox.report("summary.json")).unwrap();
     let counts = json!({ "error": 1, "failed": 1, "passed": 2 });
     assert_eq!(summary["counts"], counts);
 }
 
 #[test]
 fn check_passes_only_accepted_failures() {
-    let workshop = Workshop::new(&[("features/delivery.feature", FEATURE)]);
-    let run = |options: &[&str]| workshop.run(options).exit;
+    let sandbox = Sandbox::new(&[("features/delivery.feature", FEATURE)]);
+    let run = |options: &[&str]| sandbox.run(options).exit;
     let file = "DIR/accepted.json";
     assert_eq!(run(&["--tags", "@fast", "--accept", file]), Exit::Passed);
-    assert_eq!(run(&["--tags", "not @broken", "--check", file]), Exit::Failed);
+    assert_eq!(
+        run(&["--tags", "not @broken", "--check", file]),
+        Exit::Failed
+    );
 
     assert_eq!(run(&["--accept", file]), Exit::Failed);
-    assert_eq!(run(&["--tags", "not @broken", "--check", file]), Exit::Passed);
+    assert_eq!(
+        run(&["--tags", "not @broken", "--check", file]),
+        Exit::Passed
+    );
     let repeated = ["--tags", "not @broken", "--repeat", "2", "--check", file];
     assert_eq!(run(&repeated), Exit::Passed);
     // A harness error cannot be accepted.
-    assert_eq!(run(&["--check", file]), Exit::Broken);
+    assert_eq!(run(&["--check", file]), Exit::HarnessError);
     assert_eq!(run(&["--check", "DIR/missing.json"]), Exit::Invalid);
 
     // Accepting part of the suite keeps the other entries.
     assert_eq!(run(&["--tags", "@fast", "--accept", file]), Exit::Passed);
-    assert_eq!(run(&["--tags", "not @broken", "--check", file]), Exit::Passed);
+    assert_eq!(
+        run(&["--tags", "not @broken", "--check", file]),
+        Exit::Passed
+    );
 
     // The same scenario fails with a different cause than the accepted one.
-    let path = workshop.path("accepted.json");
+    let path = sandbox.path("accepted.json");
     let other_cause = std::fs::read_to_string(&path)
         .unwrap()
         .replace(" -> ", " -> other ");

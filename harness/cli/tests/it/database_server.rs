@@ -12,7 +12,7 @@ use rehearsal_postgres::provider::{
 use rehearsal_process::{ExitOutcome, RunGuard, Signal, procfs};
 use sqlx::{Connection, Executor, PgConnection, Row};
 
-use crate::driver_support::{LIMIT, ambient, begin, gone, within};
+use crate::driver_support::{TIMEOUT, begin_run, current_env, wait_for_exit, with_timeout};
 use crate::wording::assert_wording;
 
 struct Fixture {
@@ -29,14 +29,14 @@ fn fixture(label: &str) -> Fixture {
         .status()
         .unwrap();
     Fixture {
-        run: begin(&directory.path().join("state"), label),
+        run: begin_run(&directory.path().join("state"), label),
         directory,
     }
 }
 
 impl Fixture {
     fn options(&self) -> ServerOptions {
-        let search = Search::from_variables(&ambient());
+        let search = Search::from_variables(&current_env());
         ServerOptions::new(search, self.directory.path().join("postgres.log"))
     }
 
@@ -45,7 +45,7 @@ impl Fixture {
     }
 
     async fn try_start(&self, options: ServerOptions) -> Result<PostgresServer, DatabaseError> {
-        within(PostgresServer::start(
+        with_timeout(PostgresServer::start(
             options,
             self.run.registry(),
             Arc::new(|line| eprintln!("{line}")),
@@ -55,20 +55,20 @@ impl Fixture {
 }
 
 async fn connect(server: &PostgresServer, database: &str) -> PgConnection {
-    within(PgConnection::connect(&server.url_for(database)))
+    with_timeout(PgConnection::connect(&server.url_for(database)))
         .await
         .unwrap()
 }
 
-async fn number(connection: &mut PgConnection, query: &'static str) -> i64 {
-    within(sqlx::query(query).fetch_one(connection))
+async fn query_number(connection: &mut PgConnection, query: &'static str) -> i64 {
+    with_timeout(sqlx::query(query).fetch_one(connection))
         .await
         .unwrap()
         .get(0)
 }
 
 #[tokio::test]
-async fn a_cached_data_directory_is_removed_unless_somebody_copies_it_and_made_again() {
+async fn removes_unused_template_and_recreates_it() {
     let fixture = fixture("cache");
     let base = fixture.directory.path().to_owned();
     assert_eq!(remove_templates(&base).unwrap(), Vec::<PathBuf>::new());
@@ -85,15 +85,15 @@ async fn a_cached_data_directory_is_removed_unless_somebody_copies_it_and_made_a
     let cache = cache
         .find(|path| path.to_string_lossy().contains("rehearse-templates-"))
         .unwrap();
-    let inside = || cache.read_dir().unwrap().map(|entry| entry.unwrap().path());
-    let lock = inside().find(|path| path.extension().is_some()).unwrap();
+    let entries = || cache.read_dir().unwrap().map(|entry| entry.unwrap().path());
+    let lock = entries().find(|path| path.extension().is_some()).unwrap();
     std::fs::write(lock.with_extension("log"), "left by a killed initdb").unwrap();
 
-    let copying = std::fs::File::open(&lock).unwrap();
-    copying.lock_shared().unwrap();
+    let reader = std::fs::File::open(&lock).unwrap();
+    reader.lock_shared().unwrap();
     assert_eq!(remove_templates(&base).unwrap().len(), 0);
-    assert_eq!(inside().count(), 3);
-    drop(copying);
+    assert_eq!(entries().count(), 3);
+    drop(reader);
 
     let mut removed = remove_templates(&base).unwrap();
     removed.sort();
@@ -107,14 +107,14 @@ async fn a_cached_data_directory_is_removed_unless_somebody_copies_it_and_made_a
 }
 
 #[tokio::test]
-async fn a_server_that_is_stopped_with_a_session_in_it_leaves_nothing() {
+async fn stop_with_open_session_leaves_nothing() {
     let fixture = fixture("session");
     let server = fixture.start().await;
     let mut session = connect(&server, "postgres").await;
-    assert_eq!(number(&mut session, "select 1::int8").await, 1);
+    assert_eq!(query_number(&mut session, "select 1::int8").await, 1);
     assert!(server.version().major >= 15);
     server.stop().await.unwrap();
-    let swept = within(fixture.run.finish()).await;
+    let swept = with_timeout(fixture.run.finish()).await;
     assert_eq!(
         (
             swept.killed.len(),
@@ -127,24 +127,26 @@ async fn a_server_that_is_stopped_with_a_session_in_it_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_wrong_password_is_refused() {
+async fn rejects_wrong_password() {
     let fixture = fixture("password");
     let server = fixture.start().await;
     let wrong = server
         .url_for("postgres")
         .replace(server.password(), "guess");
-    let error = within(PgConnection::connect(&wrong)).await.unwrap_err();
+    let error = with_timeout(PgConnection::connect(&wrong))
+        .await
+        .unwrap_err();
     assert!(
         error.to_string().contains("password authentication failed"),
         "{error}"
     );
     assert!(!format!("{server:?}").contains(server.password()));
     server.stop().await.unwrap();
-    within(fixture.run.finish()).await;
+    with_timeout(fixture.run.finish()).await;
 }
 
 #[tokio::test]
-async fn acknowledged_commits_survive_a_kill_and_the_restart_works_at_once() {
+async fn acknowledged_commits_survive_kill_and_restart() {
     let fixture = fixture("kill");
     let server = fixture.start().await;
     let mut connection = connect(&server, "postgres").await;
@@ -165,9 +167,9 @@ async fn acknowledged_commits_survive_a_kill_and_the_restart_works_at_once() {
             acknowledged
         });
         // Kill the server in the middle of a write, with sessions open.
-        let mut witness = connect(&server, "postgres").await;
-        while number(&mut witness, "select count(*) from kept").await < round * 50 {}
-        let before = number(&mut witness, "select count(*) from kept").await;
+        let mut observer = connect(&server, "postgres").await;
+        while query_number(&mut observer, "select count(*) from kept").await < round * 50 {}
+        let before = query_number(&mut observer, "select count(*) from kept").await;
         let sessions = server.processes();
         assert!(server.kill().await.is_signal(Signal::SIGKILL));
         assert!(
@@ -175,21 +177,21 @@ async fn acknowledged_commits_survive_a_kill_and_the_restart_works_at_once() {
                 .iter()
                 .all(|pid| procfs::stat(*pid).is_none_or(|stat| stat.is_dead()))
         );
-        let acknowledged: i64 = within(writer).await.unwrap();
-        within(server.restart()).await.unwrap();
+        let acknowledged: i64 = with_timeout(writer).await.unwrap();
+        with_timeout(server.restart()).await.unwrap();
         connection = connect(&server, "postgres").await;
-        let kept = number(&mut connection, "select count(*) from kept").await;
+        let kept = query_number(&mut connection, "select count(*) from kept").await;
         assert!(
             kept >= before && kept >= acknowledged,
             "{kept} rows survived, but {before} were visible and {acknowledged} were acknowledged"
         );
     }
     server.stop().await.unwrap();
-    within(fixture.run.finish()).await;
+    with_timeout(fixture.run.finish()).await;
 }
 
 #[tokio::test]
-async fn the_lock_of_a_killed_client_is_free_once_the_server_closed_its_end() {
+async fn lock_is_released_once_server_closes_connection() {
     let fixture = fixture("lock");
     let server = fixture.start().await;
     let mut probe = connect(&server, "postgres").await;
@@ -220,7 +222,7 @@ async fn the_lock_of_a_killed_client_is_free_once_the_server_closed_its_end() {
         client.execute("select pg_advisory_lock(42)").await.unwrap();
         // Disconnect without a Terminate message, as a killed process would.
         drop(client);
-        within(relaying).await.unwrap();
+        with_timeout(relaying).await.unwrap();
         let free: bool = sqlx::query("select pg_try_advisory_lock(42)")
             .fetch_one(&mut probe)
             .await
@@ -233,11 +235,11 @@ async fn the_lock_of_a_killed_client_is_free_once_the_server_closed_its_end() {
             .unwrap();
     }
     server.stop().await.unwrap();
-    within(fixture.run.finish()).await;
+    with_timeout(fixture.run.finish()).await;
 }
 
 #[tokio::test]
-async fn a_waiting_statement_of_a_client_that_left_has_no_effect() {
+async fn disconnect_cancels_blocked_statement() {
     let fixture = fixture("waiting");
     let server = fixture.start().await;
     let mut owner = connect(&server, "postgres").await;
@@ -247,45 +249,48 @@ async fn a_waiting_statement_of_a_client_that_left_has_no_effect() {
         .unwrap();
     owner.execute("begin").await.unwrap();
     owner.execute("update counter set n = n + 1").await.unwrap();
-    let mut leaving = connect(&server, "postgres").await;
+    let mut client = connect(&server, "postgres").await;
     let waiting =
-        tokio::spawn(async move { leaving.execute("update counter set n = n + 100").await });
-    let mut watching = connect(&server, "postgres").await;
+        tokio::spawn(async move { client.execute("update counter set n = n + 100").await });
+    let mut observer = connect(&server, "postgres").await;
     let blocked = "select count(*) from pg_stat_activity where wait_event_type = 'Lock'";
-    while number(&mut watching, blocked).await == 0 {}
+    while query_number(&mut observer, blocked).await == 0 {}
     waiting.abort();
     let _ = waiting.await;
-    let begun = Instant::now();
-    while number(&mut watching, blocked).await > 0 {
-        assert!(begun.elapsed() < LIMIT, "the disconnected session is still waiting for the lock");
+    let started = Instant::now();
+    while query_number(&mut observer, blocked).await > 0 {
+        assert!(
+            started.elapsed() < TIMEOUT,
+            "the disconnected session is still waiting for the lock"
+        );
     }
     owner.execute("commit").await.unwrap();
     assert_eq!(
-        number(&mut watching, "select n::bigint from counter").await,
+        query_number(&mut observer, "select n::bigint from counter").await,
         1
     );
     server.stop().await.unwrap();
-    within(fixture.run.finish()).await;
+    with_timeout(fixture.run.finish()).await;
 }
 
 #[tokio::test]
-async fn a_stopped_server_can_be_killed_and_stopped_for_good() {
+async fn stop_kills_suspended_server() {
     let fixture = fixture("suspended");
     let server = fixture.start().await;
     let child = server.child();
     child.signal(Signal::SIGSTOP).unwrap();
-    assert!(within(child.stopped()).await);
-    let outcome = within(server.stop()).await.unwrap();
+    assert!(with_timeout(child.stopped()).await);
+    let outcome = with_timeout(server.stop()).await.unwrap();
     assert!(outcome.is_signal(Signal::SIGKILL));
-    gone(server.pid()).await;
-    within(fixture.run.finish()).await;
+    wait_for_exit(server.pid()).await;
+    with_timeout(fixture.run.finish()).await;
 }
 
 #[tokio::test]
-async fn a_port_in_use_is_named() {
+async fn reports_port_in_use() {
     let fixture = fixture("port");
-    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = taken.local_addr().unwrap().port();
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
     let error = fixture
         .try_start(ServerOptions {
             port: Some(port),
@@ -294,15 +299,15 @@ async fn a_port_in_use_is_named() {
         .await
         .unwrap_err();
     assert!(
-        matches!(error, DatabaseError::PortInUse { port: named } if named == port),
+        matches!(error, DatabaseError::PortInUse { port: reported } if reported == port),
         "{error}"
     );
     assert_wording("database_port_in_use", &error.to_string());
-    within(fixture.run.finish()).await;
+    with_timeout(fixture.run.finish()).await;
 }
 
 #[tokio::test]
-async fn kept_data_is_there_at_the_next_start_and_has_one_server_at_most() {
+async fn data_directory_is_persistent_and_exclusive() {
     let fixture = fixture("kept");
     let data = fixture.directory.path().join("data");
     let options = || ServerOptions {
@@ -316,24 +321,27 @@ async fn kept_data_is_there_at_the_next_start_and_has_one_server_at_most() {
         .await
         .unwrap();
     let second = fixture.try_start(options()).await.unwrap_err();
-    assert!(matches!(second, DatabaseError::Data { .. }), "{second}");
+    assert!(
+        matches!(second, DatabaseError::DataDirectory { .. }),
+        "{second}"
+    );
     assert_wording("database_directory_locked", &second.to_string());
     assert_eq!(server.stop().await.unwrap(), ExitOutcome::Code(0));
     drop(server);
     let server = fixture.try_start(options()).await.unwrap();
     let mut connection = connect(&server, "postgres").await;
     assert_eq!(
-        number(&mut connection, "select count(*) from kept").await,
+        query_number(&mut connection, "select count(*) from kept").await,
         0
     );
     drop(connection);
     server.stop().await.unwrap();
-    within(fixture.run.finish()).await;
+    with_timeout(fixture.run.finish()).await;
     assert!(data.join("PG_VERSION").exists());
 }
 
 #[tokio::test]
-async fn a_directory_with_other_things_is_not_taken() {
+async fn rejects_data_directory_with_unrelated_files() {
     let fixture = fixture("other");
     let data = fixture.directory.path().join("data");
     std::fs::create_dir(&data).unwrap();
@@ -345,10 +353,13 @@ async fn a_directory_with_other_things_is_not_taken() {
         })
         .await
         .unwrap_err();
-    assert!(matches!(error, DatabaseError::Data { .. }), "{error}");
+    assert!(
+        matches!(error, DatabaseError::DataDirectory { .. }),
+        "{error}"
+    );
     assert_wording("database_directory_not_empty", &error.to_string());
     assert!(data.join("thesis").exists());
-    within(fixture.run.finish()).await;
+    with_timeout(fixture.run.finish()).await;
 }
 
 /// Acts as a running harness with a database server and an open session.
@@ -359,8 +370,8 @@ async fn fake_harness() {
         return;
     };
     let root = Path::new(&root);
-    let run = begin(&root.join("state"), "fakedb");
-    let search = Search::from_variables(&ambient());
+    let run = begin_run(&root.join("state"), "fakedb");
+    let search = Search::from_variables(&current_env());
     let options = ServerOptions::new(search, root.join("postgres.log"));
     let server = PostgresServer::start(options, run.registry(), Arc::new(|_| ()))
         .await
@@ -372,7 +383,7 @@ async fn fake_harness() {
 }
 
 #[tokio::test]
-async fn a_killed_harness_leaves_no_server_and_no_data() {
+async fn killed_harness_leaves_no_server_or_data() {
     use std::io::{BufRead, BufReader};
     let root = tempfile::tempdir().unwrap();
     std::process::Command::new("chmod")
@@ -393,25 +404,33 @@ async fn a_killed_harness_leaves_no_server_and_no_data() {
         .unwrap();
     let mut lines = BufReader::new(harness.stdout.take().unwrap()).lines();
     let running = lines
-        .find_map(|line| line.unwrap().strip_prefix("harness ready ").map(str::to_owned))
+        .find_map(|line| {
+            line.unwrap()
+                .strip_prefix("harness ready ")
+                .map(str::to_owned)
+        })
         .unwrap();
     let (run, pids) = running.split_once(' ').unwrap();
     harness.kill().unwrap();
     harness.wait().unwrap();
     for pid in pids.split(' ') {
-        gone(rehearsal_process::Pid::from_raw(pid.parse().unwrap())).await;
+        wait_for_exit(rehearsal_process::Pid::from_raw(pid.parse().unwrap())).await;
     }
-    let begun = Instant::now();
-    let data = ServerOptions::new(Search::from_variables(&ambient()), "").base;
-    let left = || {
+    let started = Instant::now();
+    let data = ServerOptions::new(Search::from_variables(&current_env()), "").base;
+    let leftovers = || {
         let entries = std::fs::read_dir(&data)
             .unwrap()
             .chain(std::fs::read_dir(root.path().join("state")).unwrap());
         let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
         names.filter(|name| name.contains(run)).collect::<Vec<_>>()
     };
-    while !left().is_empty() {
-        assert!(begun.elapsed() < LIMIT, "not cleaned up: {:?}", left());
+    while !leftovers().is_empty() {
+        assert!(
+            started.elapsed() < TIMEOUT,
+            "not cleaned up: {:?}",
+            leftovers()
+        );
         tokio::task::yield_now().await;
     }
 }

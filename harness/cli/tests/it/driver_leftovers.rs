@@ -9,10 +9,12 @@ use std::time::Instant;
 use nix::sys::signal::{Signal, kill};
 use rehearsal_process::{Child, Leftover, Pid, RegistryError, procfs, sweep};
 
-use crate::driver_support::{LIMIT, begin, gone, shell, start_telling, within};
+use crate::driver_support::{
+    TIMEOUT, begin_run, shell, start_and_read_pid, wait_for_exit, with_timeout,
+};
 
 /// A script that daemonizes by starting a new session and clearing its environment.
-const HIDING: &str = "setsid env -i sh -c 'echo pid $$; exec sleep 100'";
+const DAEMON_SCRIPT: &str = "setsid env -i sh -c 'echo pid $$; exec sleep 100'";
 
 /// Acts as a running harness with a process, escaped descendants and a directory, and waits to be
 /// killed.
@@ -23,11 +25,11 @@ async fn fake_harness() {
         return;
     };
     let root = Path::new(&root);
-    let run = begin(&root.join("state"), "fake");
-    let directory = run.registry().make_directory(root, "data").unwrap();
+    let run = begin_run(&root.join("state"), "fake");
+    let directory = run.registry().create_directory(root, "data").unwrap();
     std::fs::write(directory.join("file"), "content").unwrap();
-    let script = format!("sleep 100 & setsid sleep 100 & {HIDING} & wait");
-    let (child, escaped) = start_telling(&script, root, run.registry()).await;
+    let script = format!("sleep 100 & setsid sleep 100 & {DAEMON_SCRIPT} & wait");
+    let (child, escaped) = start_and_read_pid(&script, root, run.registry()).await;
     let all: Vec<String> = procfs::tree(child.pid())
         .iter()
         .map(ToString::to_string)
@@ -57,7 +59,11 @@ fn start_harness(root: &Path) -> FakeHarness {
         .unwrap();
     let mut lines = BufReader::new(process.stdout.take().unwrap()).lines();
     let running = lines
-        .find_map(|line| line.unwrap().strip_prefix("harness ready ").map(str::to_owned))
+        .find_map(|line| {
+            line.unwrap()
+                .strip_prefix("harness ready ")
+                .map(str::to_owned)
+        })
         .unwrap();
     let pids: Vec<Pid> = running
         .split(' ')
@@ -75,7 +81,7 @@ impl FakeHarness {
 }
 
 /// Lists the entries of `root` and its state directory, except for the lock and the log.
-fn left(root: &Path) -> Vec<String> {
+fn leftovers(root: &Path) -> Vec<String> {
     let entries = [root.to_owned(), root.join("state")];
     let names = entries
         .iter()
@@ -88,30 +94,38 @@ fn left(root: &Path) -> Vec<String> {
     names
 }
 
-async fn nothing_left(root: &Path, pids: &[Pid]) {
+async fn wait_for_cleanup(root: &Path, pids: &[Pid]) {
     for pid in pids {
-        gone(*pid).await;
+        wait_for_exit(*pid).await;
     }
-    let begun = Instant::now();
-    while !left(root).is_empty() {
-        assert!(begun.elapsed() < LIMIT, "not cleaned up: {:?}", left(root));
+    let started = Instant::now();
+    while !leftovers(root).is_empty() {
+        assert!(
+            started.elapsed() < TIMEOUT,
+            "not cleaned up: {:?}",
+            leftovers(root)
+        );
         tokio::task::yield_now().await;
     }
 }
 
 #[tokio::test]
-async fn a_killed_harness_leaves_no_process_and_no_directory() {
+async fn killed_harness_leaves_nothing() {
     for signal in [Signal::SIGKILL, Signal::SIGTERM, Signal::SIGINT] {
         let root = tempfile::tempdir().unwrap();
         let mut harness = start_harness(root.path());
-        assert_eq!(left(root.path()).len(), 2, "expected the data directory and the run record");
+        assert_eq!(
+            leftovers(root.path()).len(),
+            2,
+            "expected the data directory and the run record"
+        );
         harness.signal(signal);
-        nothing_left(root.path(), &harness.pids).await;
+        wait_for_cleanup(root.path(), &harness.pids).await;
     }
 }
 
 #[tokio::test]
-async fn a_run_whose_watchdog_was_killed_too_is_swept_at_the_next_start() {
+async fn sweep_cleans_up_run_with_killed_watchdog() {
     let root = tempfile::tempdir().unwrap();
     let mut harness = start_harness(root.path());
     let harness_pid = Pid::from_raw(harness.process.id().cast_signed());
@@ -119,10 +133,10 @@ async fn a_run_whose_watchdog_was_killed_too_is_swept_at_the_next_start() {
         .into_iter()
         .find(|(pid, stat)| stat.parent == harness_pid && !harness.pids.contains(pid));
     kill(watchdog.unwrap().0, Signal::SIGKILL).unwrap();
-    let alive = begin(&root.path().join("state"), "alive");
+    let alive = begin_run(&root.path().join("state"), "alive");
     let directory = alive
         .registry()
-        .make_directory(root.path(), "data")
+        .create_directory(root.path(), "data")
         .unwrap();
     let child = Child::start(shell("exec sleep 100", root.path()), alive.registry())
         .await
@@ -155,78 +169,87 @@ async fn a_run_whose_watchdog_was_killed_too_is_swept_at_the_next_start() {
         directory.is_dir() && child.outcome().is_none(),
         "the sweep should not touch a live run"
     );
-    within(alive.finish()).await;
-    nothing_left(root.path(), &harness.pids).await;
+    with_timeout(alive.finish()).await;
+    wait_for_cleanup(root.path(), &harness.pids).await;
 }
 
 #[tokio::test]
-async fn an_orderly_end_removes_its_directories_and_kills_nothing() {
+async fn clean_finish_removes_directories_and_kills_nothing() {
     let root = tempfile::tempdir().unwrap();
-    let run = begin(&root.path().join("state"), "orderly");
-    let directory = run.registry().make_directory(root.path(), "data").unwrap();
+    let run = begin_run(&root.path().join("state"), "orderly");
+    let directory = run
+        .registry()
+        .create_directory(root.path(), "data")
+        .unwrap();
     let child = Child::start(shell("exit 0", root.path()), run.registry())
         .await
         .unwrap();
-    within(child.exited()).await;
-    let swept = within(run.finish()).await;
+    with_timeout(child.exited()).await;
+    let swept = with_timeout(run.finish()).await;
     assert_eq!(
         (swept.killed.len(), swept.removed, swept.problems.len()),
         (0, vec![directory], 0)
     );
-    nothing_left(root.path(), &[]).await;
+    wait_for_cleanup(root.path(), &[]).await;
 }
 
 #[tokio::test]
-async fn a_daemon_without_its_session_and_its_environment_is_found_at_the_end_and_told() {
+async fn finish_kills_and_reports_daemon() {
     let root = tempfile::tempdir().unwrap();
     let state = root.path().join("state");
-    let (run, other) = (begin(&state, "daemon"), begin(&state, "other"));
-    let script = format!("{HIDING} & wait");
-    let (child, daemon) = start_telling(&script, root.path(), run.registry()).await;
+    let (run, other) = (begin_run(&state, "daemon"), begin_run(&state, "other"));
+    let script = format!("{DAEMON_SCRIPT} & wait");
+    let (child, daemon) = start_and_read_pid(&script, root.path(), run.registry()).await;
     let environment = std::fs::read(format!("/proc/{daemon}/environ")).unwrap();
     let environment = String::from_utf8_lossy(&environment);
     assert!(!environment.contains("REHEARSE"), "{environment}");
 
-    let swept = within(other.finish()).await;
+    let swept = with_timeout(other.finish()).await;
     assert_eq!(swept.killed, [""; 0], "the daemon belongs to another run");
     assert!(procfs::stat(daemon).is_some_and(|stat| !stat.is_dead()));
-    let swept = within(run.finish()).await;
+    let swept = with_timeout(run.finish()).await;
     // Matches wording because `killed` holds only descriptions.
-    let told = format!("escaped process ({daemon})");
-    assert!(swept.killed.contains(&told), "{:?}", swept.killed);
-    nothing_left(root.path(), &[daemon, child.pid()]).await;
+    let description = format!("escaped process ({daemon})");
+    assert!(swept.killed.contains(&description), "{:?}", swept.killed);
+    wait_for_cleanup(root.path(), &[daemon, child.pid()]).await;
 }
 
 #[tokio::test]
-async fn a_dropped_run_cleans_up_as_well() {
+async fn dropped_run_cleans_up() {
     let root = tempfile::tempdir().unwrap();
-    let run = begin(&root.path().join("state"), "dropped");
-    run.registry().make_directory(root.path(), "data").unwrap();
+    let run = begin_run(&root.path().join("state"), "dropped");
+    run.registry()
+        .create_directory(root.path(), "data")
+        .unwrap();
     let child = Child::start(shell("exec sleep 100", root.path()), run.registry())
         .await
         .unwrap();
     drop(run);
-    assert!(within(child.exited()).await.is_signal(Signal::SIGKILL));
-    nothing_left(root.path(), &[]).await;
+    assert!(
+        with_timeout(child.exited())
+            .await
+            .is_signal(Signal::SIGKILL)
+    );
+    wait_for_cleanup(root.path(), &[]).await;
 }
 
 #[tokio::test]
-async fn a_directory_without_the_run_id_in_its_name_is_never_removed() {
+async fn never_removes_directory_without_run_id() {
     let root = tempfile::tempdir().unwrap();
-    let run = begin(&root.path().join("state"), "other");
+    let run = begin_run(&root.path().join("state"), "other");
     let path = root.path().join("precious");
     std::fs::create_dir(&path).unwrap();
-    let refused = run
+    let error = run
         .registry()
         .register(&Leftover::Directory { path: path.clone() })
         .unwrap_err();
-    assert!(matches!(refused, RegistryError::NotOurs { .. }));
-    within(run.finish()).await;
+    assert!(matches!(error, RegistryError::ForeignDirectory { .. }));
+    with_timeout(run.finish()).await;
     assert!(path.is_dir());
 }
 
 #[tokio::test]
-async fn a_half_written_record_does_not_hinder_the_sweep() {
+async fn sweep_tolerates_partial_record() {
     let root = tempfile::tempdir().unwrap();
     let state = root.path().join("state");
     std::fs::create_dir_all(state.join("r-half-written")).unwrap();
@@ -239,5 +262,5 @@ async fn a_half_written_record_does_not_hinder_the_sweep() {
         report.swept.iter().all(|run| run.problems.is_empty()),
         "{report:?}"
     );
-    nothing_left(root.path(), &[]).await;
+    wait_for_cleanup(root.path(), &[]).await;
 }

@@ -5,12 +5,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use nix::errno::Errno;
-use rehearsal_process::readiness::{Cause, Condition, http, output, ready};
+use rehearsal_process::readiness::{Cause, Condition, http, output, wait_until_ready};
 use rehearsal_process::{
     Child, ExitOutcome, ProcessState, RunGuard, Signal, SignalError, StartError, procfs,
 };
 
-use crate::driver_support::{self, begin, gone, shell, start_telling, within};
+use crate::driver_support::{
+    self, begin_run, shell, start_and_read_pid, wait_for_exit, with_timeout,
+};
 use crate::needs::Need;
 use crate::wording::assert_wording;
 
@@ -22,7 +24,7 @@ struct Fixture {
 fn fixture(label: &str) -> Fixture {
     let directory = tempfile::tempdir().unwrap();
     Fixture {
-        run: begin(&directory.path().join("state"), label),
+        run: begin_run(&directory.path().join("state"), label),
         directory,
     }
 }
@@ -40,17 +42,17 @@ impl Fixture {
 }
 
 #[tokio::test]
-async fn an_exit_code_is_told_to_every_waiter() {
+async fn every_waiter_gets_exit_code() {
     let fixture = fixture("code");
     let child = fixture.start("exit 7").await;
-    let (one, other) = within(futures::future::join(
+    let (one, other) = with_timeout(futures::future::join(
         child.exited(),
         child.clone().exited(),
     ))
     .await;
     assert_eq!((one, other), (ExitOutcome::Code(7), ExitOutcome::Code(7)));
     assert_eq!(child.state(), ProcessState::Exited(ExitOutcome::Code(7)));
-    within(fixture.run.finish()).await;
+    with_timeout(fixture.run.finish()).await;
 }
 
 #[tokio::test]
@@ -65,19 +67,20 @@ async fn reports_each_fatal_signal() {
     ] {
         let child = fixture.start("exec sleep 100").await;
         child.signal(signal).unwrap();
-        let outcome = within(child.exited()).await;
+        let outcome = with_timeout(child.exited()).await;
         assert!(outcome.is_signal(signal), "{outcome}");
     }
     // The exit must be observed even though nix has no name for this signal.
     let child = fixture.start("kill -40 $$").await;
-    assert_eq!(within(child.exited()).await, ExitOutcome::Signal(40));
-    within(fixture.run.finish()).await;
+    assert_eq!(with_timeout(child.exited()).await, ExitOutcome::Signal(40));
+    with_timeout(fixture.run.finish()).await;
 }
 
 /// The harness inherits ignored signals under `nohup`, or when a script starts it with `&`.
 #[test]
-fn signals_that_the_harness_ignores_reach_its_processes() {
-    let script = "trap '' CHLD INT TERM; exec \"$0\" --exact driver_processes::reports_each_fatal_signal";
+fn children_do_not_inherit_ignored_signals() {
+    let script =
+        "trap '' CHLD INT TERM; exec \"$0\" --exact driver_processes::reports_each_fatal_signal";
     let test = std::env::current_exe().unwrap();
     let output = std::process::Command::new("sh")
         .arg("-c")
@@ -85,85 +88,87 @@ fn signals_that_the_harness_ignores_reach_its_processes() {
         .arg(test)
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
+    let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(
-        output.status.success() && said.contains("1 passed"),
-        "{said}"
+        output.status.success() && stdout.contains("1 passed"),
+        "{stdout}"
     );
 }
 
 #[tokio::test]
-async fn stop_and_continue_are_witnessed() {
+async fn observes_stop_and_continue() {
     let fixture = fixture("stop");
     let child = fixture.start("exec sleep 100").await;
     for _ in 0..3 {
         child.signal(Signal::SIGSTOP).unwrap();
-        assert!(within(child.stopped()).await);
+        assert!(with_timeout(child.stopped()).await);
         assert_eq!(procfs::stat(child.pid()).unwrap().state, 'T');
         child.signal(Signal::SIGCONT).unwrap();
-        assert!(within(child.running()).await);
+        assert!(with_timeout(child.running()).await);
     }
     child.signal(Signal::SIGSTOP).unwrap();
-    assert!(within(child.stopped()).await);
-    assert!(within(child.kill()).await.is_signal(Signal::SIGKILL));
+    assert!(with_timeout(child.stopped()).await);
+    assert!(with_timeout(child.kill()).await.is_signal(Signal::SIGKILL));
     assert!(
-        !within(child.stopped()).await,
+        !with_timeout(child.stopped()).await,
         "a dead process should not count as suspended"
     );
-    within(fixture.run.finish()).await;
+    with_timeout(fixture.run.finish()).await;
 }
 
 #[tokio::test]
-async fn a_requested_stop_leads_to_a_kill_when_it_is_ignored() {
+async fn ignored_sigterm_escalates_to_kill() {
     let fixture = fixture("grace");
-    let obeying = fixture
+    let cooperative = fixture
         .start("trap 'exit 0' TERM; echo set; while :; do sleep 0.01; done")
         .await;
-    within(obeying.logs().line_containing("set")).await.unwrap();
+    with_timeout(cooperative.logs().line_containing("set"))
+        .await
+        .unwrap();
     assert_eq!(
-        within(obeying.stop(Duration::from_secs(10))).await,
+        with_timeout(cooperative.stop(Duration::from_secs(10))).await,
         ExitOutcome::Code(0)
     );
     let mut ignoring = shell(
         "trap '' TERM; echo set; while :; do sleep 0.01; done",
         fixture.path(),
     );
-    ignoring.logs = rehearsal_process::Logs::together(fixture.path().join("ignoring.log"));
+    ignoring.logs = rehearsal_process::Logs::combined(fixture.path().join("ignoring.log"));
     let ignoring = Child::start(ignoring, fixture.run.registry())
         .await
         .unwrap();
-    within(ignoring.logs().line_containing("set"))
+    with_timeout(ignoring.logs().line_containing("set"))
         .await
         .unwrap();
     assert!(
-        within(ignoring.stop(Duration::from_millis(50)))
+        with_timeout(ignoring.stop(Duration::from_millis(50)))
             .await
             .is_signal(Signal::SIGKILL)
     );
-    within(fixture.run.finish()).await;
+    with_timeout(fixture.run.finish()).await;
 }
 
 #[tokio::test]
-async fn a_dead_process_takes_no_signal() {
+async fn signal_after_exit_fails() {
     let fixture = fixture("recycled");
     let child = fixture.start("exit 0").await;
-    within(child.exited()).await;
-    let refused = child.signal(Signal::SIGKILL).unwrap_err();
+    with_timeout(child.exited()).await;
+    let error = child.signal(Signal::SIGKILL).unwrap_err();
     assert!(matches!(
-        refused,
-        SignalError::Gone {
+        error,
+        SignalError::Exited {
             outcome: ExitOutcome::Code(0),
             ..
         }
     ));
-    assert_wording("signal_after_exit", &refused.to_string());
-    within(fixture.run.finish()).await;
+    assert_wording("signal_after_exit", &error.to_string());
+    with_timeout(fixture.run.finish()).await;
 }
 
 #[tokio::test]
-async fn the_group_is_gone_when_the_death_is_told() {
+async fn process_group_is_dead_when_exit_is_reported() {
     let fixture = fixture("group");
-    let (child, grandchild) = start_telling(
+    let (child, grandchild) = start_and_read_pid(
         "sleep 100 & echo pid $!; wait",
         fixture.path(),
         fixture.run.registry(),
@@ -171,86 +176,87 @@ async fn the_group_is_gone_when_the_death_is_told() {
     .await;
     assert!(procfs::stat(grandchild).is_some());
     child.signal(Signal::SIGKILL).unwrap();
-    within(child.exited()).await;
+    with_timeout(child.exited()).await;
     assert!(procfs::stat(grandchild).is_none_or(|stat| stat.is_dead()));
-    within(fixture.run.finish()).await;
+    with_timeout(fixture.run.finish()).await;
 }
 
 #[tokio::test]
-async fn a_grandchild_that_left_its_session_is_dead_when_the_death_is_told() {
+async fn daemonized_grandchild_is_dead_when_exit_is_reported() {
     let fixture = fixture("setsid");
     let script = "setsid sh -c 'echo pid $$; exec sleep 100' & wait";
-    let (child, escaped) = start_telling(script, fixture.path(), fixture.run.registry()).await;
+    let (child, escaped) = start_and_read_pid(script, fixture.path(), fixture.run.registry()).await;
     let elsewhere = tempfile::tempdir().unwrap();
-    let (other, neighbour) = start_telling(script, elsewhere.path(), fixture.run.registry()).await;
+    let (other, unrelated) =
+        start_and_read_pid(script, elsewhere.path(), fixture.run.registry()).await;
     assert_ne!(procfs::stat(escaped).unwrap().group, child.pid());
     child.signal(Signal::SIGKILL).unwrap();
-    within(child.exited()).await;
+    with_timeout(child.exited()).await;
     assert!(procfs::stat(escaped).is_none_or(|stat| stat.is_dead()));
     assert!(
-        procfs::stat(neighbour).is_some_and(|stat| !stat.is_dead()),
+        procfs::stat(unrelated).is_some_and(|stat| !stat.is_dead()),
         "the descendant of another process should survive"
     );
-    within(other.kill()).await;
-    let swept = within(fixture.run.finish()).await;
+    with_timeout(other.kill()).await;
+    let swept = with_timeout(fixture.run.finish()).await;
     assert_eq!(swept.killed, [""; 0]);
     assert_eq!(swept.problems, [""; 0]);
 }
 
 /// Returns whether the error means that namespaces are unavailable, at least to this user.
 fn is_forbidden(error: &std::io::Error) -> bool {
-    let said = error.raw_os_error().map(Errno::from_raw);
+    let errno = error.raw_os_error().map(Errno::from_raw);
     matches!(
-        said,
+        errno,
         Some(Errno::EPERM | Errno::ENOSPC | Errno::EINVAL | Errno::ENOSYS)
     )
 }
 
 #[tokio::test]
-async fn a_namespace_takes_all_its_processes_along() {
+async fn kill_ends_all_processes_in_namespace() {
     let fixture = fixture("namespace");
     let mut start = shell("setsid sleep 4321 & sleep 100", fixture.path());
     start.namespace = true;
     let child = match Child::start(start, fixture.run.registry()).await {
         Ok(child) => child,
         Err(StartError::Launch { source, .. }) if is_forbidden(&source) => {
-            Need::Namespaces.is_missing(source);
+            Need::Namespaces.report_missing(source);
             return;
         }
         Err(error) => panic!("{error}"),
     };
-    let below = || procfs::tree(child.pid());
-    within(async {
-        while below().len() < 3 {
+    let descendants = || procfs::tree(child.pid());
+    with_timeout(async {
+        while descendants().len() < 3 {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     })
     .await;
-    let all = below();
-    within(child.kill()).await;
+    let all = descendants();
+    with_timeout(child.kill()).await;
     for pid in all {
         assert!(
             procfs::stat(pid).is_none_or(|stat| stat.is_dead()),
             "{pid} survived"
         );
     }
-    let swept = within(fixture.run.finish()).await;
+    let swept = with_timeout(fixture.run.finish()).await;
     assert_eq!(swept.killed, [""; 0]);
 }
 
 #[tokio::test]
-async fn the_last_handle_takes_the_process_along() {
+async fn dropping_last_handle_kills_process() {
     let fixture = fixture("drop");
     let child = fixture.start("exec sleep 100").await;
     let (pid, exited) = (child.pid(), child.exited());
     drop(child);
-    assert!(within(exited).await.is_signal(Signal::SIGKILL));
-    gone(pid).await;
-    within(fixture.run.finish()).await;
+    assert!(with_timeout(exited).await.is_signal(Signal::SIGKILL));
+    wait_for_exit(pid).await;
+    with_timeout(fixture.run.finish()).await;
 }
 
 #[tokio::test]
-async fn a_program_that_does_not_exist_is_named() {
+async fn reports_missing_program() {
     let fixture = fixture("missing");
     let mut start = shell("", fixture.path());
     start.program = "target/debug/no-such-worker".into();
@@ -259,18 +265,18 @@ async fn a_program_that_does_not_exist_is_named() {
         .unwrap_err();
     assert!(matches!(error, StartError::Launch { .. }));
     assert_wording("missing_program", &error.to_string());
-    within(fixture.run.finish()).await;
+    with_timeout(fixture.run.finish()).await;
 }
 
 #[tokio::test]
-async fn the_environment_is_the_allowed_and_the_given() {
+async fn passes_only_allowed_and_configured_variables() {
     let fixture = fixture("environment");
     let mut start = shell("env; echo done", fixture.path());
     start
         .environment
         .insert("LISTEN".into(), "127.0.0.1:1".into());
     let child = Child::start(start, fixture.run.registry()).await.unwrap();
-    within(child.exited()).await;
+    with_timeout(child.exited()).await;
     let lines = child.logs().last_lines(100);
     assert!(lines.contains(&"LISTEN=127.0.0.1:1".to_owned()));
     assert!(lines.contains(&format!("REHEARSE_RUN_ID={}", fixture.run.id())));
@@ -279,7 +285,7 @@ async fn the_environment_is_the_allowed_and_the_given() {
         !lines.iter().any(|line| line.starts_with("CARGO")),
         "{lines:?}"
     );
-    within(fixture.run.finish()).await;
+    with_timeout(fixture.run.finish()).await;
 }
 
 #[tokio::test]
@@ -288,28 +294,28 @@ async fn readiness_by_output_and_by_start() {
     let child = fixture
         .start("echo warming up; echo listening on 1; exec sleep 100")
         .await;
-    ready(
+    wait_until_ready(
         &child,
-        driver_support::LIMIT,
-        driver_support::LIMIT,
+        driver_support::TIMEOUT,
+        driver_support::TIMEOUT,
         output(&child, "listening on"),
     )
     .await
     .unwrap();
-    ready(
+    wait_until_ready(
         &child,
-        driver_support::LIMIT,
-        driver_support::LIMIT,
+        driver_support::TIMEOUT,
+        driver_support::TIMEOUT,
         Condition::started(),
     )
     .await
     .unwrap();
-    within(fixture.run.finish()).await;
+    with_timeout(fixture.run.finish()).await;
 }
 
 #[tokio::test]
-async fn readiness_by_http_takes_2xx_only() {
-    let answering = |status: &'static str| {
+async fn http_readiness_requires_2xx() {
+    let serve_status = |status: &'static str| {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         std::thread::spawn(move || {
@@ -325,16 +331,16 @@ async fn readiness_by_http_takes_2xx_only() {
     };
     let fixture = fixture("http");
     let child = fixture.start("exec sleep 100").await;
-    ready(
+    wait_until_ready(
         &child,
-        driver_support::LIMIT,
-        driver_support::LIMIT,
-        http(answering("204 No Content"), "/healthz"),
+        driver_support::TIMEOUT,
+        driver_support::TIMEOUT,
+        http(serve_status("204 No Content"), "/healthz"),
     )
     .await
     .unwrap();
-    let address = answering("503 Service Unavailable");
-    let late = ready(
+    let address = serve_status("503 Service Unavailable");
+    let error = wait_until_ready(
         &child,
         Duration::from_millis(300),
         Duration::from_millis(300),
@@ -347,28 +353,28 @@ async fn readiness_by_http_takes_2xx_only() {
          got status 503 Service Unavailable\nno output in {}",
         fixture.path().join("probe.log").display()
     );
-    assert_eq!(late.to_string(), expected);
-    within(fixture.run.finish()).await;
+    assert_eq!(error.to_string(), expected);
+    with_timeout(fixture.run.finish()).await;
 }
 
 #[tokio::test]
-async fn a_death_before_readiness_shows_status_and_output() {
+async fn exit_before_ready_shows_status_and_output() {
     let fixture = fixture("died");
     let child = fixture.start("echo port 8081 is in use; exit 3").await;
-    let error = ready(
+    let error = wait_until_ready(
         &child,
-        driver_support::LIMIT,
-        driver_support::LIMIT,
+        driver_support::TIMEOUT,
+        driver_support::TIMEOUT,
         output(&child, "ready"),
     )
     .await
     .unwrap_err();
-    assert_eq!(error.cause, Cause::Died(ExitOutcome::Code(3)));
+    assert_eq!(error.cause, Cause::Exited(ExitOutcome::Code(3)));
     let expected = format!(
         "`probe-1#1` exited with code 3 before it was ready: expected a line of output containing `ready`, got nothing\n\
          last lines of output ({}):\n  port 8081 is in use",
         fixture.path().join("probe.log").display()
     );
     assert_eq!(error.to_string(), expected);
-    within(fixture.run.finish()).await;
+    with_timeout(fixture.run.finish()).await;
 }

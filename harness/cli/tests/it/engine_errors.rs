@@ -16,17 +16,17 @@ use tempfile::TempDir;
 
 use crate::wording::assert_wording;
 
-const INSTEAD: &str = "--driver processes";
+const ALTERNATIVE: &str = "--driver processes";
 
 /// Maps a request's method and path to a status and a body.
-type Answer = dyn Fn(&str, &str) -> (u16, String) + Send + Sync;
+type Handler = dyn Fn(&str, &str) -> (u16, String) + Send + Sync;
 
 /// A directory with an idle system, a feature and the fake engine's socket.
-struct Desk {
+struct Fixture {
     root: TempDir,
 }
 
-impl Desk {
+impl Fixture {
     fn new() -> Self {
         let root = TempDir::new().unwrap();
         let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/judge");
@@ -38,7 +38,7 @@ impl Desk {
     }
 
     /// Replaces text in the manifest.
-    fn change(&self, from: &str, to: &str) {
+    fn edit_manifest(&self, from: &str, to: &str) {
         let path = self.root.path().join("idle.yaml");
         let text = fs::read_to_string(&path).unwrap();
         assert!(text.contains(from), "`{from}` not found in {text}");
@@ -50,22 +50,22 @@ impl Desk {
     }
 
     /// Starts a fake engine on the fixture's socket.
-    fn engine(&self, answer: impl Fn(&str, &str) -> (u16, String) + Send + Sync + 'static) {
+    fn start_engine(&self, handler: impl Fn(&str, &str) -> (u16, String) + Send + Sync + 'static) {
         let listener = UnixListener::bind(self.socket()).unwrap();
-        let answer: Arc<Answer> = Arc::new(answer);
+        let handler: Arc<Handler> = Arc::new(handler);
         thread::spawn(move || {
             for connection in listener.incoming().map_while(Result::ok) {
-                let answer = Arc::clone(&answer);
-                thread::spawn(move || serve(connection, &*answer));
+                let handler = Arc::clone(&handler);
+                thread::spawn(move || serve(connection, &*handler));
             }
         });
     }
 
-    fn run(&self, host: &str) -> Command {
-        self.run_program(Path::new(env!("CARGO_BIN_EXE_rehearse")), host)
+    fn command(&self, host: &str) -> Command {
+        self.command_for(Path::new(env!("CARGO_BIN_EXE_rehearse")), host)
     }
 
-    fn run_program(&self, program: &Path, host: &str) -> Command {
+    fn command_for(&self, program: &Path, host: &str) -> Command {
         let mut command = Command::new(program);
         command
             .args(["--manifest", "idle.yaml", "--driver", "containers"])
@@ -77,19 +77,19 @@ impl Desk {
     }
 
     /// Runs against the fixture's socket and returns the error output.
-    fn refused(&self) -> String {
+    fn run_expecting_error(&self) -> String {
         let host = format!("unix://{}", self.socket().display());
-        broken(&self.run(&host).output().unwrap())
+        harness_error(&self.command(&host).output().unwrap())
     }
 }
 
 /// Serves the requests of one connection in order.
-fn serve(connection: UnixStream, answer: &Answer) {
+fn serve(connection: UnixStream, handler: &Handler) {
     let mut reader = BufReader::new(connection.try_clone().unwrap());
     let mut connection = connection;
     loop {
-        let mut first = String::new();
-        if reader.read_line(&mut first).unwrap_or(0) == 0 {
+        let mut request_line = String::new();
+        if reader.read_line(&mut request_line).unwrap_or(0) == 0 {
             return;
         }
         let mut length = 0;
@@ -106,9 +106,9 @@ fn serve(connection: UnixStream, answer: &Answer) {
         }
         let mut body = vec![0; length];
         reader.read_exact(&mut body).unwrap();
-        let mut words = first.split(' ');
-        let (method, path) = (words.next().unwrap(), words.next().unwrap());
-        let (status, body) = answer(method, path);
+        let mut parts = request_line.split(' ');
+        let (method, path) = (parts.next().unwrap(), parts.next().unwrap());
+        let (status, body) = handler(method, path);
         let length = body.len();
         let reply = format!(
             "HTTP/1.1 {status} Answer\r\ncontent-type: application/json\r\ncontent-length: {length}\r\n\r\n{body}"
@@ -120,15 +120,15 @@ fn serve(connection: UnixStream, answer: &Answer) {
 }
 
 /// Asserts that the run exited with code 3 and returns its output without line wrapping.
-fn broken(output: &Output) -> String {
-    let said = format!(
+fn harness_error(output: &Output) -> String {
+    let text = format!(
         "{}{}",
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr)
     );
-    assert_eq!(output.status.code(), Some(3), "{said}");
-    assert!(!said.contains("panicked"), "{said}");
-    said.split_whitespace()
+    assert_eq!(output.status.code(), Some(3), "{text}");
+    assert!(!text.contains("panicked"), "{text}");
+    text.split_whitespace()
         .filter(|word| !matches!(*word, "│" | "×" | "help:"))
         .collect::<Vec<_>>()
         .join(" ")
@@ -136,17 +136,20 @@ fn broken(output: &Output) -> String {
 
 /// Asserts that the output matches the snapshot `name` and contains the alternative and each item
 /// of `data` exactly once.
-fn says(name: &str, said: &str, data: &[&str]) {
-    for part in data.iter().chain(&[INSTEAD]) {
-        assert_eq!(said.matches(part).count(), 1, "expected `{part}` exactly once in: {said}");
+fn assert_error(name: &str, text: &str, data: &[&str]) {
+    for part in data.iter().chain(&[ALTERNATIVE]) {
+        assert_eq!(
+            text.matches(part).count(),
+            1,
+            "expected `{part}` exactly once in: {text}"
+        );
     }
-    assert_wording(&format!("engine_{name}"), said);
+    assert_wording(&format!("engine_{name}"), text);
 }
 
 fn version(api: &str) -> (u16, String) {
-    let answer =
-        format!(r#"{{"Version": "20.10", "ApiVersion": "{api}", "MinAPIVersion": "1.12"}}"#);
-    (200, answer)
+    let body = format!(r#"{{"Version": "20.10", "ApiVersion": "{api}", "MinAPIVersion": "1.12"}}"#);
+    (200, body)
 }
 
 fn message(status: u16, text: &str) -> (u16, String) {
@@ -154,99 +157,108 @@ fn message(status: u16, text: &str) -> (u16, String) {
 }
 
 #[test]
-fn no_engine_at_all() {
-    let desk = Desk::new();
-    says("no_socket", &desk.refused(), &[]);
-    drop(UnixListener::bind(desk.socket()).unwrap());
-    says("connection_refused", &desk.refused(), &[]);
+fn reports_missing_engine() {
+    let fixture = Fixture::new();
+    assert_error("no_socket", &fixture.run_expecting_error(), &[]);
+    drop(UnixListener::bind(fixture.socket()).unwrap());
+    assert_error("connection_refused", &fixture.run_expecting_error(), &[]);
 }
 
 /// Root can use a socket regardless of its permissions, so under root this test switches users.
 #[test]
-fn an_engine_that_one_may_not_use() {
-    const NOBODY: u32 = 65534;
-    let desk = Desk::new();
-    desk.engine(|_, _| version("1.41"));
-    fs::set_permissions(desk.socket(), fs::Permissions::from_mode(0o0)).unwrap();
-    let host = format!("unix://{}", desk.socket().display());
-    let mut command = desk.run(&host);
+fn reports_permission_denied() {
+    const UNPRIVILEGED_ID: u32 = 65534;
+    let fixture = Fixture::new();
+    fixture.start_engine(|_, _| version("1.41"));
+    fs::set_permissions(fixture.socket(), fs::Permissions::from_mode(0o0)).unwrap();
+    let host = format!("unix://{}", fixture.socket().display());
+    let mut command = fixture.command(&host);
     if nix::unistd::geteuid().is_root() {
-        let program = desk.root.path().join("rehearse");
+        let program = fixture.root.path().join("rehearse");
         fs::copy(env!("CARGO_BIN_EXE_rehearse"), &program).unwrap();
-        chown(desk.root.path(), Some(NOBODY), Some(NOBODY)).unwrap();
-        command = desk.run_program(&program, &host);
-        command.uid(NOBODY).gid(NOBODY);
+        chown(
+            fixture.root.path(),
+            Some(UNPRIVILEGED_ID),
+            Some(UNPRIVILEGED_ID),
+        )
+        .unwrap();
+        command = fixture.command_for(&program, &host);
+        command.uid(UNPRIVILEGED_ID).gid(UNPRIVILEGED_ID);
     }
-    says(
+    assert_error(
         "permission_denied",
-        &broken(&command.output().unwrap()),
+        &harness_error(&command.output().unwrap()),
         &[],
     );
 }
 
 #[test]
-fn something_else_answers() {
-    let desk = Desk::new();
-    desk.engine(|_, _| (200, "<html></html>".to_owned()));
-    says("other_server", &desk.refused(), &[]);
+fn reports_non_docker_server() {
+    let fixture = Fixture::new();
+    fixture.start_engine(|_, _| (200, "<html></html>".to_owned()));
+    assert_error("other_server", &fixture.run_expecting_error(), &[]);
 }
 
 #[test]
-fn an_engine_that_is_silent() {
-    let desk = Desk::new();
-    desk.engine(|_, _| {
+fn reports_unresponsive_engine() {
+    let fixture = Fixture::new();
+    fixture.start_engine(|_, _| {
         loop {
             thread::park();
         }
     });
-    says("timeout", &desk.refused(), &["10s"]);
+    assert_error("timeout", &fixture.run_expecting_error(), &["10s"]);
 }
 
 #[test]
-fn an_engine_that_is_too_old() {
-    let desk = Desk::new();
-    desk.engine(|_, _| version("1.40"));
-    says("too_old", &desk.refused(), &[]);
+fn rejects_old_engine() {
+    let fixture = Fixture::new();
+    fixture.start_engine(|_, _| version("1.40"));
+    assert_error("too_old", &fixture.run_expecting_error(), &[]);
 }
 
 #[test]
-fn an_engine_elsewhere() {
-    let desk = Desk::new();
+fn rejects_remote_engine() {
+    let fixture = Fixture::new();
     for (name, host) in [
         ("remote_tcp", "tcp://10.0.0.1:2375"),
         ("remote_ssh", "ssh://user@example.com"),
     ] {
-        let said = broken(&desk.run(host).output().unwrap());
-        says(name, &said, &[host, "unset DOCKER_HOST"]);
+        let text = harness_error(&fixture.command(host).output().unwrap());
+        assert_error(name, &text, &[host, "unset DOCKER_HOST"]);
     }
 }
 
 #[test]
-fn an_image_that_is_missing_and_cannot_be_built() {
-    let desk = Desk::new();
-    desk.engine(|_, path| {
+fn reports_image_that_cannot_be_built() {
+    let fixture = Fixture::new();
+    fixture.start_engine(|_, path| {
         if path.contains("/images/") {
             message(404, "No such image")
         } else {
             version("1.41")
         }
     });
-    let host = format!("unix://{}", desk.socket().display());
-    let no_docker = desk.root.path().join("bin");
+    let host = format!("unix://{}", fixture.socket().display());
+    let no_docker = fixture.root.path().join("bin");
     fs::create_dir(&no_docker).unwrap();
     std::os::unix::fs::symlink("/bin/sh", no_docker.join("sh")).unwrap();
-    let done = desk.run(&host).env("PATH", &no_docker).output().unwrap();
-    says("no_docker_command", &broken(&done), &[]);
+    let output = fixture
+        .command(&host)
+        .env("PATH", &no_docker)
+        .output()
+        .unwrap();
+    assert_error("no_docker_command", &harness_error(&output), &[]);
 }
 
 #[test]
-fn an_image_with_a_name_that_is_none() {
-    let desk = Desk::new();
-    desk.change(
+fn reports_invalid_image_name() {
+    let fixture = Fixture::new();
+    fixture.edit_manifest(
         "listens: true",
         "listens: true\n    container: { image: \"No Such/Image\" }",
     );
-    desk.engine(|method, path| {
+    fixture.start_engine(|method, path| {
         if !path.contains("/images/") {
             version("1.41")
         } else if path.contains("rehearsal/process") {
@@ -257,17 +269,17 @@ fn an_image_with_a_name_that_is_none() {
             message(400, "invalid reference format")
         }
     });
-    says(
+    assert_error(
         "invalid_image",
-        &desk.refused(),
+        &fixture.run_expecting_error(),
         &["invalid reference format"],
     );
 }
 
 #[test]
-fn no_space_is_left() {
-    let desk = Desk::new();
-    desk.engine(|_, path| {
+fn reports_full_disk() {
+    let fixture = Fixture::new();
+    fixture.start_engine(|_, path| {
         if path.contains("/images/") {
             (200, "{}".to_owned())
         } else if path.contains("/networks/create") {
@@ -276,5 +288,5 @@ fn no_space_is_left() {
             version("1.41")
         }
     });
-    says("no_space", &desk.refused(), &[]);
+    assert_error("no_space", &fixture.run_expecting_error(), &[]);
 }

@@ -7,38 +7,39 @@ use std::sync::{Arc, Mutex};
 
 use futures::future::BoxFuture;
 use rehearsal_checker::history::Event;
-use rehearsal_core::driver::Room;
+use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::{RoleName, RunId};
 use rehearsal_engine::rehearsal::{
-    Environment, EnvironmentError, EnvironmentOptions, Plan, Rehearsal, RehearsalError, Title,
+    Environment, EnvironmentError, EnvironmentOptions, Plan, Rehearsal, RehearsalError,
+    RehearsalInfo,
 };
 use rehearsal_manifest::Manifest;
 use rehearsal_postgres::provider::{PostgresServer, Search, ServerOptions};
 use rehearsal_process::{
-    Child, Driver, DriverKind, Opened, Opening, Placement, Port, Reexecute, Registry, Start,
-    StartError, free_port,
+    Child, Driver, DriverContext, DriverKind, OpenFuture, Placement, Port, ProcessSpec, Registry,
+    StartError, WatchdogCommand, free_port,
 };
 use sqlx::Connection as _;
 use sqlx::postgres::PgConnection;
 
-use crate::driver_support::{ambient, begin, within};
+use crate::driver_support::{begin_run, current_env, with_timeout};
 
-pub(crate) fn idle() -> PathBuf {
+pub(crate) fn idle_manifest() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/judge/idle.yaml")
 }
 
 /// Copies the idle system to a temporary directory and applies replacements to its manifest.
-pub(crate) fn idle_but(replaced: &[(&str, &str)]) -> tempfile::TempDir {
-    let place = tempfile::tempdir().unwrap();
-    let mut text = std::fs::read_to_string(idle()).unwrap();
-    for (old, new) in replaced {
+pub(crate) fn idle_system_with(replacements: &[(&str, &str)]) -> tempfile::TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    let mut text = std::fs::read_to_string(idle_manifest()).unwrap();
+    for (old, new) in replacements {
         assert!(text.contains(old), "{old}");
         text = text.replace(old, new);
     }
-    std::fs::write(place.path().join("idle.yaml"), text).unwrap();
-    let content = idle().with_file_name("plain.txt");
-    std::fs::copy(content, place.path().join("plain.txt")).unwrap();
-    place
+    std::fs::write(directory.path().join("idle.yaml"), text).unwrap();
+    let content = idle_manifest().with_file_name("plain.txt");
+    std::fs::copy(content, directory.path().join("plain.txt")).unwrap();
+    directory
 }
 
 /// Opens a run that keeps its reports and state in `directory`.
@@ -55,8 +56,8 @@ pub(crate) async fn open(
         run: RunId::new(run),
         directory: directory.join("reports"),
         state_root: directory.join("state"),
-        ambient: ambient(),
-        watchdog: Reexecute {
+        env: current_env(),
+        watchdog: WatchdogCommand {
             program: program.clone(),
             arguments: vec!["__watchdog".into()],
         },
@@ -73,73 +74,73 @@ pub(crate) async fn start(
     environment: &Arc<Environment>,
     directory: &Path,
 ) -> Result<Rehearsal, RehearsalError> {
-    let title = Title {
+    let title = RehearsalInfo {
         run: run.to_owned(),
         scenario: "nothing happens".to_owned(),
-        place: "nowhere:1".to_owned(),
+        location: "nowhere:1".to_owned(),
         seed: 1,
         real_time: false,
     };
-    let place = directory.join("scenario");
-    Rehearsal::start(environment, &Plan::default(), &title, place).await
+    let scenario_directory = directory.join("scenario");
+    Rehearsal::start(environment, &Plan::default(), &title, scenario_directory).await
 }
 
 /// A custom driver. Its host processes reach their proxies at a different loopback address, and get
 /// a request path in `TOY`.
-const TOY: DriverKind = DriverKind {
+const TOY_DRIVER: DriverKind = DriverKind {
     name: "toy",
     needs_engine: false,
     open: open_toy,
 };
-const NEAR_SIDE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 77);
-static ASKED_OF_TOY: Mutex<Vec<String>> = Mutex::new(Vec::new());
+const HARNESS_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 77);
+static TOY_CALLS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 #[derive(Clone, Debug)]
-struct Toy(Registry);
+struct ToyDriver(Registry);
 
-fn asked(what: &str) {
-    ASKED_OF_TOY.lock().unwrap().push(what.to_owned());
+fn record_call(call: &str) {
+    TOY_CALLS.lock().unwrap().push(call.to_owned());
 }
 
-fn open_toy(opening: Opening<'_>) -> Opened<'_> {
-    Box::pin(async move { Ok(Arc::new(Toy(opening.registry.clone())) as _) })
+fn open_toy(context: DriverContext<'_>) -> OpenFuture<'_> {
+    Box::pin(async move { Ok(Arc::new(ToyDriver(context.registry.clone())) as _) })
 }
 
-impl Driver for Toy {
-    fn near_side(&self) -> IpAddr {
-        NEAR_SIDE.into()
+impl Driver for ToyDriver {
+    fn host_address(&self) -> IpAddr {
+        HARNESS_ADDRESS.into()
     }
 
     fn placement(&self) -> BoxFuture<'_, Result<Arc<dyn Placement>, StartError>> {
-        asked("placement");
+        record_call("placement");
         Box::pin(async { Ok(Arc::new(self.clone()) as _) })
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
-        asked("close");
+        record_call("close");
         Box::pin(async {})
     }
 }
 
-impl Placement for Toy {
+impl Placement for ToyDriver {
     fn start<'a>(
         &'a self,
-        mut start: Start,
-        _: &'a Room,
+        mut start: ProcessSpec,
+        _: &'a ContainerSettings,
     ) -> BoxFuture<'a, Result<Child, StartError>> {
-        asked(&start.name);
+        record_call(&start.name);
         start.environment.insert("TOY".into(), "/parcels".into());
         Box::pin(Child::start(start, &self.0))
     }
 
     fn port(&self) -> io::Result<Port> {
-        let listen = SocketAddr::from((NEAR_SIDE, free_port()?));
-        let reached = listen;
-        Ok(Port { listen, reached })
+        let listen = SocketAddr::from((HARNESS_ADDRESS, free_port()?));
+        let connect = listen;
+        Ok(Port { listen, connect })
     }
 }
 
-const SHOP: &str = r#"exec 3<>"/dev/tcp/$1/$2"
+const SHOP_SCRIPT: &str = r#"exec 3<>"/dev/tcp/$1/$2"
 printf 'POST %s HTTP/1.1\r\nhost: carrier\r\ncontent-length: 0\r\n\r\n' "$TOY" >&3
 read -r status <&3
 echo "$1 returned $status"
@@ -147,29 +148,35 @@ exec sleep 600
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_driver_that_the_crate_does_not_know_rehearses_a_process() {
+async fn custom_driver_runs_process() {
     let shop = r#"[bash, shop.sh, "${carrier.host}", "${carrier.port}"]"#;
     let ready = "ready: { output: 127.0.0.77 returned HTTP/1.1 202 }";
-    let system = idle_but(&[(r#"[sleep, "600"]"#, shop), ("ready: started", ready)]);
-    let (run, place) = ("toy-driver", system.path());
-    std::fs::write(place.join("shop.sh"), SHOP).unwrap();
-    let environment = open(run, &place.join("idle.yaml"), place, Some(TOY)).await;
+    let system = idle_system_with(&[(r#"[sleep, "600"]"#, shop), ("ready: started", ready)]);
+    let (run, directory) = ("toy-driver", system.path());
+    std::fs::write(directory.join("shop.sh"), SHOP_SCRIPT).unwrap();
+    let environment = open(
+        run,
+        &directory.join("idle.yaml"),
+        directory,
+        Some(TOY_DRIVER),
+    )
+    .await;
     let environment = environment.unwrap();
-    let mut rehearsal = start(run, &environment, place).await.unwrap();
+    let mut rehearsal = start(run, &environment, directory).await.unwrap();
     let role = RoleName::new("shop");
-    within(rehearsal.stop(&role)).await.unwrap();
-    within(rehearsal.start_role(&role)).await.unwrap();
+    with_timeout(rehearsal.stop(&role)).await.unwrap();
+    with_timeout(rehearsal.start_role(&role)).await.unwrap();
     rehearsal.end().await;
-    let count = |is_meant: fn(&Event) -> bool| {
+    let count = |predicate: fn(&Event) -> bool| {
         let history = rehearsal.history();
-        history.read(|entries| entries.iter().filter(|it| is_meant(&it.event)).count())
+        history.read(|entries| entries.iter().filter(|it| predicate(&it.event)).count())
     };
     assert_eq!(count(|it| matches!(it, Event::Called { .. })), 2);
     assert_eq!(count(|it| matches!(it, Event::Performed { .. })), 2);
-    assert_eq!(count(|it| matches!(it, Event::Trouble { .. })), 0);
+    assert_eq!(count(|it| matches!(it, Event::HarnessError { .. })), 0);
     assert_eq!(environment.close().await, [""; 0]);
-    let asked = ASKED_OF_TOY.lock().unwrap();
-    assert_eq!(*asked, ["placement", "shop-1#1", "shop-1#2", "close"]);
+    let calls = TOY_CALLS.lock().unwrap();
+    assert_eq!(*calls, ["placement", "shop-1#1", "shop-1#2", "close"]);
 }
 
 /// Lists the server's databases, except for the built-in ones.
@@ -182,10 +189,10 @@ async fn databases(server: &PostgresServer) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_fails_to_begin_leaves_nothing_on_an_external_database_server() {
+async fn failed_start_cleans_up_external_database_server() {
     let home = tempfile::tempdir().unwrap();
-    let guard = begin(&home.path().join("state"), "external");
-    let search = Search::from_variables(&ambient());
+    let guard = begin_run(&home.path().join("state"), "external");
+    let search = Search::from_variables(&current_env());
     let options = ServerOptions::new(search, home.path().join("postgres.log"));
     let server = PostgresServer::start(options, guard.registry(), Arc::new(|_| {}));
     let server = server.await.unwrap();
@@ -198,25 +205,25 @@ async fn what_fails_to_begin_leaves_nothing_on_an_external_database_server() {
     );
 
     let failing = format!("prepare:\n  - command: [\"false\"]\n{dependencies}");
-    let system = idle_but(&[("dependencies:\n", &failing)]);
-    let place = system.path();
-    let opened = open("unprepared", &place.join("idle.yaml"), place, None).await;
+    let system = idle_system_with(&[("dependencies:\n", &failing)]);
+    let directory = system.path();
+    let opened = open("unprepared", &directory.join("idle.yaml"), directory, None).await;
     assert!(matches!(
         opened,
         Err(EnvironmentError::CommandFailed { .. })
     ));
     assert_eq!(databases(&server).await, [""; 0]);
 
-    let system = idle_but(&[("dependencies:\n", &dependencies)]);
-    let (run, place) = ("no-cache", system.path());
-    let environment = open(run, &place.join("idle.yaml"), place, None).await;
+    let system = idle_system_with(&[("dependencies:\n", &dependencies)]);
+    let (run, directory) = ("no-cache", system.path());
+    let environment = open(run, &directory.join("idle.yaml"), directory, None).await;
     let environment = environment.unwrap();
-    let refused = start(run, &environment, place).await.err().unwrap();
-    assert!(refused.to_string().contains("`cache`"), "{refused}");
+    let error = start(run, &environment, directory).await.err().unwrap();
+    assert!(error.to_string().contains("`cache`"), "{error}");
     assert_eq!(databases(&server).await, ["no-cache-template-books"]);
     assert_eq!(environment.close().await, [""; 0]);
     assert_eq!(databases(&server).await, [""; 0]);
 
     server.stop().await.unwrap();
-    within(guard.finish()).await;
+    with_timeout(guard.finish()).await;
 }

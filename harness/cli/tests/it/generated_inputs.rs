@@ -4,11 +4,11 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use rehearsal_gherkin::{FeatureText, read};
-use rehearsal_proxy::call::Asks as _;
+use rehearsal_proxy::call::ProtocolRequest as _;
 use rehearsal_proxy::http::HttpRequest;
 
 /// Generates fragments of feature files, biased toward Gherkin syntax.
-fn piece() -> impl Strategy<Value = String> {
+fn feature_fragment() -> impl Strategy<Value = String> {
     prop_oneof![
         "[a-zä<>|@\"'#:\\\\ ]{0,12}",
         "\\PC{0,12}",
@@ -38,8 +38,8 @@ fn piece() -> impl Strategy<Value = String> {
 
 /// Generates valid and corrupted history lines.
 fn line() -> impl Strategy<Value = String> {
-    let whole = std::fs::read_to_string("../fixtures/judge/passed.jsonl").unwrap_or_default();
-    let mut lines: Vec<String> = whole.lines().map(str::to_owned).collect();
+    let history = std::fs::read_to_string("../fixtures/judge/passed.jsonl").unwrap_or_default();
+    let mut lines: Vec<String> = history.lines().map(str::to_owned).collect();
     lines.push("{}".to_owned());
     let known = prop::sample::select(lines);
     prop_oneof![
@@ -58,9 +58,9 @@ fn line() -> impl Strategy<Value = String> {
 }
 
 #[test]
-fn a_last_line_needs_no_end() {
-    let begin = "Feature: f\nRule: r\nScenario: s\nGiven a step";
-    for end in [
+fn trailing_newline_is_optional() {
+    let prefix = "Feature: f\nRule: r\nScenario: s\nGiven a step";
+    for suffix in [
         "",
         "\n| a |",
         "\n|",
@@ -71,15 +71,15 @@ fn a_last_line_needs_no_end() {
             let feature = read(&FeatureText::new("a.feature", text)).ok()?;
             Some(format!("{:?}", feature.scenarios.first()?.steps))
         };
-        let text = format!("{begin}{end}");
+        let text = format!("{prefix}{suffix}");
         assert_eq!(steps(&text), steps(&format!("{text}\n")), "{text}");
     }
 }
 
 proptest! {
     #[test]
-    fn feature_parser_never_panics(pieces in prop::collection::vec(piece(), 0..14)) {
-        let text: String = pieces.concat();
+    fn feature_parser_never_panics(fragments in prop::collection::vec(feature_fragment(), 0..14)) {
+        let text: String = fragments.concat();
         match read(&FeatureText::new("a.feature", &text)) {
             Ok(feature) => prop_assert!(feature.scenarios.iter().all(|one| one.line > 0)),
             Err(problems) => prop_assert!(!problems.is_empty()),
@@ -115,7 +115,7 @@ proptest! {
             query,
             headers: Vec::new().into(),
             body: Bytes::from(body),
-            is_cut: false,
+            is_truncated: false,
         };
         let _ = request.announcement();
     }

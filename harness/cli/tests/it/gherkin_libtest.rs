@@ -30,7 +30,7 @@ Feature: Delivery
     When M2 is handled
 ";
 
-fn tests(arguments: &str) -> (Exit, String) {
+fn run_tests(arguments: &str) -> (Exit, String) {
     let directory = tempfile::tempdir().unwrap();
     let features = directory.path().join("features");
     std::fs::create_dir_all(features.join("delivery")).unwrap();
@@ -58,8 +58,8 @@ fn tests(arguments: &str) -> (Exit, String) {
 }
 
 #[test]
-fn a_terse_list_prints_the_tests_and_nothing_else() {
-    let (exit, all) = tests("--list|--format|terse");
+fn terse_list_prints_only_tests() {
+    let (exit, all) = run_tests("--list|--format|terse");
     assert_eq!(exit, Exit::Passed);
     assert_eq!(
         all,
@@ -69,13 +69,13 @@ fn a_terse_list_prints_the_tests_and_nothing_else() {
          delivery/a::postponed: test\n\
          delivery/a::handled (line 18): test\n"
     );
-    let (_, ignored) = tests("--list|--format|terse|--ignored");
+    let (_, ignored) = run_tests("--list|--format|terse|--ignored");
     assert_eq!(ignored, "delivery/a::postponed: test\n");
 }
 
 #[test]
-fn one_exact_name_runs_one_scenario() {
-    let (exit, text) = tests("--exact|delivery/a::totals (messages: M1 to M2)|--nocapture");
+fn exact_name_runs_one_scenario() {
+    let (exit, text) = run_tests("--exact|delivery/a::totals (messages: M1 to M2)|--nocapture");
     assert_eq!(exit, Exit::Passed);
     assert!(text.contains("running 1 test\n"), "{text}");
     assert!(
@@ -85,24 +85,24 @@ fn one_exact_name_runs_one_scenario() {
 }
 
 #[test]
-fn a_failure_is_shown_with_its_figures_and_the_command_that_repeats_it() {
+fn failure_shows_totals_and_rerun_command() {
     let mut settings = Settings::clone_current();
     settings.set_prepend_module_to_snapshot(false);
     settings.add_filter(r"\d+\.\d+ ?s", "TIME");
     let _bound = settings.bind_to_scope();
-    let (exit, text) = tests("--skip|handled|--test-threads|1");
+    let (exit, text) = run_tests("--skip|handled|--test-threads|1");
     assert_eq!(exit, Exit::Failed);
     insta::assert_snapshot!("libtest", text);
 }
 
 #[test]
-fn a_filter_that_fits_nothing_is_no_failure() {
-    let (exit, text) = tests("no-match");
+fn filter_without_matches_passes() {
+    let (exit, text) = run_tests("no-match");
     assert_eq!(exit, Exit::Passed);
     assert!(
         text.contains("test result: ok. 0 passed; 0 failed; 0 ignored; 0 measured; 5 filtered out"),
         "{text}"
     );
-    assert_eq!(tests("--nope").0, Exit::Invalid);
-    assert_eq!(tests("--ignored").0, Exit::Failed);
+    assert_eq!(run_tests("--nope").0, Exit::Invalid);
+    assert_eq!(run_tests("--ignored").0, Exit::Failed);
 }

@@ -2,32 +2,29 @@
 //! crate.
 
 #![allow(unreachable_pub)]
-#![allow(
-    clippy::unwrap_used,
-    reason = "test helpers may panic"
-)]
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
+mod analyze_histories;
 mod check;
+mod check_bypass;
 mod check_manifest;
 mod cli_environment;
 mod cli_input;
 mod cli_interrupt;
 mod cli_run;
 mod database_server;
-mod docs_taps;
+mod docs_proxies;
 mod driver_conformance;
 mod driver_leftovers;
 mod driver_processes;
 mod driver_support;
 mod engine_errors;
 mod environment;
-mod facts_not_prose;
+mod error_messages;
 mod generated_inputs;
 mod gherkin_libtest;
 mod gherkin_run;
 mod gherkin_toy;
-mod judge_bypass;
-mod judge_histories;
 mod manifest_load;
 mod manifest_messages;
 mod manifest_properties;
@@ -35,12 +32,12 @@ mod mentions;
 #[allow(dead_code, reason = "shared with the acceptance tests")]
 mod needs;
 mod no_leak;
+mod no_summary_parsing;
+mod proxy_http;
+mod proxy_postgres;
+mod proxy_sqs;
 mod queue_server;
 mod show;
 mod structure;
 mod stub;
-mod tap_http;
-mod tap_postgres;
-mod tap_sqs;
-mod told_plainly;
 mod wording;

@@ -3,18 +3,18 @@
 use std::path::Path;
 use std::time::Duration;
 
-use rehearsal_core::boundary::Side;
+use rehearsal_core::call::Side;
 use rehearsal_core::ids::{DependencyName, RoleName, StageName};
 use rehearsal_manifest::protocol::http::{HttpConfig, ReplyBody, Route};
 use rehearsal_manifest::protocol::sqs::SqsConfig;
 use rehearsal_manifest::{
-    Binding, CapturePlace, Defect, Manifest, Observation, Pattern, Pipeline, Place, Ready,
-    Recognise, Restart, Submit, Template, render_json,
+    Binding, CaptureSource, CorrelationRule, Manifest, ManifestErrorKind, Observation, Pattern,
+    Pipeline, Ready, Restart, Selector, Submit, Template, render_json,
 };
 use serde_json::json;
 
 /// A manifest that uses nearly every key.
-const WHOLE: &str = r#"
+const FULL_MANIFEST: &str = r#"
 version: 1
 name: shop
 build:
@@ -104,32 +104,33 @@ limits: { step: 5s }
 /// Loads `text` as if it were in the fixture directory, which has a content file.
 fn load(text: &str) -> Manifest {
     let path = Path::new("../fixtures/manifests/rehearsal.yaml");
-    Manifest::parse(path, text).unwrap_or_else(|error| panic!("{}", error.plain()))
+    Manifest::parse(path, text).unwrap_or_else(|error| panic!("{}", error.to_plain_text()))
 }
 
 #[test]
-fn the_manifest_of_the_repository_loads() {
+fn repository_manifest_loads() {
     let directory = tempfile::tempdir().unwrap();
-    let own = concat!(env!("CARGO_MANIFEST_DIR"), "/../../rehearsal.yaml");
+    let original = concat!(env!("CARGO_MANIFEST_DIR"), "/../../rehearsal.yaml");
     let path = directory.path().join("rehearsal.yaml");
-    std::fs::copy(own, &path).unwrap();
+    std::fs::copy(original, &path).unwrap();
     // Create the missing content files, so that only the manifest itself is checked.
     if let Err(error) = Manifest::load(&path) {
         for problem in error.problems() {
-            let Defect::NoFile { path } = &problem.defect else {
-                panic!("{}", error.plain())
+            let ManifestErrorKind::FileNotFound { path } = &problem.kind else {
+                panic!("{}", error.to_plain_text())
             };
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, "content").unwrap();
         }
     }
-    let manifest = Manifest::load(&path).unwrap_or_else(|error| panic!("{}", error.plain()));
+    let manifest =
+        Manifest::load(&path).unwrap_or_else(|error| panic!("{}", error.to_plain_text()));
     assert_eq!(manifest.root, directory.path());
     assert!(!manifest.terminal.is_empty());
 }
 
 #[test]
-fn the_manifest_of_the_reference_loads() {
+fn docs_example_loads() {
     let reference = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/manifest.md");
     let reference = std::fs::read_to_string(reference).unwrap();
     let (_, example) = reference.split_once("```yaml\n").unwrap();
@@ -142,11 +143,11 @@ fn the_manifest_of_the_reference_loads() {
 }
 
 #[test]
-fn every_how_to_of_the_reference_has_a_manifest_that_loads() {
+fn docs_how_to_examples_load() {
     let reference = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/patterns.md");
     let reference = std::fs::read_to_string(reference).unwrap();
     let sections = reference.split("\n## ").skip(1);
-    let mut described = Vec::new();
+    let mut topics = Vec::new();
     for section in sections {
         let title = section.lines().next().unwrap();
         let blocks = section.split("```yaml\n").skip(1);
@@ -155,9 +156,9 @@ fn every_how_to_of_the_reference_has_a_manifest_that_loads() {
         for block in blocks {
             load(block);
         }
-        described.push(title);
+        topics.push(title);
     }
-    for wanted in [
+    for topic in [
         "Relay",
         "Retry by republishing",
         "Batch callback",
@@ -167,12 +168,15 @@ fn every_how_to_of_the_reference_has_a_manifest_that_loads() {
         "Stub with state",
         "FIFO queue",
     ] {
-        assert!(described.contains(&wanted), "missing section `{wanted}`: {described:?}");
+        assert!(
+            topics.contains(&topic),
+            "missing section `{topic}`: {topics:?}"
+        );
     }
 }
 
 #[test]
-fn what_is_left_out_takes_its_default() {
+fn omitted_keys_have_defaults() {
     let text = std::fs::read_to_string("../fixtures/manifests/good.yaml").unwrap();
     let manifest = load(&text);
     let worker = &manifest.processes[&RoleName::new("worker")];
@@ -192,8 +196,8 @@ fn what_is_left_out_takes_its_default() {
 }
 
 #[test]
-fn processes_keep_what_was_written() {
-    let manifest = load(WHOLE);
+fn parses_processes() {
+    let manifest = load(FULL_MANIFEST);
     let api = &manifest.processes[&RoleName::new("api")];
     let rendered = api
         .command
@@ -229,8 +233,8 @@ fn processes_keep_what_was_written() {
 }
 
 #[test]
-fn dependencies_keep_what_was_written() {
-    let manifest = load(WHOLE);
+fn parses_dependencies() {
+    let manifest = load(FULL_MANIFEST);
     let redactor = rehearsal_core::redact::Redactor::default();
     manifest.register_secrets(&redactor);
     assert_eq!(
@@ -258,31 +262,32 @@ fn dependencies_keep_what_was_written() {
         panic!("expected an HTTP dependency")
     };
     assert!(matches!(routes[0].replies[0].body, ReplyBody::Message));
-    let told = |route: &Route| (route.replies[0].status, route.may_write());
+    let status_and_write = |route: &Route| (route.replies[0].status, route.may_write());
     assert_eq!(
-        (told(&routes[0]), told(&routes[1])),
+        (status_and_write(&routes[0]), status_and_write(&routes[1])),
         ((200, false), (202, true))
     );
     assert_eq!(
         routes[1].job,
-        Some(Place::Header("x-order".to_owned(), Pipeline::default()))
+        Some(Selector::Header("x-order".to_owned(), Pipeline::default()))
     );
     assert!(matches!(&routes[1].replies[0].body, ReplyBody::Text(text) if text == "fine"));
 }
 
 #[test]
-fn messages_and_stages_keep_what_was_written() {
-    let manifest = load(WHOLE);
+fn parses_messages_and_stages() {
+    let manifest = load(FULL_MANIFEST);
     let Submit::Request(submit) = &manifest.messages.submit else {
         panic!("expected submission by request");
     };
     let body = render_json(&submit.body, &|_| Some("M3".to_owned())).unwrap();
     assert_eq!(body, json!({ "item": "M3", "tags": [1, true, null, 1.5] }));
-    let Place::Body(pipeline) = &submit.job else {
+    let Selector::Body(pipeline) = &submit.job else {
         panic!("{:?}", submit.job)
     };
     assert_eq!(pipeline.to_string(), "$.orders[0].id");
-    let Recognise::Binds(binds) = &manifest.messages.recognise[&DependencyName::new("database")]
+    let CorrelationRule::Binds(binds) =
+        &manifest.messages.correlate[&DependencyName::new("database")]
     else {
         panic!("expected correlation by bind parameter")
     };
@@ -296,16 +301,16 @@ fn messages_and_stages_keep_what_was_written() {
     );
 
     let packed = &manifest.stages[&StageName::new("packed")];
-    let Binding::Boundary { side, pattern, .. } = &packed.binding else {
+    let Binding::Call { side, pattern, .. } = &packed.binding else {
         panic!("{packed:?}")
     };
     assert_eq!(*side, Side::After);
     assert_eq!(*pattern, Pattern::Statement("insert into parcels".into()));
-    assert!(matches!(&packed.capture["label"], CapturePlace::Bind(bind) if bind.position == 3));
+    assert!(matches!(&packed.capture["label"], CaptureSource::Bind(bind) if bind.position == 3));
     let sent = &manifest.stages[&StageName::new("sent")];
     assert!(matches!(
         &sent.capture["label"],
-        CapturePlace::Place(Place::Body(_))
+        CaptureSource::Selector(Selector::Body(_))
     ));
     let Observation::Request { path, .. } = &manifest.observations["state"] else {
         panic!("expected observation by request")
@@ -315,8 +320,8 @@ fn messages_and_stages_keep_what_was_written() {
 }
 
 #[test]
-fn anchors_and_merged_tables_are_read_where_they_are_used() {
-    let text = WHOLE
+fn resolves_anchors_and_merge_keys() {
+    let text = FULL_MANIFEST
         .replace("    command: [bin/shop, worker]\n", "    <<: *common\n")
         .replace("processes:\n  api:\n", "processes:\n  api: &common\n");
     let manifest = load(&text);

@@ -24,7 +24,7 @@ fn name(path: &Path) -> &str {
     path.file_stem().unwrap().to_str().unwrap()
 }
 
-fn rendered(error: &ManifestError) -> String {
+fn render(error: &ManifestError) -> String {
     let mut text = String::new();
     GraphicalReportHandler::new_themed(GraphicalTheme::unicode_nocolor())
         .with_width(100)
@@ -34,50 +34,50 @@ fn rendered(error: &ManifestError) -> String {
 }
 
 #[test]
-fn each_mistake_is_shown_with_its_place_and_how_to_mend_it() {
-    let mut wrong = 0;
+fn errors_show_location_and_hint() {
+    let mut invalid_count = 0;
     for path in manifests() {
         if name(&path) == "good" {
             continue;
         }
         let error = Manifest::load(&path).expect_err(name(&path));
-        let shown = format!("{}\n{}", error.plain(), rendered(&error));
+        let text = format!("{}\n{}", error.to_plain_text(), render(&error));
         with_settings!({
             snapshot_path => "../../../fixtures/manifests",
             prepend_module_to_snapshot => false,
             omit_expression => true,
         }, {
-            assert_snapshot!(name(&path), shown);
+            assert_snapshot!(name(&path), text);
         });
-        wrong += 1;
+        invalid_count += 1;
     }
     assert!(
-        wrong >= 25,
-        "found only {wrong} invalid manifests"
+        invalid_count >= 25,
+        "found only {invalid_count} invalid manifests"
     );
 }
 
 #[test]
-fn the_manifest_that_the_others_are_made_from_is_right() {
+fn base_manifest_is_valid() {
     let manifest = Manifest::load(Path::new("../fixtures/manifests/good.yaml"));
-    manifest.unwrap_or_else(|error| panic!("{}", error.plain()));
+    manifest.unwrap_or_else(|error| panic!("{}", error.to_plain_text()));
 }
 
 #[test]
-fn a_password_in_the_file_is_not_shown() {
+fn errors_hide_passwords() {
     let error = Manifest::load(Path::new(
         "../fixtures/manifests/external_without_consent.yaml",
     ));
     let error = error.unwrap_err();
-    assert!(!rendered(&error).contains("hunter2"));
-    assert!(!error.plain().contains("hunter2"));
+    assert!(!render(&error).contains("hunter2"));
+    assert!(!error.to_plain_text().contains("hunter2"));
     assert!(!format!("{error:?}").contains("hunter2"));
 }
 
 #[test]
-fn a_file_that_is_not_there_is_named() {
+fn reports_missing_file() {
     let error = Manifest::load(Path::new("../fixtures/manifests/none.yaml")).unwrap_err();
-    let shown = rendered(&error);
-    assert!(shown.contains("../fixtures/manifests/none.yaml"), "{shown}");
-    assert!(shown.contains("help:"), "{shown}");
+    let text = render(&error);
+    assert!(text.contains("../fixtures/manifests/none.yaml"), "{text}");
+    assert!(text.contains("help:"), "{text}");
 }

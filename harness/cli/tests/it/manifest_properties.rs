@@ -5,7 +5,7 @@ use std::path::Path;
 use proptest::prelude::*;
 use rehearsal_manifest::Manifest;
 
-fn good() -> String {
+fn valid_manifest() -> String {
     std::fs::read_to_string("../fixtures/manifests/good.yaml").unwrap()
 }
 
@@ -17,23 +17,23 @@ fn check(text: &str) {
     };
     assert!(!error.problems().is_empty());
     for problem in error.problems() {
-        let span = problem.spot.span;
+        let span = problem.location.span;
         assert!(
             text.get(span.offset..span.offset + span.length).is_some(),
             "{problem:?}"
         );
-        assert!(problem.spot.line <= text.split('\n').count());
-        assert!(!problem.defect.help().is_empty());
+        assert!(problem.location.line <= text.split('\n').count());
+        assert!(!problem.kind.help().is_empty());
     }
-    let mut shown = String::new();
+    let mut rendered = String::new();
     miette::GraphicalReportHandler::new()
-        .render_report(&mut shown, &error)
+        .render_report(&mut rendered, &error)
         .unwrap();
-    assert!(error.plain().lines().count() > error.problems().len());
+    assert!(error.to_plain_text().lines().count() > error.problems().len());
 }
 
 /// Generates fragments of YAML, biased toward syntax and manifest keys.
-fn piece() -> impl Strategy<Value = String> {
+fn fragment() -> impl Strategy<Value = String> {
     prop_oneof![
         "[a-z]{1,6}",
         prop::sample::select(vec![
@@ -100,42 +100,42 @@ proptest! {
 
     #[test]
     fn yaml_like_text_never_panics(
-        pieces in prop::collection::vec(piece(), 0..60),
+        fragments in prop::collection::vec(fragment(), 0..60),
     ) {
-        check(&pieces.concat());
+        check(&fragments.concat());
     }
 
     #[test]
     fn inserted_fragment_never_panics(
-        at in any::<prop::sample::Index>(), cut in 0usize..40, piece in piece(),
+        at in any::<prop::sample::Index>(), cut in 0usize..40, fragment in fragment(),
     ) {
-        let good = good();
-        let at = at.index(good.len());
-        let end = (at + cut).min(good.len());
-        let (Some(before), Some(after)) = (good.get(..at), good.get(end..)) else { return Ok(()) };
-        check(&format!("{before}{piece}{after}"));
+        let valid_manifest = valid_manifest();
+        let at = at.index(valid_manifest.len());
+        let end = (at + cut).min(valid_manifest.len());
+        let (Some(before), Some(after)) = (valid_manifest.get(..at), valid_manifest.get(end..)) else { return Ok(()) };
+        check(&format!("{before}{fragment}{after}"));
     }
 
     #[test]
     fn removed_lines_never_panic(
         kept in prop::collection::vec(prop::bool::weighted(0.85), 60),
     ) {
-        let good = good();
-        let lines = good.lines().zip(kept).filter(|(_, kept)| *kept);
+        let valid_manifest = valid_manifest();
+        let lines = valid_manifest.lines().zip(kept).filter(|(_, kept)| *kept);
         let text: Vec<_> = lines.map(|(line, _)| line).collect();
         check(&text.join("\n"));
     }
 }
 
 #[test]
-fn deep_nesting_is_refused_without_overflow() {
+fn deep_nesting_does_not_overflow_stack() {
     check(&"[".repeat(100_000));
     check(&format!("a: {}{}", "[".repeat(60), "]".repeat(60)));
     check(&"a:\n".repeat(1000));
-    let stairs: Vec<_> = (0..2000)
+    let nested: Vec<_> = (0..2000)
         .map(|depth| format!("{}a:", " ".repeat(depth)))
         .collect();
-    check(&stairs.join(
+    check(&nested.join(
         "
 ",
     ));
@@ -143,17 +143,17 @@ fn deep_nesting_is_refused_without_overflow() {
 }
 
 #[test]
-fn an_alias_bomb_is_refused() {
+fn survives_alias_bomb() {
     let mut text = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
     for level in 1..12 {
-        let below = vec![format!("*a{}", level - 1); 10].join(", ");
+        let aliases = vec![format!("*a{}", level - 1); 10].join(", ");
         text += &[
             "a",
             &level.to_string(),
             ": &a",
             &level.to_string(),
             " [",
-            &below,
+            &aliases,
             "]\n",
         ]
         .concat();

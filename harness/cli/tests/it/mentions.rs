@@ -16,6 +16,9 @@ pub(crate) fn assert_mentions(output: &str, data: &[&str]) {
     let words = output.split_whitespace().filter(|word| *word != "│");
     let unwrapped = words.collect::<Vec<_>>().join(" ");
     for item in data {
-        assert!(mentions(&unwrapped, item), "expected `{item}` in:\n{output}");
+        assert!(
+            mentions(&unwrapped, item),
+            "expected `{item}` in:\n{output}"
+        );
     }
 }

@@ -42,7 +42,7 @@ impl Need {
     ///
     /// # Panics
     /// Panics if `REHEARSE_REQUIRE` lists this requirement.
-    pub(crate) fn is_missing(self, reason: impl std::fmt::Display) {
+    pub(crate) fn report_missing(self, reason: impl std::fmt::Display) {
         let required = std::env::var("REHEARSE_REQUIRE").unwrap_or_default();
         self.skip(&required, &reason.to_string());
     }
@@ -50,7 +50,7 @@ impl Need {
     fn skip(self, required: &str, reason: &str) {
         let name = self.name();
         assert!(
-            !required.split(',').any(|wanted| wanted.trim() == name),
+            !required.split(',').any(|listed| listed.trim() == name),
             "REHEARSE_REQUIRE lists {name}, which is missing: {reason}"
         );
         let thread = std::thread::current();
@@ -65,13 +65,13 @@ impl Need {
 
 /// Returns the browser's command name, or reports a skip if none is installed.
 pub(crate) fn chromium() -> Option<&'static str> {
-    let known = ["chromium", "chromium-browser", "google-chrome"];
-    let found = known.into_iter().find(|program| {
-        let asked = Command::new(program).arg("--version").output();
-        asked.is_ok_and(|done| done.status.success())
+    let candidates = ["chromium", "chromium-browser", "google-chrome"];
+    let found = candidates.into_iter().find(|program| {
+        let result = Command::new(program).arg("--version").output();
+        result.is_ok_and(|output| output.status.success())
     });
     if found.is_none() {
-        Need::Chromium.is_missing(format!("none of {} was found", known.join(", ")));
+        Need::Chromium.report_missing(format!("none of {} was found", candidates.join(", ")));
     }
     found
 }
@@ -79,29 +79,31 @@ pub(crate) fn chromium() -> Option<&'static str> {
 /// Returns whether `rabbitmq-server` is installed, and reports a skip if not.
 pub(crate) fn rabbitmq() -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut places = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
-    let found = places.any(|place| place.join("rabbitmq-server").exists());
+    let mut directories = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
+    let found = directories.any(|directory| directory.join("rabbitmq-server").exists());
     if !found {
-        Need::Rabbit.is_missing("rabbitmq-server was not found");
+        Need::Rabbit.report_missing("rabbitmq-server was not found");
     }
     found
 }
 
 /// Returns whether `redis-server` is installed, and reports a skip if not.
 pub(crate) fn redis() -> bool {
-    let asked = Command::new("redis-server").arg("--version").output();
-    asked.map_err(|error| Need::Redis.is_missing(error)).is_ok()
+    let result = Command::new("redis-server").arg("--version").output();
+    result
+        .map_err(|error| Need::Redis.report_missing(error))
+        .is_ok()
 }
 
 /// Returns whether a container engine responds, and reports a skip if not.
 pub(crate) fn docker() -> bool {
-    let asked = Command::new("docker").arg("version").output();
-    let reason = match asked {
-        Ok(done) if done.status.success() => return true,
-        Ok(done) => String::from_utf8_lossy(&done.stderr).into_owned(),
+    let result = Command::new("docker").arg("version").output();
+    let reason = match result {
+        Ok(output) if output.status.success() => return true,
+        Ok(output) => String::from_utf8_lossy(&output.stderr).into_owned(),
         Err(error) => error.to_string(),
     };
-    Need::Docker.is_missing(reason);
+    Need::Docker.report_missing(reason);
     false
 }
 
@@ -109,11 +111,11 @@ pub(crate) fn docker() -> bool {
 ///
 /// # Panics
 /// Panics on any other engine error.
-pub(crate) fn of_engine<T>(result: Result<T, EngineError>) -> Option<T> {
+pub(crate) fn skip_without_engine<T>(result: Result<T, EngineError>) -> Option<T> {
     match result {
         Ok(value) => Some(value),
-        Err(reason @ (EngineError::Absent { .. } | EngineError::Denied { .. })) => {
-            Need::Docker.is_missing(reason);
+        Err(reason @ (EngineError::Unreachable { .. } | EngineError::PermissionDenied { .. })) => {
+            Need::Docker.report_missing(reason);
             None
         }
         Err(error) => panic!("{error}"),
@@ -122,12 +124,12 @@ pub(crate) fn of_engine<T>(result: Result<T, EngineError>) -> Option<T> {
 
 #[test]
 #[should_panic(expected = "REHEARSE_REQUIRE lists docker, which is missing: not installed")]
-fn what_is_required_and_missing_fails() {
+fn missing_requirement_fails_if_listed() {
     Need::Docker.skip("postgres, docker", "not installed");
 }
 
 #[test]
-fn what_is_missing_and_not_required_is_skipped() {
+fn missing_requirement_skips_if_not_listed() {
     Need::Docker.skip("postgres", "expected output, not a real skip");
     Need::Docker.skip("", "expected output, not a real skip");
 }

@@ -4,15 +4,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Terms that belong to the reference system.
-const WORDS: [&str; 2] = ["document", "notification"];
+const FORBIDDEN_WORDS: [&str; 2] = ["document", "notification"];
 
 /// Allowed: the Cucumber Messages name for a feature file.
-const CUCUMBERS: &str = "gherkinDocument";
+const CUCUMBER_EXCEPTION: &str = "gherkinDocument";
 /// Allowed in JavaScript: the DOM API.
-const BROWSERS: [&str; 2] = ["document.documentElement", "document."];
+const DOM_EXCEPTIONS: [&str; 2] = ["document.documentElement", "document."];
 
 #[test]
-fn the_sources_hold_no_word_of_the_reference_system() {
+fn sources_have_no_reference_system_terms() {
     let mut files = Vec::new();
     for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap() {
         let sources = entry.unwrap().path().join("src");
@@ -43,17 +43,17 @@ fn leaks_in(file: &Path) -> Vec<String> {
     let text = String::from_utf8_lossy(&text);
     text.lines()
         .enumerate()
-        .map(|(at, line)| (at + 1, line))
+        .map(|(number, line)| (number + 1, line))
         .filter(|(_, line)| {
-            let mut line = line.replace(CUCUMBERS, "");
+            let mut line = line.replace(CUCUMBER_EXCEPTION, "");
             if file.extension().is_some_and(|extension| extension == "js") {
-                for word in BROWSERS {
+                for word in DOM_EXCEPTIONS {
                     line = line.replace(word, "");
                 }
             }
             let line = line.to_lowercase();
-            WORDS.iter().any(|word| line.contains(word))
+            FORBIDDEN_WORDS.iter().any(|word| line.contains(word))
         })
-        .map(|(at, line)| format!("{name}:{at}: {line}"))
+        .map(|(number, line)| format!("{name}:{number}: {line}"))
         .collect()
 }

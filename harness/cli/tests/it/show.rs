@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use rehearsal_gherkin::Exit;
 
-use crate::gherkin_toy::command::{Done, Workshop};
+use crate::gherkin_toy::command::{CommandOutput, Sandbox};
 use crate::mentions::assert_mentions;
 use crate::wording::assert_wording;
 
@@ -16,72 +16,72 @@ fn fixture(name: &str) -> PathBuf {
         .join(name)
 }
 
-fn show(arguments: &[&str]) -> Done {
-    let workshop = Workshop::new(&[]);
+fn show(arguments: &[&str]) -> CommandOutput {
+    let sandbox = Sandbox::new(&[]);
     let history = fixture("failed.jsonl");
     let mut all = vec!["show", history.to_str().unwrap()];
     all.extend(arguments);
-    workshop.rehearse(&all)
+    sandbox.rehearse(&all)
 }
 
 #[test]
-fn a_history_is_told_without_its_noise() {
+fn hides_routine_entries_by_default() {
     insta::with_settings!({prepend_module_to_snapshot => false}, {
         insta::assert_snapshot!("show", show(&[]).out);
     });
 }
 
 #[test]
-fn the_way_of_one_message_is_its_calls_too() {
-    let told = show(&["--message", "M2"]).out;
-    assert!(told.contains("insert into put_aside"), "{told}");
+fn message_filter_includes_calls() {
+    let text = show(&["--message", "M2"]).out;
+    assert!(text.contains("insert into put_aside"), "{text}");
     // Entry 71 is the exit of the process that had M2 in flight.
-    assert!(told.contains(" 71 "), "{told}");
-    assert!(told.contains("When M1 and M2 are submitted"), "{told}");
-    assert!(!told.contains(" M1  "), "{told}");
+    assert!(text.contains(" 71 "), "{text}");
+    assert!(text.contains("When M1 and M2 are submitted"), "{text}");
+    assert!(!text.contains(" M1  "), "{text}");
 }
 
 #[test]
-fn one_process_or_one_incarnation_of_it() {
-    let of_all = show(&["--process", "packer-1"]).out;
-    assert!(of_all.contains("packer-1#1") && of_all.contains("packer-1#3"));
-    assert!(!of_all.contains("shop-1#1"), "{of_all}");
-    let of_one = show(&["--process", "packer-1#3"]).out;
-    assert!(!of_one.contains("packer-1#2"), "{of_one}");
+fn filters_by_process_or_incarnation() {
+    let instance = show(&["--process", "packer-1"]).out;
+    assert!(instance.contains("packer-1#1") && instance.contains("packer-1#3"));
+    assert!(!instance.contains("shop-1#1"), "{instance}");
+    let incarnation = show(&["--process", "packer-1#3"]).out;
+    assert!(!incarnation.contains("packer-1#2"), "{incarnation}");
 }
 
 #[test]
-fn what_stands_around_an_entry_is_shown_whole() {
-    let told = show(&["--around", "43"]).out;
+fn around_shows_all_nearby_entries() {
+    let text = show(&["--around", "43"]).out;
     // This reason is stored in the fixture.
     assert!(
-        told.contains(" 43 ") && told.contains("the gate was closed"),
-        "{told}"
+        text.contains(" 43 ") && text.contains("the gate was closed"),
+        "{text}"
     );
-    assert!(told.contains(" 23 ") && told.contains(" 63 "), "{told}");
-    assert!(!told.contains(" 22 ") && !told.contains(" 64 "), "{told}");
+    assert!(text.contains(" 23 ") && text.contains(" 63 "), "{text}");
+    assert!(!text.contains(" 22 ") && !text.contains(" 64 "), "{text}");
 }
 
 #[test]
-fn what_the_history_does_not_know_is_a_mistake_with_the_nearest_name() {
+fn unknown_filter_value_gets_suggestion() {
     for (arguments, data) in [
         (["--message", "M3"], ["`M3`", "`M1`"]),
         (["--process", "paker-1"], ["`paker-1`", "`packer-1`"]),
         (["--around", "4711"], ["1", "100"]),
     ] {
-        let done = show(&arguments);
-        assert_eq!(done.exit, Exit::Invalid);
-        assert_mentions(&done.err, &data);
+        let output = show(&arguments);
+        assert_eq!(output.exit, Exit::Invalid);
+        assert_mentions(&output.err, &data);
     }
-    let done = Workshop::new(&[]).rehearse(&["show", "DIR"]);
-    assert_eq!(done.exit, Exit::Invalid);
-    assert_mentions(&done.err, &["reports/latest", "summary.json"]);
+    let output = Sandbox::new(&[]).rehearse(&["show", "DIR"]);
+    assert_eq!(output.exit, Exit::Invalid);
+    assert_mentions(&output.err, &["reports/latest", "summary.json"]);
 }
 
 /// Creates a run directory with one scenario that has the fixture's history.
-fn run_folder() -> tempfile::TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    let scenario = folder.path().join("parcels-7-a-killed-packer");
+fn run_directory() -> tempfile::TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    let scenario = directory.path().join("parcels-7-a-killed-packer");
     fs::create_dir(&scenario).unwrap();
     fs::copy(fixture("failed.jsonl"), scenario.join("history.jsonl")).unwrap();
     let summary = serde_json::json!({
@@ -99,34 +99,34 @@ fn run_folder() -> tempfile::TempDir {
             }],
         }],
     });
-    fs::write(folder.path().join("summary.json"), summary.to_string()).unwrap();
-    folder
+    fs::write(directory.path().join("summary.json"), summary.to_string()).unwrap();
+    directory
 }
 
 #[test]
-fn a_run_or_a_scenario_is_named_by_its_folder_and_what_its_verdict_cites_is_marked() {
-    let folder = run_folder();
-    let of_scenario = folder.path().join("parcels-7-a-killed-packer");
-    for path in [folder.path(), &of_scenario] {
-        let done = Workshop::new(&[]).rehearse(&["show", path.to_str().unwrap()]);
-        assert_eq!(done.exit, Exit::Passed, "{}", done.err);
-        let marked: Vec<&str> = done
+fn accepts_directory_and_marks_evidence() {
+    let directory = run_directory();
+    let scenario = directory.path().join("parcels-7-a-killed-packer");
+    for path in [directory.path(), &scenario] {
+        let output = Sandbox::new(&[]).rehearse(&["show", path.to_str().unwrap()]);
+        assert_eq!(output.exit, Exit::Passed, "{}", output.err);
+        let marked: Vec<&str> = output
             .out
             .lines()
             .filter(|line| line.starts_with('▶'))
             .collect();
-        assert_eq!(marked.len(), 1, "{}", done.out);
+        assert_eq!(marked.len(), 1, "{}", output.out);
         assert!(marked[0].contains(" 63 "), "{marked:?}");
     }
 }
 
 #[test]
-fn a_history_that_breaks_off_is_shown_as_far_as_it_goes() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("history.jsonl");
-    let whole = fs::read_to_string(fixture("failed.jsonl")).unwrap();
-    fs::write(&path, &whole[..whole.len() / 2]).unwrap();
-    let done = Workshop::new(&[]).rehearse(&["show", path.to_str().unwrap()]);
-    assert_eq!(done.exit, Exit::Passed);
-    assert_wording("show_truncated_history", done.out.lines().last().unwrap());
+fn shows_truncated_history() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("history.jsonl");
+    let history = fs::read_to_string(fixture("failed.jsonl")).unwrap();
+    fs::write(&path, &history[..history.len() / 2]).unwrap();
+    let output = Sandbox::new(&[]).rehearse(&["show", path.to_str().unwrap()]);
+    assert_eq!(output.exit, Exit::Passed);
+    assert_wording("show_truncated_history", output.out.lines().last().unwrap());
 }

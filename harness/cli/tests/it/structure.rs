@@ -194,6 +194,10 @@ fn architecture_page_names_existing_files() {
     let harness = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let path = Regex::new(r"`([a-z-]+/(?:src|tests)/[\w/.]+)`").unwrap();
     for found in path.captures_iter(page) {
-        assert!(harness.join(&found[1]).exists(), "{} does not exist", &found[1]);
+        assert!(
+            harness.join(&found[1]).exists(),
+            "{} does not exist",
+            &found[1]
+        );
     }
 }

@@ -1,32 +1,29 @@
 //! HTTP stubs: their replies, and the requests that they record.
-#![allow(
-    clippy::unwrap_used,
-    reason = "test helpers may panic"
-)]
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use rehearsal_manifest::protocol::http::{ReplyBody, Route, RouteReply};
-use rehearsal_manifest::{PathStep, Pipeline, Place, Reading, Template};
+use rehearsal_manifest::{PathStep, Pipeline, PipelineStep, Selector, Template};
 use rehearsal_proxy::dependency::stub::{
-    Contents, Performed, PlayedRoute, Stub, StubContent, UnplayableRoute,
+    ContentSource, HandledRequest, RouteError, Stub, StubContent, StubRoute,
 };
 
 use crate::mentions::assert_mentions;
 
-struct Library;
+struct TestContents;
 
-impl Contents for Library {
-    fn of_message(&self, name: &str) -> Option<StubContent> {
+impl ContentSource for TestContents {
+    fn for_message(&self, name: &str) -> Option<StubContent> {
         (name == "M3").then(|| StubContent {
             bytes: Bytes::from_static(b"\0\xff poison"),
             media_type: "application/x-poison".to_owned(),
         })
     }
 
-    fn of_job(&self, job: &str) -> Option<StubContent> {
-        (job == "j-3").then(|| self.of_message("M3"))?
+    fn for_job(&self, job: &str) -> Option<StubContent> {
+        (job == "j-3").then(|| self.for_message("M3"))?
     }
 }
 
@@ -47,17 +44,17 @@ fn route(method: &str, path: &str, status: u16, reply: ReplyBody) -> Route {
     }
 }
 
-type Log = Arc<Mutex<Vec<Performed>>>;
+type Log = Arc<Mutex<Vec<HandledRequest>>>;
 
 async fn stub() -> (Stub, Log) {
-    stub_honouring("Idempotency-Key").await
+    stub_with_key_header("Idempotency-Key").await
 }
 
 /// Starts a stub whose payment route reads idempotency keys from `header`. An empty name disables
 /// the keys.
-async fn stub_honouring(header: &str) -> (Stub, Log) {
+async fn stub_with_key_header(header: &str) -> (Stub, Log) {
     let path = vec![PathStep::Member("job_id".to_owned())];
-    let job = Place::Body(Pipeline(vec![Reading::Select(path)]));
+    let job = Selector::Body(Pipeline(vec![PipelineStep::Select(path)]));
     let routes = vec![
         route("GET", "/files/{message}", 200, ReplyBody::Message),
         route("GET", "/by-job/{job}", 200, ReplyBody::Message),
@@ -86,13 +83,13 @@ async fn stub_honouring(header: &str) -> (Stub, Log) {
     let settings = |name: &str| (name == "setting.header").then(|| header.to_owned());
     let routes = routes
         .into_iter()
-        .map(|route| PlayedRoute::new(route, &settings).unwrap())
+        .map(|route| StubRoute::new(route, &settings).unwrap())
         .collect();
     let log = Log::default();
-    let told = Arc::clone(&log);
-    let record = move |performed: &Performed| told.lock().unwrap().push(performed.clone());
+    let sink = Arc::clone(&log);
+    let record = move |handled: &HandledRequest| sink.lock().unwrap().push(handled.clone());
     (
-        Stub::start(routes, Arc::new(Library), record)
+        Stub::start(routes, Arc::new(TestContents), record)
             .await
             .unwrap(),
         log,
@@ -100,7 +97,7 @@ async fn stub_honouring(header: &str) -> (Stub, Log) {
 }
 
 #[tokio::test]
-async fn a_message_is_served_by_its_name_or_its_job_with_its_media_type() {
+async fn serves_content_by_message_or_job() {
     let (stub, log) = stub().await;
     for path in ["files/M3", "by-job/j-3"] {
         let reply = reqwest::get(format!("http://{}/{path}", stub.address()))
@@ -113,12 +110,12 @@ async fn a_message_is_served_by_its_name_or_its_job_with_its_media_type() {
     let log = log.lock().unwrap();
     assert_eq!(log[0].message.as_deref(), Some("M3"));
     assert_eq!(log[1].job.as_deref(), Some("j-3"));
-    assert!(log.iter().all(|performed| !performed.write));
+    assert!(log.iter().all(|handled| !handled.is_write));
     assert_eq!(stub.writes(), 0);
 }
 
 #[tokio::test]
-async fn writes_are_counted_by_job_and_told_before_they_are_answered() {
+async fn records_writes_per_job_before_replying() {
     let (stub, log) = stub().await;
     let url = format!("http://{}/mails", stub.address());
     for job in ["j-1", "j-2", "j-1"] {
@@ -146,8 +143,8 @@ async fn writes_are_counted_by_job_and_told_before_they_are_answered() {
         (3, 2, 1)
     );
     let log = log.lock().unwrap();
-    let sequences: Vec<u64> = log.iter().map(|performed| performed.sequence).collect();
-    assert_eq!(sequences, [1, 2, 3]);
+    let sequence_numbers: Vec<u64> = log.iter().map(|handled| handled.sequence).collect();
+    assert_eq!(sequence_numbers, [1, 2, 3]);
     let request = &log[0].request;
     assert_eq!(
         (request.method.as_str(), request.path.as_str()),
@@ -168,11 +165,11 @@ async fn pay(stub: &Stub, job: &str, key: &str, body: &'static str) -> (u16, Str
 }
 
 #[tokio::test]
-async fn a_write_is_performed_once_under_its_key_and_answered_alike_each_time() {
+async fn idempotency_key_deduplicates_writes() {
     let (stub, log) = stub().await;
     for _ in 0..3 {
-        let answer = pay(&stub, "j-1", "k-1", "ten").await;
-        assert_eq!(answer, (201, "paid".to_owned()));
+        let reply = pay(&stub, "j-1", "k-1", "ten").await;
+        assert_eq!(reply, (201, "paid".to_owned()));
     }
     assert_eq!(
         pay(&stub, "j-2", "k-2", "ten").await,
@@ -180,75 +177,78 @@ async fn a_write_is_performed_once_under_its_key_and_answered_alike_each_time() 
     );
     assert_eq!((stub.writes(), stub.writes_for("j-1")), (2, 1));
     let log = log.lock().unwrap();
-    let told: Vec<_> = log.iter().map(|it| (it.write, it.repeated)).collect();
+    let flags: Vec<_> = log
+        .iter()
+        .map(|it| (it.is_write, it.is_deduplicated))
+        .collect();
     assert_eq!(
-        told,
+        flags,
         [(true, false), (false, true), (false, true), (true, false)]
     );
-    assert!(
-        log[..3]
-            .iter()
-            .all(|it| it.job.as_deref() == Some("j-1"))
-    );
+    assert!(log[..3].iter().all(|it| it.job.as_deref() == Some("j-1")));
 }
 
 #[tokio::test]
-async fn racing_writes_with_one_key_are_performed_once() {
+async fn idempotency_key_deduplicates_concurrent_writes() {
     let (stub, _) = stub().await;
     let racing = (0..20).map(|_| pay(&stub, "j-1", "k-1", "ten"));
-    for answer in futures::future::join_all(racing).await {
-        assert_eq!(answer, (201, "paid".to_owned()));
+    for reply in futures::future::join_all(racing).await {
+        assert_eq!(reply, (201, "paid".to_owned()));
     }
     assert_eq!(stub.writes(), 1);
 }
 
 #[tokio::test]
-async fn a_key_of_another_request_is_refused_and_keeps_its_meaning() {
+async fn rejects_key_reused_for_different_request() {
     let (stub, log) = stub().await;
     assert_eq!(pay(&stub, "j-1", "k-1", "ten").await.0, 201);
     for (job, body) in [("j-1", "eleven"), ("j-2", "ten")] {
-        let answer = pay(&stub, job, "k-1", body).await;
-        assert_eq!(answer.0, 422);
-        assert_mentions(&answer.1, &["k-1"]);
+        let reply = pay(&stub, job, "k-1", body).await;
+        assert_eq!(reply.0, 422);
+        assert_mentions(&reply.1, &["k-1"]);
     }
     assert_eq!(pay(&stub, "j-1", "k-1", "ten").await.0, 201);
     assert_eq!((stub.writes(), stub.writes_for("j-2")), (1, 0));
     let log = log.lock().unwrap();
-    let refused = log.iter().filter(|told| told.status == 422);
-    assert!(refused.clone().all(|told| !told.write && !told.repeated));
-    assert_eq!(refused.count(), 2);
+    let rejected = log.iter().filter(|entry| entry.status == 422);
+    assert!(
+        rejected
+            .clone()
+            .all(|entry| !entry.is_write && !entry.is_deduplicated)
+    );
+    assert_eq!(rejected.count(), 2);
 }
 
 #[tokio::test]
-async fn without_a_key_or_an_honoured_header_every_write_is_performed() {
+async fn writes_without_key_are_not_deduplicated() {
     let (stub, log) = stub().await;
     pay(&stub, "j-1", "", "ten").await;
     pay(&stub, "j-1", "", "ten").await;
     assert_eq!(stub.writes(), 2);
-    assert!(log.lock().unwrap().iter().all(|told| told.write));
+    assert!(log.lock().unwrap().iter().all(|entry| entry.is_write));
 
-    let (stub, _) = stub_honouring("").await;
+    let (stub, _) = stub_with_key_header("").await;
     pay(&stub, "j-1", "k-1", "ten").await;
     pay(&stub, "j-1", "k-1", "ten").await;
     assert_eq!(stub.writes(), 2);
 }
 
 #[test]
-fn a_route_whose_key_header_cannot_be_is_not_played() {
+fn rejects_invalid_key_header() {
     let keyed = Route {
         key_header: Some(Template::parse("${setting.header}").unwrap()),
         ..route("POST", "/payments", 201, ReplyBody::Empty)
     };
-    let error = PlayedRoute::new(keyed.clone(), &|_| Some("a key".to_owned())).unwrap_err();
-    assert!(matches!(error, UnplayableRoute::KeyHeader { .. }));
+    let error = StubRoute::new(keyed.clone(), &|_| Some("a key".to_owned())).unwrap_err();
+    assert!(matches!(error, RouteError::KeyHeader { .. }));
     assert_mentions(&error.to_string(), &["POST /payments", "`a key`"]);
-    let error = PlayedRoute::new(keyed, &|_| None).unwrap_err();
-    assert!(matches!(error, UnplayableRoute::Placeholder { .. }));
+    let error = StubRoute::new(keyed, &|_| None).unwrap_err();
+    assert!(matches!(error, RouteError::Placeholder { .. }));
     assert_mentions(&error.to_string(), &["POST /payments", "${setting.header}"]);
 }
 
 #[tokio::test]
-async fn what_fits_no_route_is_told_and_answered_404_with_the_routes() {
+async fn unmatched_request_gets_404_with_routes() {
     let (stub, log) = stub().await;
     let url = |path: &str| format!("http://{}{path}", stub.address());
     let reply = reqwest::Client::new()
@@ -264,12 +264,17 @@ async fn what_fits_no_route_is_told_and_answered_404_with_the_routes() {
     assert_eq!(reply.status(), 404);
     assert_mentions(&reply.text().await.unwrap(), &["`M9`"]);
 
-    let statuses: Vec<u16> = log.lock().unwrap().iter().map(|told| told.status).collect();
+    let statuses: Vec<u16> = log
+        .lock()
+        .unwrap()
+        .iter()
+        .map(|entry| entry.status)
+        .collect();
     assert_eq!(statuses, [404, 404]);
 }
 
 #[tokio::test]
-async fn a_stopped_stub_has_ended_every_connection() {
+async fn stop_closes_all_connections() {
     let (stub, log) = stub().await;
     let client = reqwest::Client::new();
     let url = format!("http://{}/mails/7", stub.address());
@@ -280,35 +285,35 @@ async fn a_stopped_stub_has_ended_every_connection() {
 }
 
 #[tokio::test]
-async fn everybody_who_comes_is_known_by_port() {
+async fn records_port_of_every_client() {
     let (stub, _) = stub().await;
-    assert!(stub.callers().is_empty());
+    assert!(stub.client_ports().is_empty());
     let stream = tokio::net::TcpStream::connect(stub.address())
         .await
         .unwrap();
     let port = stream.local_addr().unwrap().port();
     let reply = reqwest::get(format!("http://{}/files/M3", stub.address())).await;
     assert_eq!(reply.unwrap().status(), 200);
-    let callers = stub.callers();
+    let callers = stub.client_ports();
     assert!(callers.contains(&port) && callers.len() == 2, "{callers:?}");
 }
 
-async fn started(routes: Vec<Route>) -> (Stub, Log) {
+async fn start_stub(routes: Vec<Route>) -> (Stub, Log) {
     let routes = routes
         .into_iter()
-        .map(|route| PlayedRoute::new(route, &|_: &str| None).unwrap())
+        .map(|route| StubRoute::new(route, &|_: &str| None).unwrap())
         .collect();
     let log = Log::default();
-    let told = Arc::clone(&log);
-    let record = move |performed: &Performed| told.lock().unwrap().push(performed.clone());
-    let stub = Stub::start(routes, Arc::new(Library), record)
+    let sink = Arc::clone(&log);
+    let record = move |handled: &HandledRequest| sink.lock().unwrap().push(handled.clone());
+    let stub = Stub::start(routes, Arc::new(TestContents), record)
         .await
         .unwrap();
     (stub, log)
 }
 
 #[tokio::test]
-async fn a_stub_with_a_memory_gives_back_what_it_got_and_forgets_what_was_deleted() {
+async fn store_supports_get_put_and_delete() {
     let stored = |method: &str, status| Route {
         store: true,
         write: None,
@@ -319,7 +324,7 @@ async fn a_stub_with_a_memory_gives_back_what_it_got_and_forgets_what_was_delete
         store: false,
         ..stored("DELETE", 204)
     };
-    let (stub, log) = started(vec![stored("GET", 200), stored("PUT", 201), delete]).await;
+    let (stub, log) = start_stub(vec![stored("GET", 200), stored("PUT", 201), delete]).await;
     let client = reqwest::Client::new();
     let url = |key: &str| format!("http://{}/blobs/{key}", stub.address());
     let get = async |key: &str| {
@@ -341,33 +346,38 @@ async fn a_stub_with_a_memory_gives_back_what_it_got_and_forgets_what_was_delete
     }
     client.put(url("M3")).body("again").send().await.unwrap();
     assert_eq!(get("M3").await.1, "again");
-    let writes = log.lock().unwrap().iter().filter(|one| one.write).count();
+    let writes = log
+        .lock()
+        .unwrap()
+        .iter()
+        .filter(|entry| entry.is_write)
+        .count();
     assert_eq!(writes, 0, "storing content is not an external write");
 }
 
 #[tokio::test]
-async fn what_the_system_keeps_by_job_is_not_there_before_it_was_put() {
+async fn store_by_job_starts_empty_if_it_has_put_route() {
     let stored = |method: &str, status| Route {
         store: true,
         write: None,
         ..route(method, "/shelf/{job}", status, ReplyBody::Empty)
     };
-    for (routes, at_first) in [
+    for (routes, initial_status) in [
         (vec![stored("GET", 200), stored("PUT", 201)], 404),
         (vec![stored("GET", 200), stored("DELETE", 204)], 200),
     ] {
-        let (stub, _) = started(routes).await;
+        let (stub, _) = start_stub(routes).await;
         let client = reqwest::Client::new();
         let url = format!("http://{}/shelf/j-3", stub.address());
         let get = async || client.get(&url).send().await.unwrap().status().as_u16();
-        assert_eq!(get().await, at_first);
+        assert_eq!(get().await, initial_status);
         client.put(&url).body("data").send().await.unwrap();
         assert_eq!(get().await, 200);
     }
 }
 
 #[tokio::test]
-async fn answers_come_one_after_the_other_and_a_scripted_error_performs_nothing() {
+async fn scripted_replies_come_in_order_and_errors_are_not_writes() {
     let reply = |status| RouteReply {
         status,
         body: ReplyBody::Empty,
@@ -377,13 +387,18 @@ async fn answers_come_one_after_the_other_and_a_scripted_error_performs_nothing(
         replies: vec![reply(503), reply(201)],
         ..route("POST", "/mails/{job}", 200, ReplyBody::Empty)
     };
-    let (stub, log) = started(vec![scripted]).await;
+    let (stub, log) = start_stub(vec![scripted]).await;
     let url = format!("http://{}/mails/j-1", stub.address());
     for expected in [503, 201, 201] {
         let reply = reqwest::Client::new().post(&url).send().await.unwrap();
         assert_eq!(reply.status().as_u16(), expected);
     }
-    let written: Vec<bool> = log.lock().unwrap().iter().map(|one| one.write).collect();
+    let written: Vec<bool> = log
+        .lock()
+        .unwrap()
+        .iter()
+        .map(|entry| entry.is_write)
+        .collect();
     assert_eq!(
         written,
         [false, true, true],

@@ -6,16 +6,18 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
-use rehearsal_core::boundary::Extent;
-use rehearsal_core::boundary::Said;
+use rehearsal_core::call::Extent;
+use rehearsal_core::call::Payload;
 use rehearsal_core::ids::DependencyName;
-use rehearsal_core::shape::Asked;
+use rehearsal_core::normalized::Signature;
 use rehearsal_manifest::protocol::{Grammar, Protocol, Wording};
 use rehearsal_manifest::{Manifest, Pattern, Stage};
-use rehearsal_proxy::call::{Answers, Asks, Concerns, IdCandidate, Subject, Wire};
+use rehearsal_proxy::call::{
+    CallContext, Correlate, IdCandidate, ProtocolRequest, ProtocolResponse, Subject,
+};
 use rehearsal_proxy::dependency::ProtocolRuntime;
-use rehearsal_proxy::tap::{
-    After, Before, Call, ConnectionContext, Reply, Request, Tap, TapContext,
+use rehearsal_proxy::intercept::{
+    Call, ConnectionContext, Proxy, ProxyContext, Reply, ReplyAction, Request, RequestAction,
 };
 use rehearsal_proxy::tls::Stream;
 
@@ -34,8 +36,8 @@ impl Protocol for Line {
         Wording {
             title: "Line",
             call: "a line",
-            nicknames: &[],
-            passing_error: "BUSY",
+            aliases: &[],
+            transient_error: "BUSY",
             outage_error: "BUSY",
             deletion: None,
         }
@@ -61,8 +63,8 @@ impl ProtocolRuntime for Line {
         &Line
     }
 
-    fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>> {
-        Box::pin(Tap::open(context, |client, connection| async move {
+    fn open(&self, context: ProxyContext) -> BoxFuture<'static, io::Result<Proxy>> {
+        Box::pin(Proxy::open(context, |client, connection| async move {
             let served = connection
                 .closing
                 .run_until_cancelled(serve(&client, &connection));
@@ -83,7 +85,7 @@ struct LineRequest {
 #[derive(Debug)]
 struct LineReply(String);
 
-impl Asks for LineRequest {
+impl ProtocolRequest for LineRequest {
     fn describe(&self) -> String {
         self.verb.clone()
     }
@@ -92,48 +94,48 @@ impl Asks for LineRequest {
         vec![self.verb.clone()]
     }
 
-    fn said(&self) -> Said {
-        Said {
+    fn payload(&self) -> Payload {
+        Payload {
             statements: None,
-            content: self.texts().concat(),
+            content: self.searchable_texts().concat(),
         }
     }
 
-    fn texts(&self) -> Vec<Bytes> {
+    fn searchable_texts(&self) -> Vec<Bytes> {
         self.id.iter().cloned().map(Bytes::from).collect()
     }
 
-    fn is_only(&self, only: &str) -> bool {
+    fn matches_filter(&self, only: &str) -> bool {
         self.verb == only
     }
 
-    fn refusal(&self, code: &str) -> Result<Reply, String> {
+    fn error_reply(&self, code: &str) -> Result<Reply, String> {
         Ok(Reply::new(LineReply(format!("ERR {code}"))))
     }
 }
 
-impl Concerns for LineRequest {
+impl Correlate for LineRequest {
     fn ids(&self, _: &Manifest, _: &DependencyName) -> Vec<IdCandidate> {
-        IdCandidate::each(self.id.clone())
+        IdCandidate::from_values(self.id.clone())
     }
 
-    fn asked(&self, _: Wire<'_>) -> Asked {
-        Asked::Action {
+    fn normalize(&self, _: CallContext<'_>) -> Signature {
+        Signature::Action {
             action: self.verb.clone(),
             queue: None,
         }
     }
 
-    fn matches(&self, _: Wire<'_>, pattern: &Pattern) -> bool {
+    fn matches(&self, _: CallContext<'_>, pattern: &Pattern) -> bool {
         matches!(pattern, Pattern::Action { action, .. } if *action == self.verb)
     }
 
-    fn subjects(&self, wire: Wire<'_>, _: &Stage) -> Vec<Subject> {
-        self.concerned(wire.manifest, wire.dependency)
+    fn stage_subjects(&self, context: CallContext<'_>, _: &Stage) -> Vec<Subject> {
+        self.subjects_before(context.manifest, context.dependency)
     }
 }
 
-impl Answers for LineReply {
+impl ProtocolResponse for LineReply {
     fn describe(&self) -> String {
         self.0.clone()
     }
@@ -151,42 +153,44 @@ impl Answers for LineReply {
 /// Proxies one request at a time, calling the interceptor before it is forwarded and before its
 /// reply is delivered.
 async fn serve(client: &Stream, connection: &ConnectionContext) -> io::Result<()> {
-    let TapContext { director, gate, .. } = &connection.tap;
-    let server = connection.tap.connect().await?;
-    let (mut asked, mut answered) = (BytesMut::new(), BytesMut::new());
-    while let Some(line) = read_line(client, &mut asked).await? {
+    let ProxyContext {
+        interceptor, gate, ..
+    } = &connection.proxy;
+    let server = connection.proxy.connect().await?;
+    let (mut request_buffer, mut reply_buffer) = (BytesMut::new(), BytesMut::new());
+    while let Some(line) = read_line(client, &mut request_buffer).await? {
         let mut words = line.split(' ').map(str::to_owned);
         let call = Arc::new(Call {
-            id: director.next_call(),
-            author: connection.tap.author.clone(),
-            dependency: connection.tap.dependency.clone(),
+            id: interceptor.next_call_id(),
+            caller: connection.proxy.caller.clone(),
+            dependency: connection.proxy.dependency.clone(),
             connection: connection.id,
             request: Request::new(LineRequest {
                 verb: words.next().unwrap_or_default(),
                 id: words.next(),
             }),
         });
-        let reply = match director.before(Arc::clone(&call)).await {
-            Before::Answer(reply) => reply,
-            Before::Forward => {
+        let reply = match interceptor.before(Arc::clone(&call)).await {
+            RequestAction::Respond(reply) => reply,
+            RequestAction::Forward => {
                 let extent = gate.forward(write_line(&server, &line)).await?;
-                director.forwarded(&call, extent);
-                if extent != Extent::Whole {
+                interceptor.on_forwarded(&call, extent);
+                if extent != Extent::Full {
                     break;
                 }
-                let reply = match read_line(&server, &mut answered).await? {
+                let reply = match read_line(&server, &mut reply_buffer).await? {
                     Some(line) => Reply::new(LineReply(line)),
                     None => Reply::Broken {
                         reason: "the server closed the connection".to_owned(),
                     },
                 };
-                match director
+                match interceptor
                     .after(call, Arc::new(reply.clone()), !gate.is_closed())
                     .await
                 {
-                    After::Deliver => reply,
-                    After::Replace(reply) => reply,
-                    After::Discard(_) => break,
+                    ReplyAction::Deliver => reply,
+                    ReplyAction::Replace(reply) => reply,
+                    ReplyAction::Disconnect(_) => break,
                 }
             }
             _ => break,

@@ -2,10 +2,7 @@
 //!
 //! This is a separate executable because the protocol registry is global to the process.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "test helpers may panic"
-)]
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod line;
 
@@ -16,7 +13,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, Once};
 use std::thread;
 
-use rehearsal_cli::cli::{Rehearsals, Surroundings};
+use rehearsal_cli::cli::{Console, DefaultApplication};
 use rehearsal_gherkin::Exit;
 use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol;
@@ -53,30 +50,30 @@ fn register() {
 fn server() -> (String, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let got = Arc::<Mutex<Vec<String>>>::default();
-    let kept = Arc::clone(&got);
+    let received = Arc::<Mutex<Vec<String>>>::default();
+    let sink = Arc::clone(&received);
     thread::spawn(move || {
         for client in listener.incoming().flatten() {
-            let kept = Arc::clone(&kept);
+            let sink = Arc::clone(&sink);
             thread::spawn(move || {
                 for line in BufReader::new(&client).lines().map_while(Result::ok) {
-                    kept.lock().unwrap().push(line);
+                    sink.lock().unwrap().push(line);
                     let _ = (&client).write_all(b"OK\n");
                 }
             });
         }
     });
-    (address, got)
+    (address, received)
 }
 
 /// Runs a scenario with two messages and `fault`. Returns the verdict, the output and the lines
 /// that the server received.
 fn rehearse(fault: &str) -> (Exit, String, Vec<String>) {
     register();
-    let (address, got) = server();
-    let home = tempfile::tempdir().unwrap();
+    let (address, received) = server();
+    let directory = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| {
-        let path = home.path().join(name);
+        let path = directory.path().join(name);
         fs::write(&path, text).unwrap();
         path
     };
@@ -89,71 +86,74 @@ fn rehearse(fault: &str) -> (Exit, String, Vec<String>) {
     let feature = write("toy.feature", &feature);
     let printed = write("printed", "");
     let out = fs::File::options().append(true).open(&printed).unwrap();
-    let mut surroundings = Surroundings {
+    let mut terminal = Console {
         err: Box::new(out.try_clone().unwrap()),
         out: Box::new(out),
-        colour: Some(false),
+        color: Some(false),
         live: false,
         ci: rehearsal_gherkin::report::Ci::default(),
-        ..Surroundings::of_process().unwrap()
+        ..Console::from_process().unwrap()
     };
     let arguments = [
         "rehearse".into(),
         "--manifest".into(),
         manifest.into(),
         "--reports".into(),
-        home.path().join("reports").into(),
+        directory.path().join("reports").into(),
         feature.into(),
     ];
-    let rehearsals = Rehearsals::with_program(env!("CARGO_BIN_EXE_rehearse").into());
-    let exit = rehearsals.main(arguments.into(), &mut surroundings);
-    let got = got.lock().unwrap().clone();
-    (exit, fs::read_to_string(printed).unwrap(), got)
+    let rehearsals = DefaultApplication::with_program(env!("CARGO_BIN_EXE_rehearse").into());
+    let exit = rehearsals.main(arguments.into(), &mut terminal);
+    let received = received.lock().unwrap().clone();
+    (exit, fs::read_to_string(printed).unwrap(), received)
 }
 
 #[test]
-fn a_kill_before_a_call_lands_and_the_server_gets_each_job_once() {
-    let (exit, printed, mut got) = rehearse("the worker is killed at storing of M2 once");
+fn kill_before_call_stores_each_job_once() {
+    let (exit, printed, mut received) = rehearse("the worker is killed at storing of M2 once");
     assert_eq!(exit, Exit::Passed, "{printed}");
-    assert_eq!(got.len(), 2, "{got:?}");
-    got.dedup();
-    assert_eq!(got.len(), 2, "{got:?}");
+    assert_eq!(received.len(), 2, "{received:?}");
+    received.dedup();
+    assert_eq!(received.len(), 2, "{received:?}");
 }
 
 #[test]
-fn a_kill_at_a_call_that_is_never_made_proves_nothing() {
+fn kill_at_unreached_call_is_inconclusive() {
     let (exit, printed, _) = rehearse("the worker is killed before \"PING\" of any message once");
-    assert_eq!(exit, Exit::Unproven, "{printed}");
+    assert_eq!(exit, Exit::Inconclusive, "{printed}");
 }
 
 #[test]
-fn a_worker_that_overlooks_an_error_loses_its_job() {
-    let (exit, printed, got) = rehearse("the worker gets error BUSY at \"STORE\" of M2 once");
+fn ignored_error_loses_job() {
+    let (exit, printed, received) = rehearse("the worker gets error BUSY at \"STORE\" of M2 once");
     assert_eq!(exit, Exit::Failed, "{printed}");
     assert!(printed.contains("M2"), "{printed}");
-    assert_eq!(got.len(), 1, "{got:?}");
+    assert_eq!(received.len(), 1, "{received:?}");
 }
 
 #[test]
-fn a_manifest_is_checked_by_the_protocol_s_own_grammar() {
+fn manifest_is_validated_against_protocol_actions() {
     register();
     let text = MANIFEST
         .replace("ADDRESS", "127.0.0.1:7000")
         .replace("action: STORE", "action: STOER");
     let error = Manifest::parse(Path::new("rehearsal.yaml"), &text).unwrap_err();
-    let told = format!("{error:?}");
-    assert!(told.contains("STOER") && told.contains("PING"), "{told}");
+    let message = format!("{error:?}");
+    assert!(
+        message.contains("STOER") && message.contains("PING"),
+        "{message}"
+    );
 }
 
 #[test]
-fn no_two_protocols_have_one_key() {
+fn rejects_duplicate_protocol_key() {
     register();
     assert!(rehearsal_engine::protocols::register(&line::Line).is_err());
     assert!(protocol::register(protocol::http::HTTP).is_err());
 }
 
 #[test]
-fn a_server_of_a_compose_file_is_known_by_its_image() {
+fn detects_protocol_from_compose_image() {
     register();
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("compose.yaml");
@@ -169,8 +169,8 @@ fn a_server_of_a_compose_file_is_known_by_its_image() {
     std::fs::write(&file, services).unwrap();
     let compose =
         rehearsal_cli::init::Compose::read(&file, &std::collections::BTreeMap::new()).unwrap();
-    let draft = rehearsal_cli::init::of_compose(&compose, Some("api POST /jobs")).unwrap();
-    let text = draft.text();
+    let draft = rehearsal_cli::init::from_compose(&compose, Some("api POST /jobs")).unwrap();
+    let text = draft.to_yaml();
     assert!(
         text.contains("shelf: { protocol: line, provide: container"),
         "{text}"

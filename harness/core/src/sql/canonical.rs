@@ -15,7 +15,7 @@ use std::hash::BuildHasher as _;
 
 use rustc_hash::FxBuildHasher;
 
-use super::done::{Definition, MainScanner};
+use super::executed::{DefinitionScanner, MainScanner};
 use super::lexer::{Lexer, Token};
 
 const SEPARATOR: char = '\u{1}';
@@ -29,16 +29,16 @@ pub(super) struct Canonical {
     main: usize,
     /// Whether any table lacks a schema.
     unqualified: bool,
-    tokens: Tokens,
+    tokens: TokenFilter,
 }
 
 /// A Bloom filter of the tokens in a text. Every call is searched for the pattern of every stage,
 /// and this rejects most of them cheaply.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Tokens([u64; 4]);
+struct TokenFilter([u64; 4]);
 
-impl Tokens {
-    fn of(text: &str) -> Self {
+impl TokenFilter {
+    fn new(text: &str) -> Self {
         let mut words = [0; 4];
         for token in text.split(SEPARATOR) {
             let bit = FxBuildHasher.hash_one(token).to_le_bytes()[0];
@@ -55,7 +55,7 @@ impl Tokens {
 
 /// The session state that affects how table names are resolved.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Meanings<'a> {
+pub struct NameScope<'a> {
     /// The session's temporary tables.
     pub temporary: Option<&'a BTreeSet<String>>,
     /// The schema for unqualified tables.
@@ -68,23 +68,23 @@ pub enum Found {
     /// The main statement, which the command tag describes.
     Main,
     /// Only the `WITH` list, which the command tag does not describe.
-    Aside,
+    WithClause,
     /// An unqualified table name, in a session that has set its own `search_path`.
     Unqualified,
 }
 
 impl Canonical {
-    pub(super) fn of(sql: &str, meanings: Meanings<'_>) -> Self {
-        let mut writer = Writer::new(sql.len(), meanings);
+    pub(super) fn new(sql: &str, scope: NameScope<'_>) -> Self {
+        let mut writer = Writer::new(sql.len(), scope);
         let mut lexer = Lexer::new(sql).map(|(token, _)| token);
-        let mut definition = Definition::default();
+        let mut definition = DefinitionScanner::default();
         let mut main = MainScanner::default();
         while let Some(token) = lexer.next() {
-            if definition.ends_with(token, &mut lexer) {
+            if definition.stops_execution(token, &mut lexer) {
                 break;
             }
             writer.qualify(token);
-            if main.begins_with(token) {
+            if main.starts_at(token) {
                 writer.main = writer.text.len();
             }
             writer.push(token);
@@ -107,7 +107,11 @@ impl Canonical {
         }
         // The separator before the main statement belongs to both parts.
         let is_main = self.text[self.main..].contains(&wanted.text);
-        Some(if is_main { Found::Main } else { Found::Aside })
+        Some(if is_main {
+            Found::Main
+        } else {
+            Found::WithClause
+        })
     }
 }
 
@@ -115,16 +119,16 @@ struct Writer<'a> {
     /// The output so far. Unless it is empty, it starts and ends with a separator.
     text: String,
     main: usize,
-    meanings: Meanings<'a>,
+    scope: NameScope<'a>,
     /// The offset of a table name that may turn out to have no schema.
     table: Option<usize>,
     unqualified: bool,
     /// The kind of the previous token.
-    last: Last,
+    last: PreviousToken,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Last {
+enum PreviousToken {
     Name,
     /// A keyword that precedes a table name.
     Table,
@@ -133,14 +137,14 @@ enum Last {
 }
 
 impl<'a> Writer<'a> {
-    fn new(length: usize, meanings: Meanings<'a>) -> Self {
+    fn new(length: usize, scope: NameScope<'a>) -> Self {
         Self {
             text: String::with_capacity(length + length / 2),
             main: 0,
-            meanings,
+            scope,
             table: None,
             unqualified: false,
-            last: Last::Other,
+            last: PreviousToken::Other,
         }
     }
 
@@ -164,64 +168,70 @@ impl<'a> Writer<'a> {
             Token::Text { .. } => {
                 let content = token.content().unwrap_or_default();
                 self.put(&["'", &content.to_lowercase()]);
-                Last::Other
+                PreviousToken::Other
             }
             Token::Number(number) => {
                 self.put(&[&number.to_ascii_lowercase()]);
-                Last::Other
+                PreviousToken::Other
             }
             Token::Parameter(number) => {
                 self.put(&["$", number]);
-                Last::Other
+                PreviousToken::Other
             }
-            Token::Sign(sign) => {
-                let dot = sign == "." && self.last == Last::Name;
+            Token::Symbol(sign) => {
+                let dot = sign == "." && self.last == PreviousToken::Name;
                 if dot && self.drop_public() {
                     return;
                 }
                 self.put(&[sign]);
-                if dot { Last::Dot } else { Last::Other }
+                if dot {
+                    PreviousToken::Dot
+                } else {
+                    PreviousToken::Other
+                }
             }
         };
     }
 
-    fn push_name(&mut self, token: Token<'_>) -> Last {
+    fn push_name(&mut self, token: Token<'_>) -> PreviousToken {
         let name = token.name().unwrap_or(Cow::Borrowed(""));
         let quoted = matches!(token, Token::Quoted(_)) && !is_plain(&name);
-        if !quoted && name == "only" && self.last == Last::Table {
-            return Last::Table;
+        if !quoted && name == "only" && self.last == PreviousToken::Table {
+            return PreviousToken::Table;
         }
-        let temporary = self.meanings.temporary;
-        if self.last == Last::Table && temporary.is_some_and(|names| names.contains(&*name)) {
+        let temporary = self.scope.temporary;
+        if self.last == PreviousToken::Table
+            && temporary.is_some_and(|names| names.contains(&*name))
+        {
             self.put(&["pg_temp.", &name]);
-            return Last::Name;
+            return PreviousToken::Name;
         }
-        let begins = self.text.len();
+        let start = self.text.len();
         self.put(&[if quoted { "\"" } else { "" }, &name]);
-        let keyword = matches!(token, Token::Word(_)) && precedes_a_table(&name);
-        if self.last == Last::Table && !keyword {
-            self.table = Some(begins);
+        let keyword = matches!(token, Token::Word(_)) && precedes_table(&name);
+        if self.last == PreviousToken::Table && !keyword {
+            self.table = Some(start);
         }
-        if keyword && self.last != Last::Dot {
-            Last::Table
+        if keyword && self.last != PreviousToken::Dot {
+            PreviousToken::Table
         } else {
-            Last::Name
+            PreviousToken::Name
         }
     }
 
     /// Adds the session's schema to the table name before `next`, unless it already has one.
     fn qualify(&mut self, next: Token<'_>) {
-        let Some(begins) = self.table.take() else {
+        let Some(start) = self.table.take() else {
             return;
         };
-        if next.is_sign(".") {
+        if next.is_symbol(".") {
             return;
         }
         self.unqualified = true;
-        if let Some(schema) = self.meanings.schema {
+        if let Some(schema) = self.scope.schema {
             let quote = if is_plain(schema) { "" } else { "\"" };
             let qualified = format!("{quote}{schema}{SEPARATOR}.{SEPARATOR}");
-            self.text.insert_str(begins, &qualified);
+            self.text.insert_str(start, &qualified);
         }
     }
 
@@ -241,12 +251,12 @@ impl<'a> Writer<'a> {
             self.text.clear();
         }
         // The next name is fully qualified, so it is not a temporary table.
-        self.last = Last::Dot;
+        self.last = PreviousToken::Dot;
         true
     }
 
     fn finish(mut self) -> Canonical {
-        self.qualify(Token::Sign(";"));
+        self.qualify(Token::Symbol(";"));
         while self.text.ends_with("\u{1};\u{1}") {
             self.text.truncate(self.text.len() - 2);
         }
@@ -255,7 +265,7 @@ impl<'a> Writer<'a> {
         }
         Canonical {
             main: self.main.saturating_sub(1).min(self.text.len()),
-            tokens: Tokens::of(&self.text),
+            tokens: TokenFilter::new(&self.text),
             text: self.text,
             unqualified: self.unqualified,
         }
@@ -271,7 +281,7 @@ fn is_plain(name: &str) -> bool {
             .all(|byte| is_letter(byte) || byte.is_ascii_digit() || byte == b'$')
 }
 
-fn precedes_a_table(keyword: &str) -> bool {
+fn precedes_table(keyword: &str) -> bool {
     matches!(
         keyword,
         "into"

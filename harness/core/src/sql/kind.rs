@@ -88,8 +88,8 @@ impl StatementKind {
     }
 
     /// Classifies a single statement.
-    pub fn of(sql: &str) -> Self {
-        let mut words = Words(Lexer::new(sql).map(as_token as fn(_) -> _).peekable());
+    pub fn parse(sql: &str) -> Self {
+        let mut words = Parser(Lexer::new(sql).map(as_token as fn(_) -> _).peekable());
         match words.keyword().as_deref() {
             Some("BEGIN") => Self::Begin,
             Some("START") if words.skip("transaction") => Self::Begin,
@@ -146,7 +146,7 @@ impl StatementKind {
 }
 
 /// Returns the first schema in a `search_path` value, unless it is a default one.
-pub fn of_search_path(path: &str) -> Option<String> {
+pub fn search_path_schema(path: &str) -> Option<String> {
     let names = Lexer::new(path).filter_map(|(token, _)| Some(token.name()?.into_owned()));
     first_schema(names)
 }
@@ -167,9 +167,9 @@ fn as_token((token, _): (Token<'_>, std::ops::Range<usize>)) -> Token<'_> {
 type Tokens<'a> = std::iter::Map<Lexer<'a>, fn((Token<'a>, std::ops::Range<usize>)) -> Token<'a>>;
 
 /// The remaining tokens of a statement.
-struct Words<'a>(Peekable<Tokens<'a>>);
+struct Parser<'a>(Peekable<Tokens<'a>>);
 
-impl Words<'_> {
+impl Parser<'_> {
     fn keyword(&mut self) -> Option<String> {
         match self.0.next()? {
             Token::Word(word) => Some(word.to_ascii_uppercase()),
@@ -182,8 +182,8 @@ impl Words<'_> {
         self.0.next_if(|token| token.is(keyword)).is_some()
     }
 
-    fn sign(&mut self, sign: &str) -> bool {
-        self.0.next_if(|token| token.is_sign(sign)).is_some()
+    fn skip_symbol(&mut self, symbol: &str) -> bool {
+        self.0.next_if(|token| token.is_symbol(symbol)).is_some()
     }
 
     fn name(&mut self) -> String {
@@ -210,7 +210,7 @@ impl Words<'_> {
     /// Parses a table name and omits the schema `public`.
     fn table(&mut self) -> Table {
         let mut parts = vec![self.name()];
-        while self.sign(".") {
+        while self.skip_symbol(".") {
             parts.push(self.name());
         }
         match parts.as_slice() {
@@ -225,8 +225,8 @@ impl Words<'_> {
         loop {
             self.skip("only");
             tables.push(self.table());
-            self.sign("*");
-            if !self.sign(",") {
+            self.skip_symbol("*");
+            if !self.skip_symbol(",") {
                 return tables;
             }
         }
@@ -262,7 +262,7 @@ impl Words<'_> {
 
     /// Parses the arguments of `EXECUTE`.
     fn arguments(&mut self) -> Vec<Cell> {
-        if self.sign("(") {
+        if self.skip_symbol("(") {
             cells(&mut self.0)
         } else {
             Vec::new()
@@ -280,7 +280,7 @@ impl Words<'_> {
                 until_commit,
             };
         }
-        if !(self.skip("search_path") && (self.sign("=") || self.skip("to"))) {
+        if !(self.skip("search_path") && (self.skip_symbol("=") || self.skip("to"))) {
             return StatementKind::Plain;
         }
         if self.skip("default") {
@@ -300,18 +300,18 @@ impl Words<'_> {
     /// Parses a `set_config` call that sets the search path to a literal.
     fn set_config(&mut self) -> StatementKind {
         if self.skip("pg_catalog") {
-            self.sign(".");
+            self.skip_symbol(".");
         }
-        if !(self.skip("set_config") && self.sign("(") && self.content() == "search_path") {
+        if !(self.skip("set_config") && self.skip_symbol("(") && self.content() == "search_path") {
             return StatementKind::Plain;
         }
-        self.sign(",");
+        self.skip_symbol(",");
         let Some(path) = self.0.next().and_then(Token::content) else {
             return StatementKind::Plain;
         };
-        self.sign(",");
+        self.skip_symbol(",");
         StatementKind::SearchPath {
-            schema: of_search_path(&path),
+            schema: search_path_schema(&path),
             until_commit: self.skip("true"),
         }
     }
@@ -347,8 +347,8 @@ impl Words<'_> {
         let (mut deleted, mut inserted, mut depth) = (Vec::new(), None, 0_usize);
         while let Some(token) = self.0.next() {
             match token {
-                Token::Sign("(") => depth += 1,
-                Token::Sign(")") => depth = depth.saturating_sub(1),
+                Token::Symbol("(") => depth += 1,
+                Token::Symbol(")") => depth = depth.saturating_sub(1),
                 token if token.is("delete") && self.skip("from") => {
                     self.skip("only");
                     deleted.push(self.table());
@@ -369,12 +369,12 @@ impl Words<'_> {
     /// Parses `COPY FROM STDIN` and its format. Any other `COPY` is [`StatementKind::Plain`].
     fn copy(&mut self) -> StatementKind {
         let binary = self.skip("binary");
-        if self.sign("(") {
+        if self.skip_symbol("(") {
             return StatementKind::Plain;
         }
         self.table();
-        if self.sign("(") {
-            let _ = self.0.by_ref().find(|token| token.is_sign(")"));
+        if self.skip_symbol("(") {
+            let _ = self.0.by_ref().find(|token| token.is_symbol(")"));
         }
         if !(self.skip("from") && self.skip("stdin")) {
             return StatementKind::Plain;

@@ -19,7 +19,7 @@ pub enum Token<'a> {
     /// A parameter such as `$1`, without the `$`.
     Parameter(&'a str),
     /// An operator, or one of `()[],;:.`.
-    Sign(&'a str),
+    Symbol(&'a str),
 }
 
 /// The escape sequences that a string literal supports.
@@ -39,8 +39,8 @@ impl<'a> Token<'a> {
         matches!(self, Self::Word(word) if word.eq_ignore_ascii_case(keyword))
     }
 
-    pub fn is_sign(self, sign: &str) -> bool {
-        matches!(self, Self::Sign(written) if written == sign)
+    pub fn is_symbol(self, symbol: &str) -> bool {
+        matches!(self, Self::Symbol(actual) if actual == symbol)
     }
 
     /// Returns an identifier as the server stores it. Unquoted identifiers are converted to lower
@@ -64,7 +64,7 @@ impl<'a> Token<'a> {
         match self {
             Self::Text { raw, escapes } => Some(match escapes {
                 Escapes::Quotes if raw.contains('\'') => Cow::Owned(raw.replace("''", "'")),
-                Escapes::Backslashes if raw.contains(['\'', '\\']) => Cow::Owned(unescaped(raw)),
+                Escapes::Backslashes if raw.contains(['\'', '\\']) => Cow::Owned(unescape(raw)),
                 _ => Cow::Borrowed(raw),
             }),
             _ => None,
@@ -73,24 +73,24 @@ impl<'a> Token<'a> {
 }
 
 /// Resolves `''` and backslash escapes. Octal, hexadecimal and Unicode escapes are left unchanged.
-fn unescaped(raw: &str) -> String {
+fn unescape(raw: &str) -> String {
     let mut text = String::with_capacity(raw.len());
-    let mut signs = raw.chars();
-    while let Some(sign) = signs.next() {
-        match sign {
+    let mut chars = raw.chars();
+    while let Some(character) = chars.next() {
+        match character {
             '\'' => {
                 text.push('\'');
-                signs.next();
+                chars.next();
             }
-            '\\' => match signs.next() {
+            '\\' => match chars.next() {
                 Some('n') => text.push('\n'),
                 Some('r') => text.push('\r'),
                 Some('t') => text.push('\t'),
-                Some(sign @ ('x' | 'u' | 'U' | '0'..='7')) => text.extend(['\\', sign]),
-                Some(sign) => text.push(sign),
+                Some(character @ ('x' | 'u' | 'U' | '0'..='7')) => text.extend(['\\', character]),
+                Some(character) => text.push(character),
                 None => text.push('\\'),
             },
-            sign => text.push(sign),
+            character => text.push(character),
         }
     }
     text
@@ -108,10 +108,10 @@ pub struct Lexer<'a> {
 
 impl<'a> Lexer<'a> {
     pub fn new(sql: &'a str) -> Self {
-        Self::with(sql, false)
+        Self::with_backslash_escapes(sql, false)
     }
 
-    pub(crate) fn with(sql: &'a str, backslashes: bool) -> Self {
+    pub(crate) fn with_backslash_escapes(sql: &'a str, backslashes: bool) -> Self {
         Self {
             sql,
             position: 0,
@@ -128,7 +128,7 @@ impl<'a> Lexer<'a> {
         self.bytes().get(position).copied().unwrap_or(0)
     }
 
-    fn skip_blanks(&mut self) {
+    fn skip_whitespace(&mut self) {
         let bytes = self.bytes();
         while let Some(byte) = bytes.get(self.position) {
             if byte.is_ascii_whitespace() || *byte == 0x0b {
@@ -141,15 +141,15 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    fn run(&self, from: usize, belongs: fn(u8) -> bool) -> usize {
+    fn scan_while(&self, from: usize, predicate: fn(u8) -> bool) -> usize {
         let rest = self.bytes().get(from..).unwrap_or_default();
-        from + rest.iter().take_while(|byte| belongs(**byte)).count()
+        from + rest.iter().take_while(|byte| predicate(**byte)).count()
     }
 
     fn number(&self, start: usize) -> usize {
         let mut end = start;
         loop {
-            end = self.run(end, |byte| byte == b'.' || is_word(byte));
+            end = self.scan_while(end, |byte| byte == b'.' || is_word(byte));
             let exponent = matches!(self.byte(end), b'+' | b'-')
                 && matches!(self.byte(end - 1), b'e' | b'E')
                 && !self.sql[start..end].starts_with("0x");
@@ -171,12 +171,12 @@ impl<'a> Lexer<'a> {
                 (Token::Quoted(inner), end)
             }
             b'$' if self.byte(start + 1).is_ascii_digit() => {
-                let end = self.run(start + 1, |byte| byte.is_ascii_digit());
+                let end = self.scan_while(start + 1, |byte| byte.is_ascii_digit());
                 (Token::Parameter(&sql[start + 1..end]), end)
             }
             b'$' => self
                 .dollar_quoted(start)
-                .unwrap_or((Token::Sign("$"), start + 1)),
+                .unwrap_or((Token::Symbol("$"), start + 1)),
             b'.' if self.byte(start + 1).is_ascii_digit() => {
                 let end = self.number(start);
                 (Token::Number(&sql[start..end]), end)
@@ -188,15 +188,15 @@ impl<'a> Lexer<'a> {
             _ if is_word(byte) => self.word(start),
             _ if is_operator(byte) => {
                 let end = self.operator(start);
-                (Token::Sign(&sql[start..end]), end)
+                (Token::Symbol(&sql[start..end]), end)
             }
-            _ => (Token::Sign(&sql[start..=start]), start + 1),
+            _ => (Token::Symbol(&sql[start..=start]), start + 1),
         }
     }
 
     /// Reads a word, or a literal or identifier that has a prefix such as `E'` or `U&"`.
     fn word(&self, start: usize) -> (Token<'a>, usize) {
-        let end = self.run(start, |byte| is_word(byte) || byte == b'$');
+        let end = self.scan_while(start, |byte| is_word(byte) || byte == b'$');
         let word = &self.sql[start..end];
         match (word, self.byte(end)) {
             ("e" | "E", b'\'') => self.text(end, true),
@@ -241,7 +241,7 @@ impl<'a> Lexer<'a> {
 
     /// Reads `$tag$ … $tag$`.
     fn dollar_quoted(&self, start: usize) -> Option<(Token<'a>, usize)> {
-        let end = self.run(start + 1, is_word);
+        let end = self.scan_while(start + 1, is_word);
         if self.byte(end) != b'$' {
             return None;
         }
@@ -260,7 +260,7 @@ impl<'a> Lexer<'a> {
     /// number.
     fn operator(&self, start: usize) -> usize {
         let bytes = self.bytes();
-        let mut end = self.run(start, is_operator);
+        let mut end = self.scan_while(start, is_operator);
         if let Some(comment) = (start + 1..end).find(|at| comment(bytes, *at).is_some()) {
             end = comment;
         }
@@ -279,7 +279,7 @@ impl<'a> Iterator for Lexer<'a> {
     type Item = (Token<'a>, Range<usize>);
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.skip_blanks();
+        self.skip_whitespace();
         let start = self.position;
         if start >= self.sql.len() {
             return None;
@@ -332,11 +332,11 @@ mod tests {
     use super::*;
 
     fn tokens(sql: &str) -> Vec<&str> {
-        Lexer::new(sql).map(|(_, place)| &sql[place]).collect()
+        Lexer::new(sql).map(|(_, range)| &sql[range]).collect()
     }
 
     #[test]
-    fn quotes_of_each_kind_are_one_token() {
+    fn quoted_text_is_one_token() {
         let sql = r#"a 'it''s' E'\'--' "B ""c""" $x$ ' $$ $x$ U&'d\0061' $1 x$y"#;
         assert_eq!(
             tokens(sql),
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_whole() {
+    fn number_is_one_token() {
         assert_eq!(
             tokens("1 .5 1e-3 1_000 0x1f-2 a1-5"),
             ["1", ".5", "1e-3", "1_000", "0x1f", "-", "2", "a1", "-", "5"]
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn content_is_what_the_server_reads() {
+    fn unescapes_like_the_server() {
         let content = |sql| {
             Lexer::new(sql)
                 .next()
@@ -403,11 +403,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn tokens_stand_in_order_and_leave_no_panic(sql in "[-/*'\"$aeEuU&x0-9.+=;() \nä]{0,50}|\\PC*", backslashes: bool) {
+        fn tokens_are_ordered_for_any_input(sql in "[-/*'\"$aeEuU&x0-9.+=;() \nä]{0,50}|\\PC*", backslashes: bool) {
             let mut end = 0;
-            for (token, place) in Lexer::with(&sql, backslashes) {
-                prop_assert!(place.start >= end && place.end > place.start);
-                end = place.end;
+            for (token, range) in Lexer::with_backslash_escapes(&sql, backslashes) {
+                prop_assert!(range.start >= end && range.end > range.start);
+                end = range.end;
                 let _ = (token.content(), token.name());
             }
             prop_assert!(end <= sql.len());

@@ -1,9 +1,9 @@
 //! The minimum of SQL parsing that the harness needs. It splits statements into tokens, classifies
 //! them, extracts their rows, and matches them against patterns from the manifest.
 
-mod assigned;
+mod assignments;
 mod canonical;
-mod done;
+mod executed;
 mod kind;
 mod lexer;
 mod rows;
@@ -12,14 +12,14 @@ mod split;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
-pub(crate) use assigned::Assigned;
-pub use assigned::Piece;
+pub(crate) use assignments::Assignments;
+pub use assignments::ValuePart;
 use canonical::Canonical;
 pub use canonical::Found;
-pub use canonical::Meanings;
+pub use canonical::NameScope;
 pub use kind::CopyFormat;
 pub use kind::StatementKind;
-pub use kind::of_search_path;
+pub use kind::search_path_schema;
 pub use lexer::Lexer;
 pub use lexer::Token;
 pub use rows::Cell;
@@ -37,50 +37,50 @@ struct Texts {
     /// The text with each run of whitespace collapsed to one space.
     text: String,
     /// The original text, if it differs. Parsing needs it because a newline ends a comment.
-    written: Option<String>,
+    original: Option<String>,
     canonical: Canonical,
     /// The canonical form with the session's schema applied, if the session has set one.
     qualified: Option<Canonical>,
     rows: OnceLock<Rows>,
-    shape: OnceLock<String>,
-    assigned: OnceLock<Option<Assigned>>,
+    normalized: OnceLock<String>,
+    assignments: OnceLock<Option<Assignments>>,
 }
 
 impl Sql {
-    fn new(text: String, meanings: Meanings<'_>) -> Self {
-        let unqualified = Meanings {
+    fn new(text: String, scope: NameScope<'_>) -> Self {
+        let unqualified = NameScope {
             schema: None,
-            ..meanings
+            ..scope
         };
-        let canonical = Canonical::of(&text, unqualified);
-        let qualified = meanings.schema.map(|_| Canonical::of(&text, meanings));
-        let folded = fold(&text);
+        let canonical = Canonical::new(&text, unqualified);
+        let qualified = scope.schema.map(|_| Canonical::new(&text, scope));
+        let collapsed = collapse_whitespace(&text);
         Self(Arc::new(Texts {
-            written: (folded != text).then_some(text),
-            text: folded,
+            original: (collapsed != text).then_some(text),
+            text: collapsed,
             canonical,
             qualified,
             rows: OnceLock::new(),
-            shape: OnceLock::new(),
-            assigned: OnceLock::new(),
+            normalized: OnceLock::new(),
+            assignments: OnceLock::new(),
         }))
     }
 
     /// Returns the original text.
-    pub fn written(&self) -> &str {
-        self.0.written.as_ref().unwrap_or(&self.0.text)
+    pub fn original(&self) -> &str {
+        self.0.original.as_ref().unwrap_or(&self.0.text)
     }
 
     /// Returns the statement with its names resolved in the given session.
     #[must_use]
-    pub fn in_session(&self, meanings: Meanings<'_>) -> Self {
-        Self::new(self.written().to_owned(), meanings)
+    pub fn in_session(&self, scope: NameScope<'_>) -> Self {
+        Self::new(self.original().to_owned(), scope)
     }
 
     /// Searches the statement for a pattern. Names are resolved as in PostgreSQL, and SQL that is
     /// only quoted, defined or explained does not match.
-    pub fn find(&self, part: &Self) -> Option<Found> {
-        let wanted = &part.0.canonical;
+    pub fn find(&self, pattern: &Self) -> Option<Found> {
+        let wanted = &pattern.0.canonical;
         let Some(qualified) = &self.0.qualified else {
             return self.0.canonical.find(wanted);
         };
@@ -100,12 +100,12 @@ impl Sql {
     }
 
     /// Returns whether this is a `DO` statement whose code contains the pattern.
-    pub fn hides(&self, part: &Self) -> bool {
+    pub fn block_contains(&self, pattern: &Self) -> bool {
         self.is_block()
             && self
                 .literals()
                 .iter()
-                .any(|code| Self::from(code.as_str()).find(part).is_some())
+                .any(|code| Self::from(code.as_str()).find(pattern).is_some())
     }
 
     /// Returns the rows of the `VALUES` list, or an empty slice if there is none.
@@ -119,23 +119,23 @@ impl Sql {
     }
 
     /// Returns whether the statement expands an array into rows, for example with `unnest`.
-    pub fn takes_lists_apart(&self) -> bool {
-        self.rows().takes_lists_apart
+    pub fn expands_arrays(&self) -> bool {
+        self.rows().expands_arrays
     }
 
     /// Returns the normalized statement. It is computed on first use and then cached.
-    pub fn shape(&self, make: fn(&str) -> String) -> &str {
-        self.0.shape.get_or_init(|| make(self.written()))
+    pub fn normalized(&self, normalize: fn(&str) -> String) -> &str {
+        self.0.normalized.get_or_init(|| normalize(self.original()))
     }
 
     /// Returns the statement's column assignments, if it is an idempotent update.
-    pub fn assigned(&self) -> Option<&Assigned> {
-        let read = || Assigned::of(self.written());
-        self.0.assigned.get_or_init(read).as_ref()
+    pub fn assignments(&self) -> Option<&Assignments> {
+        let read = || Assignments::parse(self.original());
+        self.0.assignments.get_or_init(read).as_ref()
     }
 
     fn rows(&self) -> &Rows {
-        self.0.rows.get_or_init(|| Rows::of(self.written()))
+        self.0.rows.get_or_init(|| Rows::parse(self.original()))
     }
 }
 
@@ -159,7 +159,7 @@ impl Eq for Sql {}
 
 impl From<String> for Sql {
     fn from(text: String) -> Self {
-        Self::new(text, Meanings::default())
+        Self::new(text, NameScope::default())
     }
 }
 
@@ -170,13 +170,13 @@ impl From<&str> for Sql {
 }
 
 /// Collapses each run of whitespace to one space.
-fn fold(sql: &str) -> String {
-    let mut folded = String::with_capacity(sql.len());
+fn collapse_whitespace(sql: &str) -> String {
+    let mut collapsed = String::with_capacity(sql.len());
     for word in sql.split_whitespace() {
-        if !folded.is_empty() {
-            folded.push(' ');
+        if !collapsed.is_empty() {
+            collapsed.push(' ');
         }
-        folded.push_str(word);
+        collapsed.push_str(word);
     }
-    folded
+    collapsed
 }

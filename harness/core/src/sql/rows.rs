@@ -22,16 +22,16 @@ pub(super) struct Rows {
     pub(super) values: Vec<Vec<Cell>>,
     pub(super) literals: Vec<String>,
     /// Whether the statement expands an array into rows instead of storing it in one column.
-    pub(super) takes_lists_apart: bool,
+    pub(super) expands_arrays: bool,
 }
 
 impl Rows {
-    pub(super) fn of(sql: &str) -> Self {
+    pub(super) fn parse(sql: &str) -> Self {
         let tokens = || Lexer::new(sql).map(|(token, _)| token).peekable();
         let mut rows = Self {
             values: Vec::new(),
             literals: tokens().filter_map(literal).collect(),
-            takes_lists_apart: tokens().any(takes_lists_apart),
+            expands_arrays: tokens().any(expands_arrays),
         };
         let mut rest = tokens();
         while let Some(token) = rest.next() {
@@ -39,9 +39,9 @@ impl Rows {
                 continue;
             }
             let mut list = Vec::new();
-            while rest.next_if(|token| token.is_sign("(")).is_some() {
+            while rest.next_if(|token| token.is_symbol("(")).is_some() {
                 list.push(cells(&mut rest));
-                if rest.next_if(|token| token.is_sign(",")).is_none() {
+                if rest.next_if(|token| token.is_symbol(",")).is_none() {
                     break;
                 }
             }
@@ -53,7 +53,7 @@ impl Rows {
     }
 }
 
-fn takes_lists_apart(token: Token<'_>) -> bool {
+fn expands_arrays(token: Token<'_>) -> bool {
     token.name().is_some_and(|name| {
         matches!(&*name, "unnest" | "any")
             || name.ends_with("_elements")
@@ -72,14 +72,14 @@ fn literal(token: Token<'_>) -> Option<String> {
 /// Parses the cells of a list, from after its opening parenthesis to the closing one.
 pub(super) fn cells<'a>(tokens: &mut impl Iterator<Item = Token<'a>>) -> Vec<Cell> {
     let mut cells = Vec::new();
-    let mut cell = Reading::default();
+    let mut cell = CellBuilder::default();
     let mut depth = 0_usize;
     for token in tokens {
         match token {
-            Token::Sign(")") if depth == 0 => break,
-            Token::Sign(",") if depth == 0 => cells.push(std::mem::take(&mut cell).finish()),
-            Token::Sign(sign) => {
-                match sign {
+            Token::Symbol(")") if depth == 0 => break,
+            Token::Symbol(",") if depth == 0 => cells.push(std::mem::take(&mut cell).finish()),
+            Token::Symbol(symbol) => {
+                match symbol {
                     "(" | "[" => depth += 1,
                     ")" | "]" => depth = depth.saturating_sub(1),
                     _ => {}
@@ -97,13 +97,13 @@ pub(super) fn cells<'a>(tokens: &mut impl Iterator<Item = Token<'a>>) -> Vec<Cel
 
 /// A partly parsed cell. It takes the value of its parameter or literal only if it has exactly one.
 #[derive(Default)]
-struct Reading {
+struct CellBuilder {
     tokens: usize,
     values: usize,
     value: Option<Cell>,
 }
 
-impl Reading {
+impl CellBuilder {
     fn push(&mut self, token: Token<'_>) {
         self.tokens += 1;
         let value = match token {
@@ -133,8 +133,8 @@ mod tests {
     }
 
     #[test]
-    fn each_tuple_of_a_list_is_a_row() {
-        let rows = Rows::of(
+    fn parses_each_tuple_as_row() {
+        let rows = Rows::parse(
             "insert into t (a, b) values ($1, 'x'), ($2::uuid, 'it''s'), (cast($3 as int), now())",
         );
         assert_eq!(
@@ -146,14 +146,14 @@ mod tests {
             ]
         );
         assert_eq!(rows.literals, ["x", "it's"]);
-        assert!(Rows::of("insert into t select 1").values.is_empty());
+        assert!(Rows::parse("insert into t select 1").values.is_empty());
     }
 
     #[test]
-    fn a_list_is_found_wherever_it_stands() {
-        let rows = Rows::of("insert into t select a from (values (1, 2), (3, 4)) as v (a, b)");
+    fn finds_values_in_subquery() {
+        let rows = Rows::parse("insert into t select a from (values (1, 2), (3, 4)) as v (a, b)");
         assert_eq!(rows.values.len(), 2);
         assert_eq!(rows.values[1], [literal("3"), literal("4")]);
-        assert_eq!(Rows::of("values ()").values, [Vec::new()]);
+        assert_eq!(Rows::parse("values ()").values, [Vec::new()]);
     }
 }

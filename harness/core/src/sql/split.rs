@@ -8,15 +8,15 @@ use super::lexer::{Lexer, Token};
 /// escapes apply in every string.
 pub fn split(sql: &str, standard: bool) -> Vec<&str> {
     let mut statements = Vec::new();
-    let mut statement = Open::default();
+    let mut statement = StatementState::default();
     let mut start = 0;
-    for (token, place) in Lexer::with(sql, !standard) {
-        if token.is_sign(";") && statement.may_end() {
+    for (token, range) in Lexer::with_backslash_escapes(sql, !standard) {
+        if token.is_symbol(";") && statement.may_end() {
             if !statement.empty {
-                statements.push(sql[start..place.start].trim());
+                statements.push(sql[start..range.start].trim());
             }
-            statement = Open::default();
-            start = place.end;
+            statement = StatementState::default();
+            start = range.end;
         } else {
             statement.push(token);
         }
@@ -29,12 +29,12 @@ pub fn split(sql: &str, standard: bool) -> Vec<&str> {
 
 /// Returns `text` from `PREPARE name (types) AS text`.
 pub fn prepared_text(sql: &str) -> Option<&str> {
-    let (_, place) = Lexer::new(sql).find(|(token, _)| token.is("as"))?;
-    Some(sql[place.end..].trim())
+    let (_, range) = Lexer::new(sql).find(|(token, _)| token.is("as"))?;
+    Some(sql[range.end..].trim())
 }
 
 /// The state of the statement that is being scanned.
-struct Open {
+struct StatementState {
     empty: bool,
     parentheses: usize,
     /// The number of words so far. The first two show whether the statement defines a routine.
@@ -44,7 +44,7 @@ struct Open {
     blocks: usize,
 }
 
-impl Default for Open {
+impl Default for StatementState {
     fn default() -> Self {
         Self {
             empty: true,
@@ -56,7 +56,7 @@ impl Default for Open {
     }
 }
 
-impl Open {
+impl StatementState {
     fn may_end(&self) -> bool {
         self.parentheses == 0 && self.blocks == 0
     }
@@ -64,8 +64,8 @@ impl Open {
     fn push(&mut self, token: Token<'_>) {
         self.empty = false;
         match token {
-            Token::Sign("(") => self.parentheses += 1,
-            Token::Sign(")") => self.parentheses = self.parentheses.saturating_sub(1),
+            Token::Symbol("(") => self.parentheses += 1,
+            Token::Symbol(")") => self.parentheses = self.parentheses.saturating_sub(1),
             Token::Word(word) => self.word(word),
             _ => {}
         }
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn statements_end_at_semicolons_that_stand_in_no_text() {
+    fn ignores_quoted_semicolons() {
         let sql = "select ';' , E'\\';' , $a$ ; $$ ; $a$ -- ;\n; insert into \"a;b\" values ($1) /* ; /* ; */ ; */;;";
         assert_eq!(
             split(sql, true),
@@ -106,13 +106,13 @@ mod tests {
     }
 
     #[test]
-    fn a_backslash_escapes_where_strings_are_not_standard() {
+    fn backslash_escapes_in_nonstandard_strings() {
         assert_eq!(split(r"select '\';'; x", false), [r"select '\';'", "x"]);
         assert_eq!(split(r"select '\'; x", true), [r"select '\'", "x"]);
     }
 
     #[test]
-    fn a_body_in_sql_is_one_statement() {
+    fn keeps_routine_body_together() {
         let sql = "create or replace function f() returns int begin atomic select case when true then 1 end; select 2; end; select 3";
         let statements = split(sql, true);
         assert_eq!(statements.len(), 2);
@@ -129,12 +129,12 @@ mod tests {
     }
 
     #[test]
-    fn empty_statements_and_comments_alone_are_none() {
+    fn skips_empty_statements() {
         assert!(split(" ; -- nothing\n ; /* at all */ ", true).is_empty());
     }
 
     #[test]
-    fn what_is_prepared_stands_behind_as() {
+    fn extracts_prepared_text() {
         assert_eq!(
             prepared_text("prepare q (int) as select $1"),
             Some("select $1")
@@ -143,10 +143,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_split_without_loss(sql in "[a-zE'\"$;()/*\\- \nä0-9]{0,60}", standard: bool) {
+        fn statements_are_substrings_of_input(sql in "[a-zE'\"$;()/*\\- \nä0-9]{0,60}", standard: bool) {
             for statement in split(&sql, standard) {
                 prop_assert!(sql.contains(statement));
-                let _ = crate::sql::StatementKind::of(statement);
+                let _ = crate::sql::StatementKind::parse(statement);
             }
         }
     }

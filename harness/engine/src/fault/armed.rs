@@ -5,23 +5,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexSet;
-use rehearsal_core::boundary::Side;
+use rehearsal_core::call::Side;
 use rehearsal_core::ids::{DependencyName, FaultId, Incarnation, MessageName, RoleName, StageName};
-use rehearsal_core::whose::Whose;
-use rehearsal_proxy::tap::Call;
+use rehearsal_core::message_filter::MessageFilter;
+use rehearsal_proxy::intercept::Call;
 use rustc_hash::FxHashSet;
 
-use super::{Calls, Effect, Fault, Point, Trigger};
+use super::{CallFilter, Effect, Fault, Point, Trigger};
 
 /// All faults, in the order in which they were armed.
 #[derive(Default)]
 pub(crate) struct Faults {
-    armed: Vec<Armed>,
+    armed: Vec<ArmedFault>,
     /// Whether fault timers are running. They start when the system is ready.
-    clocks_run: bool,
+    timers_running: bool,
 }
 
-pub(crate) struct Armed {
+pub(crate) struct ArmedFault {
     pub(crate) id: FaultId,
     pub(crate) fault: Fault,
     /// The side of the call that the fault acts on. `None` means the side that its stage is bound
@@ -29,11 +29,11 @@ pub(crate) struct Armed {
     pub(crate) side: Option<Side>,
     pub(crate) phase: Phase,
     /// The phase for which a timer has been started.
-    pub(crate) clock: Option<Phase>,
+    pub(crate) timer_phase: Option<Phase>,
     /// The targeted messages, as a set because a range can contain thousands.
-    named: FxHashSet<MessageName>,
+    targets: FxHashSet<MessageName>,
     /// The number of stage hits counted toward the next trigger.
-    toward_next: u32,
+    trigger_hits: u32,
     /// The number of hits in scope, per message unless the fault targets any message.
     hits: BTreeMap<Option<MessageName>, u32>,
     /// The decision for each SDK invocation, so that its retries get the same treatment.
@@ -43,14 +43,14 @@ pub(crate) struct Armed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
     Waiting,
-    On,
+    Active,
     /// The fault has ended, but the server that it killed is still restarting.
     Restarting,
-    Over,
+    Ended,
 }
 
 /// A trigger that a stage hit has met. For a total, the caller must still check the value.
-pub(crate) struct Due {
+pub(crate) struct DueTrigger {
     pub(crate) fault: FaultId,
     /// The phase that the trigger ends.
     pub(crate) phase: Phase,
@@ -58,79 +58,87 @@ pub(crate) struct Due {
 }
 
 impl Faults {
-    pub(crate) fn start_clocks(&mut self) {
-        self.clocks_run = true;
+    pub(crate) fn start_timers(&mut self) {
+        self.timers_running = true;
     }
 
-    pub(crate) fn clocks_run(&self) -> bool {
-        self.clocks_run
+    pub(crate) fn timers_running(&self) -> bool {
+        self.timers_running
     }
 
     pub(crate) fn arm(&mut self, fault: Fault, side: Option<Side>) -> FaultId {
         let id = FaultId(self.armed.len() as u64 + 1);
-        let waits = fault.lasts() || fault.trigger.is_some();
-        self.armed.push(Armed {
+        let is_waiting = fault.is_continuous() || fault.trigger.is_some();
+        self.armed.push(ArmedFault {
             id,
-            named: fault.scope.whose.named().iter().cloned().collect(),
+            targets: fault.scope.messages.named().iter().cloned().collect(),
             fault,
             side,
-            phase: if waits { Phase::Waiting } else { Phase::On },
-            clock: None,
-            toward_next: 0,
+            phase: if is_waiting {
+                Phase::Waiting
+            } else {
+                Phase::Active
+            },
+            timer_phase: None,
+            trigger_hits: 0,
             hits: BTreeMap::new(),
             invocations: BTreeMap::new(),
         });
         id
     }
 
-    pub(crate) fn get(&mut self, id: FaultId) -> &mut Armed {
-        let place = usize::try_from(id.0 - 1).ok();
-        let armed = place.and_then(|place| self.armed.get_mut(place));
+    pub(crate) fn get(&mut self, id: FaultId) -> &mut ArmedFault {
+        let index = usize::try_from(id.0 - 1).ok();
+        let armed = index.and_then(|index| self.armed.get_mut(index));
         armed.expect("fault IDs are only issued by `arm`")
     }
 
-    pub(crate) fn all(&self) -> impl Iterator<Item = &Armed> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &ArmedFault> {
         self.armed.iter()
     }
 
     /// Returns the faults that trigger on each hit, including those that have ended.
-    pub(crate) fn at_hits(&self) -> impl Iterator<Item = &Armed> {
-        self.all().filter(|armed| !armed.fault.lasts())
+    pub(crate) fn per_hit(&self) -> impl Iterator<Item = &ArmedFault> {
+        self.all().filter(|armed| !armed.fault.is_continuous())
     }
 
     /// Returns the faults that a hit can trigger now.
-    pub(crate) fn waiting_for_hits(&mut self) -> impl Iterator<Item = &mut Armed> {
+    pub(crate) fn waiting_for_hits(&mut self) -> impl Iterator<Item = &mut ArmedFault> {
         let all = self.armed.iter_mut();
-        all.filter(|armed| armed.is_on() && !armed.fault.lasts())
+        all.filter(|armed| armed.is_active() && !armed.fault.is_continuous())
     }
 
     /// Returns all outages, in any phase.
-    pub(crate) fn outages(&self) -> impl Iterator<Item = (&Armed, &Calls)> {
+    pub(crate) fn outages(&self) -> impl Iterator<Item = (&ArmedFault, &CallFilter)> {
         self.all()
             .filter_map(|armed| Some((armed, armed.fault.outage()?)))
     }
 
     /// Returns the first active outage that matches a call.
-    pub(crate) fn outage_of(
+    pub(crate) fn matching_outage(
         &self,
         call: &Call,
         messages: &BTreeSet<MessageName>,
         declared: &IndexSet<MessageName>,
-    ) -> Option<&Armed> {
-        let author = call.author.incarnation()?;
-        let asks = call.request.asks();
+    ) -> Option<&ArmedFault> {
+        let caller = call.caller.incarnation()?;
+        let request = call.request.inner();
         let is_one_in = |count: u32| {
-            let mut places = messages
+            let mut indexes = messages
                 .iter()
                 .filter_map(|message| declared.get_index_of(message));
-            places.any(|place| (place + 1) % (count.max(1) as usize) == 0)
+            indexes.any(|index| (index + 1) % (count.max(1) as usize) == 0)
         };
         let found = self.outages().find(|(armed, calls)| {
-            armed.is_on()
-                && calls.are_on(author, &call.dependency)
-                && calls.only.as_ref().is_none_or(|only| asks.is_only(only))
-                && (armed.fault.effect != Effect::ReadOnly || asks.needs_writing())
-                && (armed.named.is_empty() || messages.iter().any(|one| armed.names(one)))
+            armed.is_active()
+                && calls.matches_route(caller, &call.dependency)
+                && calls
+                    .only
+                    .as_ref()
+                    .is_none_or(|only| request.matches_filter(only))
+                && (armed.fault.effect != Effect::ReadOnly || request.needs_write_access())
+                && (armed.targets.is_empty()
+                    || messages.iter().any(|one| armed.targets_message(one)))
                 && calls.one_in.is_none_or(is_one_in)
         });
         found.map(|(armed, _)| armed)
@@ -139,37 +147,46 @@ impl Faults {
     /// Returns whether connections from a process to a dependency must be refused.
     pub(crate) fn refuses(&self, from: &Incarnation, to: &DependencyName) -> bool {
         self.outages()
-            .any(|(armed, calls)| armed.closes_lines() && calls.are_on(from, to))
+            .any(|(armed, calls)| armed.refuses_connections() && calls.matches_route(from, to))
     }
 
     /// Returns whether a dependency's server is down, so that even the harness cannot query it.
-    pub(crate) fn keeps_down(&self, dependency: &DependencyName) -> bool {
+    pub(crate) fn is_server_down(&self, dependency: &DependencyName) -> bool {
         self.outages().any(|(armed, calls)| {
-            let is_down = matches!(armed.phase, Phase::On | Phase::Restarting);
-            is_down && armed.fault.effect.is_real() && calls.dependency == *dependency
+            let is_down = matches!(armed.phase, Phase::Active | Phase::Restarting);
+            is_down
+                && armed.fault.effect.needs_dedicated_server()
+                && calls.dependency == *dependency
         })
     }
 
     /// Describes the outages that will end on their own. The system is not idle until they do.
-    pub(crate) fn passing(&self) -> Vec<String> {
-        let is_timed = |armed: &Armed| armed.next().iter().any(|next| next.time().is_some());
-        let passing = self.outages().filter(|(armed, _)| {
+    pub(crate) fn temporary_outages(&self) -> Vec<String> {
+        let is_timed = |armed: &ArmedFault| {
+            armed
+                .next_triggers()
+                .iter()
+                .any(|next| next.time().is_some())
+        };
+        let temporary = self.outages().filter(|(armed, _)| {
             is_timed(armed)
                 || armed.phase == Phase::Restarting
-                || (armed.is_on() && armed.fault.effect.is_real())
+                || (armed.is_active() && armed.fault.effect.needs_dedicated_server())
         });
-        passing.map(|(armed, _)| armed.fault.to_string()).collect()
+        temporary
+            .map(|(armed, _)| armed.fault.to_string())
+            .collect()
     }
 
     /// Returns the dependencies with an outage that only a step can end, optionally for one role.
-    pub(crate) fn ill_for_good(&self, role: Option<&RoleName>) -> Vec<&DependencyName> {
-        let lasting = self.outages().filter(|(armed, calls)| {
-            let of = calls.of.as_ref().zip(role);
-            armed.is_on()
+    pub(crate) fn indefinite_outages(&self, role: Option<&RoleName>) -> Vec<&DependencyName> {
+        let indefinite = self.outages().filter(|(armed, calls)| {
+            let caller = calls.caller.as_ref().zip(role);
+            armed.is_active()
                 && armed.fault.until.is_empty()
-                && of.is_none_or(|((of, _), role)| of == role)
+                && caller.is_none_or(|((caller, _), role)| caller == role)
         });
-        lasting.map(|(_, calls)| &calls.dependency).collect()
+        indefinite.map(|(_, calls)| &calls.dependency).collect()
     }
 
     /// Counts a stage hit toward every trigger and returns the triggers that are due.
@@ -180,21 +197,22 @@ impl Faults {
         &mut self,
         stage: &StageName,
         message: Option<&MessageName>,
-        passer: &Incarnation,
+        process: &Incarnation,
         late: bool,
-    ) -> Vec<Due> {
+    ) -> Vec<DueTrigger> {
         let mut due = Vec::new();
         for armed in &mut self.armed {
-            for trigger in armed.next().to_vec() {
+            for trigger in armed.next_triggers().to_vec() {
                 let is_due = match &trigger {
                     Trigger::Total { .. } => true,
-                    Trigger::Passed { times, .. }
-                        if trigger.counts(stage, message) && !(late && trigger.is_anybodys()) =>
+                    Trigger::StageReached { times, .. }
+                        if trigger.counts(stage, message)
+                            && !(late && trigger.accepts_any_message()) =>
                     {
-                        armed.toward_next += 1;
-                        let is_met = armed.toward_next >= *times;
+                        armed.trigger_hits += 1;
+                        let is_met = armed.trigger_hits >= *times;
                         if is_met {
-                            armed.narrow_to(passer);
+                            armed.narrow_to(process);
                         }
                         is_met
                     }
@@ -202,7 +220,7 @@ impl Faults {
                 };
                 if is_due {
                     let (fault, phase) = (armed.id, armed.phase);
-                    due.push(Due {
+                    due.push(DueTrigger {
                         fault,
                         phase,
                         trigger,
@@ -216,68 +234,68 @@ impl Faults {
     }
 }
 
-impl Armed {
-    pub(crate) fn is_on(&self) -> bool {
-        self.phase == Phase::On
+impl ArmedFault {
+    pub(crate) fn is_active(&self) -> bool {
+        self.phase == Phase::Active
     }
 
     /// Returns whether the fault targets this message by name.
-    pub(crate) fn names(&self, message: &MessageName) -> bool {
-        self.named.contains(message)
+    pub(crate) fn targets_message(&self, message: &MessageName) -> bool {
+        self.targets.contains(message)
     }
 
-    pub(crate) fn is_over(&self) -> bool {
-        self.phase > Phase::On
+    pub(crate) fn has_ended(&self) -> bool {
+        self.phase > Phase::Active
     }
 
     /// Returns the triggers that end the current phase.
-    pub(crate) fn next(&self) -> &[Trigger] {
+    pub(crate) fn next_triggers(&self) -> &[Trigger] {
         match self.phase {
             Phase::Waiting => self.fault.trigger.as_slice(),
-            Phase::On => &self.fault.until,
-            Phase::Restarting | Phase::Over => &[],
+            Phase::Active => &self.fault.until,
+            Phase::Restarting | Phase::Ended => &[],
         }
     }
 
     /// Activates the fault. Returns false if it was not waiting.
-    pub(crate) fn begin(&mut self) -> bool {
-        let begins = self.phase == Phase::Waiting;
-        if begins {
-            (self.phase, self.toward_next) = (Phase::On, 0);
+    pub(crate) fn activate(&mut self) -> bool {
+        let was_waiting = self.phase == Phase::Waiting;
+        if was_waiting {
+            (self.phase, self.trigger_hits) = (Phase::Active, 0);
         }
-        begins
+        was_waiting
     }
 
     /// Returns whether the fault currently makes the kernel refuse connections.
-    pub(crate) fn closes_lines(&self) -> bool {
-        self.is_on()
+    pub(crate) fn refuses_connections(&self) -> bool {
+        self.is_active()
             && self.fault.effect == Effect::Refuse
             && self.fault.scope.is_whole_dependency()
     }
 
-    fn narrow_to(&mut self, passer: &Incarnation) {
+    fn narrow_to(&mut self, process: &Incarnation) {
         if let (Phase::Waiting, Point::Dependency(calls)) =
             (self.phase, &mut self.fault.scope.point)
-            && calls.of_passer
+            && calls.triggering_instance_only
         {
-            calls.of = Some((passer.role.clone(), Some(passer.instance)));
+            calls.caller = Some((process.role.clone(), Some(process.instance)));
         }
     }
 
     /// Returns whether the fault has acted on each targeted message as often as requested.
-    pub(crate) fn is_spent(&self) -> bool {
+    pub(crate) fn is_exhausted(&self) -> bool {
         let scope = &self.fault.scope;
-        let is_past = |message: &MessageName| {
+        let is_done = |message: &MessageName| {
             let hits = self.hits.get(&Some(message.clone()));
-            hits.is_some_and(|hits| scope.times.is_over(*hits))
+            hits.is_some_and(|hits| scope.times.is_exhausted(*hits))
         };
-        let named = scope.whose.named();
-        !named.is_empty() && named.iter().all(is_past)
+        let targets = scope.messages.named();
+        !targets.is_empty() && targets.iter().all(is_done)
     }
 
     /// Counts a hit in scope and returns its 1-based number.
-    fn count(&mut self, of: Option<MessageName>) -> u32 {
-        let hits = self.hits.entry(of).or_default();
+    fn count(&mut self, message: Option<MessageName>) -> u32 {
+        let hits = self.hits.entry(message).or_default();
         *hits += 1;
         *hits
     }
@@ -285,14 +303,14 @@ impl Armed {
     /// Counts a call that this outage affected. Returns whether the outage must now end.
     pub(crate) fn count_call(&mut self) -> bool {
         let calls = self.count(None);
-        let mut ends = self.next().iter();
+        let mut ends = self.next_triggers().iter();
         ends.any(|end| matches!(end, Trigger::Calls(last) if calls >= *last))
     }
 
     /// Counts a hit that was correlated too late. Returns whether the fault would have acted on it.
-    pub(crate) fn count_unseen(&mut self, message: &MessageName) -> bool {
-        let whose = &self.fault.scope.whose;
-        if !self.is_on() || !(*whose == Whose::Each || self.names(message)) {
+    pub(crate) fn count_late_hit(&mut self, message: &MessageName) -> bool {
+        let filter = &self.fault.scope.messages;
+        if !self.is_active() || !(*filter == MessageFilter::Each || self.targets_message(message)) {
             return false;
         }
         let number = self.count(Some(message.clone()));
@@ -309,7 +327,7 @@ impl Armed {
         if let Some(acts) = key.as_ref().and_then(|key| self.invocations.get(key)) {
             return *acts;
         }
-        let counted_for = message.filter(|_| self.fault.scope.whose != Whose::Any);
+        let counted_for = message.filter(|_| self.fault.scope.messages != MessageFilter::Any);
         let number = self.count(counted_for.cloned());
         let acts = self.fault.scope.times.includes(number);
         self.invocations.extend(key.map(|key| (key, acts)));

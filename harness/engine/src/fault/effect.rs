@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use rehearsal_core::boundary::Side;
+use rehearsal_core::call::Side;
 use rehearsal_core::ids::{MessageName, StageName};
 
 /// The action that a fault takes.
@@ -20,16 +20,16 @@ pub enum Effect {
     /// has exited and is then dropped.
     KillChild,
     /// Holds the process at the stage until the condition is met or a step releases it.
-    Hold(Option<Until>),
+    Hold(Option<HoldCondition>),
     /// Ends the visibility timeout, so that the queue redelivers a message that is still in flight.
-    Reappear,
+    Redeliver,
     /// Drops the request and closes the caller's connection.
     LoseRequest,
     /// Forwards the request, then closes the caller's connection instead of replying.
     LoseReply,
     /// Replies with an error instead of forwarding the request. The code is an HTTP status, an SQS
     /// error name or a PostgreSQL SQLSTATE.
-    Answer(String),
+    ErrorReply(String),
     /// Delays the request. For a receive it delays the reply, because only the reply identifies the
     /// message.
     Delay(Duration),
@@ -38,20 +38,20 @@ pub enum Effect {
     /// Forwards the request twice. The caller gets the second reply.
     Duplicate,
     /// Replies with a fake success. The call has no effect on the dependency.
-    Pretend,
+    FakeSuccess,
     /// Acknowledges a commit immediately and forwards it after this delay.
-    AnswerFirst(Duration),
+    EarlyReply(Duration),
     /// Changes one character of the data that the request stores.
-    Spoil,
+    Corrupt,
     /// Repeats the process's last receive after it was asked to stop or while it is paused.
-    AskOn,
+    KeepPolling,
     /// Raises the visibility timeout that the call sets to twelve hours.
-    Lengthen,
+    ExtendVisibility,
     /// Replays the request after this delay and discards the second reply. HTTP and SQS only.
-    Again(Duration),
+    Replay(Duration),
     /// Removes one entry from a batch and reports it as failed with this code. The other entries
     /// take effect.
-    RefuseEntry(String),
+    RejectEntry(String),
     /// Forwards the request and replaces its reply with an error that has this code.
     ReplaceReply(String),
     /// Forwards the request and holds its reply until the outage ends.
@@ -64,24 +64,24 @@ pub enum Effect {
     /// Holds all traffic until the outage ends, then forwards it.
     Hang,
     /// Drops all traffic. The dropped calls never get a reply.
-    Swallow,
+    BlackHole,
     /// Rejects writes with SQLSTATE 25006 and forwards reads.
     ReadOnly,
     /// Suspends the dependency's server with SIGSTOP. Connections succeed but get no reply.
     Freeze,
     /// Kills the dependency's server with SIGKILL, and restarts it when the outage ends.
-    Die,
+    Crash,
     /// Disconnects the process from the network.
-    CutOff,
+    Partition,
 }
 
 /// The stage hit that releases a held process.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Until {
+pub struct HoldCondition {
     pub message: MessageName,
     pub stage: StageName,
     /// Whether a hit from before the hold also counts.
-    pub ever: bool,
+    pub include_past: bool,
 }
 
 impl Effect {
@@ -93,39 +93,39 @@ impl Effect {
             | Self::KillChild
             | Self::Hold(_)
             | Self::Pause(_)
-            | Self::Reappear
-            | Self::AskOn
-            | Self::CutOff => None,
+            | Self::Redeliver
+            | Self::KeepPolling
+            | Self::Partition => None,
             Self::LoseReply | Self::ReplaceReply(_) | Self::HoldReply => Some(Side::After),
             Self::LoseRequest
-            | Self::Answer(_)
+            | Self::ErrorReply(_)
             | Self::Delay(_)
             | Self::Duplicate
-            | Self::Pretend
-            | Self::AnswerFirst(_)
-            | Self::Spoil
-            | Self::Lengthen
-            | Self::Again(_)
-            | Self::RefuseEntry(_)
+            | Self::FakeSuccess
+            | Self::EarlyReply(_)
+            | Self::Corrupt
+            | Self::ExtendVisibility
+            | Self::Replay(_)
+            | Self::RejectEntry(_)
             | Self::Refuse
             | Self::Reset
             | Self::Hang
-            | Self::Swallow
+            | Self::BlackHole
             | Self::ReadOnly
             | Self::Freeze
-            | Self::Die => Some(Side::Before),
+            | Self::Crash => Some(Side::Before),
         }
     }
 
     /// Returns whether the effect acts on the server itself, and so needs a dedicated server.
-    pub fn is_real(&self) -> bool {
-        matches!(self, Self::Freeze | Self::Die)
+    pub fn needs_dedicated_server(&self) -> bool {
+        matches!(self, Self::Freeze | Self::Crash)
     }
 
     /// Describes the effect with a dependency as the subject, such as `responds with 503`.
-    pub fn as_outage(&self) -> String {
+    pub fn describe_as_outage(&self) -> String {
         match self {
-            Self::Answer(code) => format!("responds with {code}"),
+            Self::ErrorReply(code) => format!("responds with {code}"),
             Self::LoseReply => "applies requests but drops the connection".to_owned(),
             other => other.to_string(),
         }
@@ -138,33 +138,33 @@ impl fmt::Display for Effect {
             Self::Signal(signal) => write!(f, "{signal}"),
             Self::KillChild => write!(f, "SIGKILL of a child process"),
             Self::Hold(None) => write!(f, "hold"),
-            Self::Hold(Some(Until { message, stage, .. })) => {
+            Self::Hold(Some(HoldCondition { message, stage, .. })) => {
                 write!(f, "hold until {message} has reached {stage}")
             }
-            Self::Reappear => write!(f, "redelivery"),
+            Self::Redeliver => write!(f, "redelivery"),
             Self::LoseRequest => write!(f, "lost request"),
             Self::LoseReply => write!(f, "lost reply"),
-            Self::Answer(code) => write!(f, "error reply {code}"),
+            Self::ErrorReply(code) => write!(f, "error reply {code}"),
             Self::Delay(delay) => write!(f, "delay of {delay:?}"),
             Self::Pause(pause) => write!(f, "pause of {pause:?}"),
             Self::Duplicate => write!(f, "duplicate request"),
-            Self::Pretend => write!(f, "fake success reply"),
-            Self::AnswerFirst(later) => write!(f, "reply {later:?} before the commit"),
-            Self::Spoil => write!(f, "corrupted request"),
-            Self::AskOn => write!(f, "forced receive"),
-            Self::Lengthen => write!(f, "excessive visibility timeout"),
-            Self::Again(later) => write!(f, "replay after {later:?}"),
-            Self::RefuseEntry(code) => write!(f, "batch entry rejected with {code}"),
+            Self::FakeSuccess => write!(f, "fake success reply"),
+            Self::EarlyReply(delay) => write!(f, "reply {delay:?} before the commit"),
+            Self::Corrupt => write!(f, "corrupted request"),
+            Self::KeepPolling => write!(f, "forced receive"),
+            Self::ExtendVisibility => write!(f, "excessive visibility timeout"),
+            Self::Replay(delay) => write!(f, "replay after {delay:?}"),
+            Self::RejectEntry(code) => write!(f, "batch entry rejected with {code}"),
             Self::ReplaceReply(code) => write!(f, "applies requests but responds with {code}"),
             Self::HoldReply => write!(f, "applies requests but does not respond"),
             Self::Refuse => write!(f, "refuses connections"),
             Self::Reset => write!(f, "resets connections"),
             Self::Hang => write!(f, "hangs"),
-            Self::Swallow => write!(f, "drops all traffic"),
+            Self::BlackHole => write!(f, "drops all traffic"),
             Self::ReadOnly => write!(f, "is read-only"),
             Self::Freeze => write!(f, "freezes"),
-            Self::Die => write!(f, "crashes"),
-            Self::CutOff => write!(f, "is partitioned"),
+            Self::Crash => write!(f, "crashes"),
+            Self::Partition => write!(f, "is partitioned"),
         }
     }
 }

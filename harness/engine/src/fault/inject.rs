@@ -1,7 +1,7 @@
 //! Translates a fault's effect into an instruction for the proxy.
 
 use rehearsal_proxy::call::Repeater;
-use rehearsal_proxy::tap::{After, Before, Call, Discard};
+use rehearsal_proxy::intercept::{Call, CloseMode, ReplyAction, RequestAction};
 
 use super::Effect;
 
@@ -13,105 +13,130 @@ pub(crate) const MAX_VISIBILITY_SECONDS: u64 = 43_200;
 
 /// An instruction for the proxy, and the way to confirm that it took effect.
 pub(crate) struct Injection {
-    pub(crate) verdict: Before,
-    pub(crate) landing: Landing,
+    pub(crate) decision: RequestAction,
+    pub(crate) confirmation: Confirmation,
 }
 
 /// The point at which an injection counts as confirmed.
 #[derive(Clone)]
-pub(crate) enum Landing {
+pub(crate) enum Confirmation {
     /// Immediately, with this evidence.
-    Now(String),
+    Immediate(String),
     /// When both copies of a duplicated call have a reply.
     BothCopies,
     /// When the proxy reports that it has applied the fault.
-    ByTap,
+    ByProxy,
 }
 
 impl Injection {
-    pub(crate) fn now(verdict: Before, evidence: impl Into<String>) -> Self {
-        let landing = Landing::Now(evidence.into());
-        Self { verdict, landing }
+    pub(crate) fn confirmed(decision: RequestAction, evidence: impl Into<String>) -> Self {
+        let confirmation = Confirmation::Immediate(evidence.into());
+        Self {
+            decision,
+            confirmation,
+        }
     }
 
-    fn by_tap(verdict: Before) -> Self {
-        let landing = Landing::ByTap;
-        Self { verdict, landing }
+    fn confirmed_by_proxy(decision: RequestAction) -> Self {
+        let confirmation = Confirmation::ByProxy;
+        Self {
+            decision,
+            confirmation,
+        }
     }
 }
 
 /// Returns whether this effect made the call. Such a call must not trigger it again.
-pub(crate) fn is_its_own(effect: &Effect, call: &Call) -> bool {
-    matches!(effect, Effect::Again(_)) && call.request.asks().is_repetition()
+pub(crate) fn is_replayed_call(effect: &Effect, call: &Call) -> bool {
+    matches!(effect, Effect::Replay(_)) && call.request.inner().is_repetition()
 }
 
 /// Returns the injection for an effect, or the reason why it cannot apply to this call.
-pub(crate) fn into_call(effect: &Effect, call: &Call) -> Result<Injection, String> {
-    let asks = call.request.asks();
-    let dropped = Before::Discard(Discard::Close);
-    let refused = |code: &str| {
+pub(crate) fn for_request(effect: &Effect, call: &Call) -> Result<Injection, String> {
+    let request = call.request.inner();
+    let dropped = RequestAction::Disconnect(CloseMode::Close);
+    let reject = |code: &str| {
         let evidence = format!("replied {code} instead of forwarding the request");
-        let reply = asks.refusal(code);
-        reply.map(|reply| Injection::now(Before::Answer(reply), evidence))
+        let reply = request.error_reply(code);
+        reply.map(|reply| Injection::confirmed(RequestAction::Respond(reply), evidence))
     };
     Ok(match effect {
-        Effect::LoseRequest => Injection::now(dropped, "dropped the request"),
-        Effect::LoseReply => Injection::now(dropped, "forwarded the request and dropped the reply"),
-        Effect::Refuse | Effect::Reset => {
-            Injection::now(Before::Discard(Discard::Reset), "reset the connection")
+        Effect::LoseRequest => Injection::confirmed(dropped, "dropped the request"),
+        Effect::LoseReply => {
+            Injection::confirmed(dropped, "forwarded the request and dropped the reply")
         }
-        Effect::Answer(code) | Effect::ReplaceReply(code) => refused(code)?,
-        Effect::ReadOnly => refused(READ_ONLY)?,
+        Effect::Refuse | Effect::Reset => Injection::confirmed(
+            RequestAction::Disconnect(CloseMode::Reset),
+            "reset the connection",
+        ),
+        Effect::ErrorReply(code) | Effect::ReplaceReply(code) => reject(code)?,
+        Effect::ReadOnly => reject(READ_ONLY)?,
         Effect::Duplicate => {
-            asks.check_repetition()?;
+            request.check_repeatable()?;
             Injection {
-                verdict: Before::ForwardTwice,
-                landing: Landing::BothCopies,
+                decision: RequestAction::ForwardTwice,
+                confirmation: Confirmation::BothCopies,
             }
         }
-        Effect::Pretend if asks.is_altered_by_proxy() => Injection::by_tap(Before::TakeBack),
-        Effect::Pretend => {
-            Injection::now(Before::Answer(asks.pretended()?), "sent a fake success reply")
+        Effect::FakeSuccess if request.is_altered_by_proxy() => {
+            Injection::confirmed_by_proxy(RequestAction::RollBack)
         }
-        Effect::AnswerFirst(later) => Injection::by_tap(Before::AnswerFirst(*later)),
-        Effect::Spoil if asks.is_altered_by_proxy() => Injection::by_tap(Before::Spoil),
-        Effect::Spoil | Effect::Lengthen => {
+        Effect::FakeSuccess => Injection::confirmed(
+            RequestAction::Respond(request.fake_success()?),
+            "sent a fake success reply",
+        ),
+        Effect::EarlyReply(delay) => {
+            Injection::confirmed_by_proxy(RequestAction::AcknowledgeEarly(*delay))
+        }
+        Effect::Corrupt if request.is_altered_by_proxy() => {
+            Injection::confirmed_by_proxy(RequestAction::Corrupt)
+        }
+        Effect::Corrupt | Effect::ExtendVisibility => {
             let body = match effect {
-                Effect::Spoil => asks.spoilt(),
-                _ => asks.lengthened(MAX_VISIBILITY_SECONDS),
+                Effect::Corrupt => request.corrupted_body(),
+                _ => request.body_with_visibility_timeout(MAX_VISIBILITY_SECONDS),
             };
-            let body = body.ok_or_else(|| format!("the fault `{effect}` does not apply to this kind of call"))??;
-            Injection::now(Before::ForwardInstead(body), "forwarded a modified request")
+            let body = body.ok_or_else(|| {
+                format!("the fault `{effect}` does not apply to this kind of call")
+            })??;
+            Injection::confirmed(
+                RequestAction::ForwardWithBody(body),
+                "forwarded a modified request",
+            )
         }
-        Effect::Again(later) if asks.repeater() == Some(Repeater::Proxy) => {
-            Injection::by_tap(Before::ForwardAgain(Some(*later)))
+        Effect::Replay(delay) if request.repeater() == Some(Repeater::Proxy) => {
+            Injection::confirmed_by_proxy(RequestAction::ForwardAndReplay(Some(*delay)))
         }
-        Effect::Again(_) => return Err("this kind of call cannot be replayed".to_owned()),
-        _ => return Err(format!("the fault `{effect}` does not apply to this kind of call")),
+        Effect::Replay(_) => return Err("this kind of call cannot be replayed".to_owned()),
+        _ => {
+            return Err(format!(
+                "the fault `{effect}` does not apply to this kind of call"
+            ));
+        }
     })
 }
 
 /// Converts a decision about a request into the same decision about its reply.
-pub(crate) fn at_reply(verdict: Before) -> After {
-    match verdict {
-        Before::Discard(how) => After::Discard(how),
-        Before::Answer(reply) => After::Replace(reply),
-        _ => After::Deliver,
+pub(crate) fn for_reply(decision: RequestAction) -> ReplyAction {
+    match decision {
+        RequestAction::Disconnect(how) => ReplyAction::Disconnect(how),
+        RequestAction::Respond(reply) => ReplyAction::Replace(reply),
+        _ => ReplyAction::Deliver,
     }
 }
 
 /// Describes a decision for the history.
-pub(crate) fn describe(verdict: &Before) -> String {
-    let what = match verdict {
-        Before::Answer(reply) => return format!("answered {}", reply.describe()),
-        Before::Discard(_) => "dropped",
-        Before::Forward => "forwarded",
-        Before::ForwardTwice => "forwarded twice",
-        Before::ForwardInstead(_) => "forwarded with a modified body",
-        Before::TakeBack => "marked for rollback",
-        Before::AnswerFirst(_) => "marked for an early reply",
-        Before::ForwardAgain(_) => "marked for replay",
-        Before::Spoil => "marked for corruption",
+pub(crate) fn describe(decision: &RequestAction) -> String {
+    let description = match decision {
+        RequestAction::Respond(reply) => return format!("answered {}", reply.describe()),
+        RequestAction::Disconnect(_) => "dropped",
+        RequestAction::Forward => "forwarded",
+        RequestAction::ForwardTwice => "forwarded twice",
+        RequestAction::ForwardWithBody(_) => "forwarded with a modified body",
+        RequestAction::RollBack => "marked for rollback",
+        RequestAction::AcknowledgeEarly(_) => "marked for an early reply",
+        RequestAction::ForwardAndReplay(_) => "marked for replay",
+        RequestAction::Corrupt => "marked for corruption",
     };
-    what.to_owned()
+    description.to_owned()
 }

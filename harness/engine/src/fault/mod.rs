@@ -18,9 +18,9 @@ mod trigger;
 
 use std::fmt;
 
-pub use effect::{Effect, Until};
-pub use rehearsal_core::whose::Whose;
-pub use scope::{Calls, Point, Scope};
+pub use effect::{Effect, HoldCondition};
+pub use rehearsal_core::message_filter::MessageFilter;
+pub use scope::{CallFilter, Point, Scope};
 pub use times::Times;
 pub use trigger::{Trigger, TriggerError, TriggerNames};
 
@@ -34,33 +34,33 @@ pub struct Fault {
     pub until: Vec<Trigger>,
     pub effect: Effect,
     /// Whether the scenario can pass even if the fault never triggers.
-    pub may: bool,
+    pub optional: bool,
 }
 
 impl Fault {
     /// Creates a required fault that stays active until it is disarmed.
-    pub fn new(effect: Effect, point: Point, whose: Whose, times: Times) -> Self {
+    pub fn new(effect: Effect, point: Point, messages: MessageFilter, times: Times) -> Self {
         Self {
             scope: Scope {
                 point,
-                whose,
+                messages,
                 times,
             },
             trigger: None,
             until: Vec::new(),
             effect,
-            may: false,
+            optional: false,
         }
     }
 
     /// Sets whether the scenario can pass even if the fault never triggers.
     #[must_use]
-    pub fn optional(self, may: bool) -> Self {
-        Self { may, ..self }
+    pub fn with_optional(self, optional: bool) -> Self {
+        Self { optional, ..self }
     }
 
     /// Returns the affected calls if the fault is an outage.
-    pub fn outage(&self) -> Option<&Calls> {
+    pub fn outage(&self) -> Option<&CallFilter> {
         match &self.scope.point {
             Point::Dependency(calls) => Some(calls),
             _ => None,
@@ -69,23 +69,26 @@ impl Fault {
 
     /// Returns whether the fault is an outage or a partition. These trigger once, when they begin.
     /// Any other fault triggers on each hit in its scope.
-    pub fn lasts(&self) -> bool {
+    pub fn is_continuous(&self) -> bool {
         matches!(self.scope.point, Point::Dependency(_) | Point::Network(_))
     }
 
     /// Returns the number of confirmations needed for a conclusive result, given the number of
     /// declared messages.
-    pub fn expected(&self, declared: usize) -> u32 {
-        if self.may || self.lasts() {
-            return u32::from(!self.may);
+    pub fn required_confirmations(&self, declared: usize) -> u32 {
+        if self.optional || self.is_continuous() {
+            return u32::from(!self.optional);
         }
-        let messages = match &self.scope.whose {
-            Whose::Any => 1,
-            Whose::Each => declared,
-            Whose::These(messages) => messages.len(),
+        let messages = match &self.scope.messages {
+            MessageFilter::Any => 1,
+            MessageFilter::Each => declared,
+            MessageFilter::Only(messages) => messages.len(),
         };
         let messages = u32::try_from(messages).unwrap_or(u32::MAX);
-        self.scope.times.expected().saturating_mul(messages)
+        self.scope
+            .times
+            .required_confirmations()
+            .saturating_mul(messages)
     }
 }
 
@@ -94,18 +97,20 @@ impl fmt::Display for Fault {
         let Self { scope, effect, .. } = self;
         let Scope {
             point,
-            whose,
+            messages,
             times,
         } = scope;
         match point {
             Point::Dependency(calls) => {
-                write!(f, "{point} {}", effect.as_outage())?;
-                calls.describe(whose, f)?;
+                write!(f, "{point} {}", effect.describe_as_outage())?;
+                calls.describe(messages, f)?;
             }
             Point::Network(_) => write!(f, "{point} {effect}")?,
-            Point::Call { .. } => write!(f, "{effect} {point} of {whose}, {times}")?,
-            Point::Submission if *whose == Whose::Any => write!(f, "{effect} at {point}, {times}")?,
-            _ => write!(f, "{effect} at {point} of {whose}, {times}")?,
+            Point::Call { .. } => write!(f, "{effect} {point} of {messages}, {times}")?,
+            Point::Submission if *messages == MessageFilter::Any => {
+                write!(f, "{effect} at {point}, {times}")?
+            }
+            _ => write!(f, "{effect} at {point} of {messages}, {times}")?,
         }
         if let Some(trigger) = &self.trigger {
             write!(f, ", from {trigger}")?;
@@ -113,7 +118,7 @@ impl fmt::Display for Fault {
         for until in &self.until {
             write!(f, ", until {until}")?;
         }
-        if self.may {
+        if self.optional {
             write!(f, ", if reached")?;
         }
         Ok(())
@@ -127,17 +132,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_reads_like_a_sentence() {
+    fn displays_fault() {
         let (kill, third) = (Effect::Signal(Signal::SIGKILL), vec!["M3".into()]);
         let point = Point::stage("processing");
-        let fault = Fault::new(kill, point, Whose::These(third), Times::Every);
+        let fault = Fault::new(kill, point, MessageFilter::Only(third), Times::Every);
         assert_eq!(fault.to_string(), "SIGKILL at processing of M3, every time");
         let point = Point::Stage {
             stage: "external-sent".into(),
             instance: Some(2),
         };
-        let answer = Effect::Answer("503".to_owned());
-        let fault = Fault::new(answer, point, Whose::Each, Times::First(2)).optional(true);
+        let answer = Effect::ErrorReply("503".to_owned());
+        let fault =
+            Fault::new(answer, point, MessageFilter::Each, Times::First(2)).with_optional(true);
         assert_eq!(
             fault.to_string(),
             "error reply 503 at external-sent by instance 2 of each message, the first 2 times, \
@@ -146,13 +152,13 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_reads_like_a_sentence() {
-        let point = Point::Dependency(Calls {
+    fn displays_outage() {
+        let point = Point::Dependency(CallFilter {
             only: Some("POST /parcels".to_owned()),
             one_in: Some(3),
-            ..Calls::to("external")
+            ..CallFilter::to("external")
         });
-        let answer = Effect::Answer("503".to_owned());
+        let answer = Effect::ErrorReply("503".to_owned());
         let outage = Fault {
             trigger: Some(Trigger::Total {
                 total: "completed".to_owned(),
@@ -160,7 +166,7 @@ mod tests {
                 value: 20,
             }),
             until: vec![Trigger::Calls(5)],
-            ..Fault::new(answer, point, Whose::Any, Times::Every)
+            ..Fault::new(answer, point, MessageFilter::Any, Times::Every)
         };
         assert_eq!(
             outage.to_string(),
@@ -169,14 +175,19 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_for_each_message_must_land_for_each() {
+    fn requires_confirmation_for_each_message() {
         let point = Point::stage("accepted");
-        let fault = |whose| Fault::new(Effect::LoseReply, point.clone(), whose, Times::First(2));
-        assert_eq!(fault(Whose::Any).expected(10), 2);
-        assert_eq!(fault(Whose::Each).expected(10), 20);
-        let these = Whose::These(vec!["M1".into(), "M2".into()]);
-        assert_eq!(fault(these).expected(10), 4);
-        let may = fault(Whose::Each).optional(true);
-        assert_eq!(may.expected(10), 0, "an optional fault needs no confirmation");
+        let fault =
+            |messages| Fault::new(Effect::LoseReply, point.clone(), messages, Times::First(2));
+        assert_eq!(fault(MessageFilter::Any).required_confirmations(10), 2);
+        assert_eq!(fault(MessageFilter::Each).required_confirmations(10), 20);
+        let these = MessageFilter::Only(vec!["M1".into(), "M2".into()]);
+        assert_eq!(fault(these).required_confirmations(10), 4);
+        let optional = fault(MessageFilter::Each).with_optional(true);
+        assert_eq!(
+            optional.required_confirmations(10),
+            0,
+            "an optional fault needs no confirmation"
+        );
     }
 }

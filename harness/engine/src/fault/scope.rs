@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use rehearsal_core::boundary::Side;
+use rehearsal_core::call::Side;
 use rehearsal_core::ids::{DependencyName, Incarnation, RoleName, StageName};
-use rehearsal_core::whose::Whose;
-use rehearsal_manifest::protocol::Wanted;
+use rehearsal_core::message_filter::MessageFilter;
+use rehearsal_manifest::protocol::CallPattern;
 
 use super::Times;
 
@@ -13,7 +13,7 @@ use super::Times;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scope {
     pub point: Point,
-    pub whose: Whose,
+    pub messages: MessageFilter,
     pub times: Times,
 }
 
@@ -34,27 +34,27 @@ pub enum Point {
         /// Limits the fault to one instance.
         instance: Option<u32>,
         side: Side,
-        wanted: Wanted,
+        pattern: CallPattern,
     },
     /// The client's submission of a message.
     Submission,
     /// A dependency, for an outage.
-    Dependency(Calls),
+    Dependency(CallFilter),
     /// The network of a process, for a partition.
     Network(Incarnation),
 }
 
 /// Selects calls to a dependency. A call must match every field.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Calls {
+pub struct CallFilter {
     pub dependency: DependencyName,
     /// A call description: a queue action (`DeleteMessage`), an HTTP method and path (`POST
     /// /parcels`), or part of a statement (`insert into quarantine`).
     pub only: Option<String>,
     /// The calling role, and optionally one instance of it.
-    pub of: Option<(RoleName, Option<u32>)>,
+    pub caller: Option<(RoleName, Option<u32>)>,
     /// Whether to select only the instance whose stage hit triggered the outage.
-    pub of_passer: bool,
+    pub triggering_instance_only: bool,
     /// Selects the calls for every Nth declared message.
     pub one_in: Option<u32>,
 }
@@ -63,7 +63,7 @@ impl Scope {
     /// Returns whether the scope covers every call to a dependency by the selected callers.
     pub(crate) fn is_whole_dependency(&self) -> bool {
         matches!(&self.point, Point::Dependency(calls)
-            if calls.only.is_none() && calls.one_in.is_none() && self.whose == Whose::Any)
+            if calls.only.is_none() && calls.one_in.is_none() && self.messages == MessageFilter::Any)
     }
 }
 
@@ -77,40 +77,44 @@ impl Point {
     }
 }
 
-impl Calls {
+impl CallFilter {
     /// Selects all calls to a dependency.
     pub fn to(dependency: impl Into<DependencyName>) -> Self {
         Self {
             dependency: dependency.into(),
             only: None,
-            of: None,
-            of_passer: false,
+            caller: None,
+            triggering_instance_only: false,
             one_in: None,
         }
     }
 
     /// Returns whether the filter covers the connections from a process to a dependency.
-    pub(crate) fn are_on(&self, from: &Incarnation, to: &DependencyName) -> bool {
-        let is_of = |(role, instance): &(RoleName, Option<u32>)| {
+    pub(crate) fn matches_route(&self, from: &Incarnation, to: &DependencyName) -> bool {
+        let is_caller = |(role, instance): &(RoleName, Option<u32>)| {
             *role == from.role && instance.is_none_or(|instance| instance == from.instance)
         };
-        self.dependency == *to && self.of.as_ref().is_none_or(is_of)
+        self.dependency == *to && self.caller.as_ref().is_none_or(is_caller)
     }
 
-    pub(super) fn describe(&self, whose: &Whose, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    pub(super) fn describe(
+        &self,
+        messages: &MessageFilter,
+        f: &mut fmt::Formatter<'_>,
+    ) -> fmt::Result {
         if let Some(only) = &self.only {
             write!(f, " for `{only}`")?;
         }
-        match &self.of {
+        match &self.caller {
             Some((role, Some(instance))) => write!(f, " for {role}-{instance}")?,
             Some((role, None)) => write!(f, " for the {role}")?,
             None => {}
         }
-        if self.of_passer {
+        if self.triggering_instance_only {
             write!(f, " for the triggering process")?;
         }
-        if *whose != Whose::Any {
-            write!(f, " for {whose}")?;
+        if *messages != MessageFilter::Any {
+            write!(f, " for {messages}")?;
         }
         if let Some(count) = self.one_in {
             write!(f, " for one message in {count}")?;
@@ -135,13 +139,13 @@ impl fmt::Display for Point {
                 role,
                 instance,
                 side,
-                wanted,
+                pattern,
             } => {
                 let side = match side {
                     Side::Before => "before",
                     Side::After => "after",
                 };
-                write!(f, "{side} \"{wanted}\" by the {role}")?;
+                write!(f, "{side} \"{pattern}\" by the {role}")?;
                 match instance {
                     Some(instance) => write!(f, "-{instance}"),
                     None => Ok(()),
@@ -159,23 +163,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_of_one_instance_concerns_no_other() {
-        let all = Calls::to("external");
-        let of_one = Calls {
-            of: Some(("worker".into(), Some(2))),
+    fn instance_filter_excludes_other_instances() {
+        let all = CallFilter::to("external");
+        let second_worker = CallFilter {
+            caller: Some(("worker".into(), Some(2))),
             ..all.clone()
         };
-        let concern = |calls: &Calls, role: &str, instance| {
+        let matches = |calls: &CallFilter, role: &str, instance| {
             let from = Incarnation {
                 role: role.into(),
                 instance,
                 start: 1,
             };
-            calls.are_on(&from, &"external".into())
+            calls.matches_route(&from, &"external".into())
         };
-        assert!(concern(&of_one, "worker", 2));
-        assert!(!concern(&of_one, "worker", 1));
-        assert!(!concern(&of_one, "api", 2));
-        assert!(concern(&all, "api", 2));
+        assert!(matches(&second_worker, "worker", 2));
+        assert!(!matches(&second_worker, "worker", 1));
+        assert!(!matches(&second_worker, "api", 2));
+        assert!(matches(&all, "api", 2));
     }
 }

@@ -21,13 +21,13 @@ impl Times {
         match self {
             Self::Every => true,
             Self::First(count) => number <= *count,
-            Self::Nth(wanted) => number == *wanted,
+            Self::Nth(nth) => number == *nth,
             Self::Among(numbers) => numbers.contains(&number),
         }
     }
 
     /// Returns the number of confirmations needed for a conclusive result.
-    pub fn expected(&self) -> u32 {
+    pub fn required_confirmations(&self) -> u32 {
         match self {
             Self::Every | Self::Nth(_) => 1,
             Self::First(count) => *count,
@@ -36,11 +36,11 @@ impl Times {
     }
 
     /// Returns whether the fault can no longer act after this many hits.
-    pub fn is_over(&self, passages: u32) -> bool {
+    pub fn is_exhausted(&self, hits: u32) -> bool {
         match self {
             Self::Every => false,
-            Self::First(count) | Self::Nth(count) => passages >= *count,
-            Self::Among(numbers) => numbers.last().is_none_or(|last| passages >= *last),
+            Self::First(count) | Self::Nth(count) => hits >= *count,
+            Self::Among(numbers) => numbers.last().is_none_or(|last| hits >= *last),
         }
     }
 }
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_say_which_passages_they_include() {
+    fn selects_hits_by_number() {
         let included = |times: Times| -> Vec<u32> {
             (1..=5).filter(|number| times.includes(*number)).collect()
         };
@@ -73,7 +73,10 @@ mod tests {
         assert_eq!(included(Times::First(2)), [1, 2]);
         assert_eq!(included(Times::Nth(3)), [3]);
         assert_eq!(included(Times::Among([2, 5].into())), [2, 5]);
-        assert!(Times::First(2).is_over(2) && !Times::First(2).is_over(1));
-        assert!(Times::Among([2, 5].into()).is_over(5) && !Times::Among([2, 5].into()).is_over(4));
+        assert!(Times::First(2).is_exhausted(2) && !Times::First(2).is_exhausted(1));
+        assert!(
+            Times::Among([2, 5].into()).is_exhausted(5)
+                && !Times::Among([2, 5].into()).is_exhausted(4)
+        );
     }
 }

@@ -15,7 +15,7 @@ pub enum Trigger {
         value: i64,
     },
     /// A stage has been reached this many times.
-    Passed {
+    StageReached {
         stage: StageName,
         /// Counts only the hits of this message. `None` counts all hits.
         message: Option<MessageName>,
@@ -42,7 +42,7 @@ pub enum TriggerError {
         "invalid trigger `{0}`: expected a form such as `20 completed`, `processing of M3`, \
          `paused, 2 times`, `5 calls` or `2s`"
     )]
-    Form(String),
+    Syntax(String),
     #[error(
         "unknown stage or total `{name}` (stages: {stages}; totals: {totals}); write a duration \
          as `2s` and a number of calls as `5 calls`"
@@ -62,12 +62,12 @@ impl Trigger {
     /// Fails if the syntax is invalid, or the stage or total is unknown.
     pub fn parse(text: &str, names: &TriggerNames) -> Result<Self, TriggerError> {
         let text = text.trim();
-        if let Some((figure, rest)) = text.split_once(' ')
-            && let Ok(value) = figure.parse::<u32>()
+        if let Some((number, rest)) = text.split_once(' ')
+            && let Ok(value) = number.parse::<u32>()
         {
             if matches!(rest, "call" | "calls") {
                 if value == 0 {
-                    return Err(TriggerError::Form(text.to_owned()));
+                    return Err(TriggerError::Syntax(text.to_owned()));
                 }
                 return Ok(Self::Calls(value));
             }
@@ -88,7 +88,7 @@ impl Trigger {
             }
             return match rehearsal_core::duration::parse(text).ok() {
                 Some(time) => Ok(Self::Time(time)),
-                None => Err(unknown(total, names)),
+                None => Err(unknown_name(total, names)),
             };
         }
         if let Ok(time) = rehearsal_core::duration::parse(text) {
@@ -102,7 +102,7 @@ impl Trigger {
                     .and_then(|count| count.parse().ok())
                     .filter(|count| *count > 0);
                 let Some(count) = count else {
-                    return Err(TriggerError::Form(text.to_owned()));
+                    return Err(TriggerError::Syntax(text.to_owned()));
                 };
                 (rest, count)
             }
@@ -113,9 +113,9 @@ impl Trigger {
             None => (rest, None),
         };
         if !names.stages.iter().any(|known| known.as_str() == stage) {
-            return Err(unknown(stage, names));
+            return Err(unknown_name(stage, names));
         }
-        Ok(Self::Passed {
+        Ok(Self::StageReached {
             stage: stage.into(),
             message,
             times,
@@ -130,22 +130,22 @@ impl Trigger {
     }
 
     /// Returns whether the trigger counts the stage hits of any message.
-    pub fn is_anybodys(&self) -> bool {
-        matches!(self, Self::Passed { message: None, .. })
+    pub fn accepts_any_message(&self) -> bool {
+        matches!(self, Self::StageReached { message: None, .. })
     }
 
     /// Returns whether a stage hit counts toward the trigger.
-    pub fn counts(&self, passed: &StageName, with: Option<&MessageName>) -> bool {
+    pub fn counts(&self, reached: &StageName, hit_message: Option<&MessageName>) -> bool {
         match self {
-            Self::Passed { stage, message, .. } => {
-                stage == passed && (message.is_none() || message.as_ref() == with)
+            Self::StageReached { stage, message, .. } => {
+                stage == reached && (message.is_none() || message.as_ref() == hit_message)
             }
             _ => false,
         }
     }
 }
 
-fn unknown(name: &str, names: &TriggerNames) -> TriggerError {
+fn unknown_name(name: &str, names: &TriggerNames) -> TriggerError {
     let stages: Vec<&str> = names.stages.iter().map(StageName::as_str).collect();
     TriggerError::Unknown {
         name: name.to_owned(),
@@ -167,7 +167,7 @@ impl fmt::Display for Trigger {
                     .as_ref()
                     .map_or(Ok(()), |label| write!(f, " ({label})"))
             }
-            Self::Passed {
+            Self::StageReached {
                 stage,
                 message,
                 times,
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_read_back_what_they_print() {
+    fn round_trips_through_display() {
         for text in [
             "20 completed",
             "1 quarantined (attempt limit)",
@@ -213,13 +213,13 @@ mod tests {
             "2s",
             "150ms",
         ] {
-            let moment = Trigger::parse(text, &names()).unwrap();
-            assert_eq!(moment.to_string(), text);
+            let trigger = Trigger::parse(text, &names()).unwrap();
+            assert_eq!(trigger.to_string(), text);
         }
     }
 
     #[test]
-    fn what_is_no_moment_is_named() {
+    fn rejects_invalid_triggers() {
         for text in [
             "",
             "soon",
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_passage_counts_for_its_stage_and_message() {
+    fn counts_matching_stage_and_message() {
         let any = Trigger::parse("processing", &names()).unwrap();
         let third = Trigger::parse("processing of M3", &names()).unwrap();
         let (stage, message) = (StageName::new("processing"), MessageName::new("M3"));

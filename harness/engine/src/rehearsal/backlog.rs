@@ -11,9 +11,9 @@ use rehearsal_core::ids::RoleName;
 use rehearsal_core::redact::redactor;
 use rehearsal_manifest::lookup;
 use rehearsal_manifest::{Backlog, Command, Manifest, PathStep};
-use rehearsal_process::{Child, Logs, Start};
+use rehearsal_process::{Child, Logs, ProcessSpec};
 
-use super::client::{http_client, innermost};
+use super::client::{http_client, root_cause};
 use super::dependencies::Dependencies;
 use super::environment::Environment;
 use super::error::{BacklogError, RehearsalError};
@@ -22,7 +22,7 @@ use super::processes::Processes;
 use super::resources::Resources;
 
 /// The timeout for an HTTP backlog request.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Measures the backlogs that the manifest declares.
 pub(super) struct BacklogProbe {
@@ -45,21 +45,24 @@ impl BacklogProbe {
     }
 
     /// Returns the size of a backlog, or `None` if the process that reports it is not running.
-    pub(super) async fn waiting(&self, backlog: &Backlog) -> Result<Option<i64>, RehearsalError> {
+    pub(super) async fn measure(&self, backlog: &Backlog) -> Result<Option<i64>, RehearsalError> {
         match backlog {
-            Backlog::Query(claim) => {
-                let (dependency, query) = (&claim.dependency, &claim.query);
-                let figure = self.dependencies.figure(dependency, query, None).await?;
-                Ok(Some(figure.values().sum()))
+            Backlog::Query(reported) => {
+                let (dependency, query) = (&reported.dependency, &reported.query);
+                let counts = self
+                    .dependencies
+                    .query_counts(dependency, query, None)
+                    .await?;
+                Ok(Some(counts.values().sum()))
             }
-            Backlog::Command(command) => self.waiting_by_command(command).await.map(Some),
+            Backlog::Command(command) => self.measure_by_command(command).await.map(Some),
             Backlog::Request { role, path, json } => {
-                Ok(self.waiting_by_request(role, path, json).await?)
+                Ok(self.measure_by_request(role, path, json).await?)
             }
         }
     }
 
-    async fn waiting_by_command(&self, command: &Command) -> Result<i64, RehearsalError> {
+    async fn measure_by_command(&self, command: &Command) -> Result<i64, RehearsalError> {
         let mut values: BTreeMap<String, String> = self.dependencies.settings().clone();
         values.insert("root".to_owned(), self.manifest.root_for_commands());
         let rendered = command.render(&|name: &str| values.get(name).cloned());
@@ -67,7 +70,7 @@ impl BacklogProbe {
             role: RoleName::new("backlog"),
             source,
         })?;
-        let shown = rendered.words.join(" ");
+        let display = rendered.words.join(" ");
         let mut words = rendered.words.into_iter();
         let base = self.directory.join("processes").join("backlog");
         let logs = Logs::capturing(&base);
@@ -75,7 +78,7 @@ impl BacklogProbe {
         let _ = fs::remove_file(&logs.stdout);
         let _ = fs::remove_file(&logs.stderr);
         let environment = rendered.environment.into_iter();
-        let start = Start {
+        let start = ProcessSpec {
             name: "backlog".to_owned(),
             program: PathBuf::from(words.next().expect("a command has a program")),
             arguments: words.map(OsString::from).collect(),
@@ -91,31 +94,31 @@ impl BacklogProbe {
         let child = Child::start(start, self.environment.registry())
             .await
             .map_err(ProcessError::from)?;
-        let within = self.manifest.limits.quiet;
-        let ended = tokio::time::timeout(within, child.exited()).await;
-        let printed = String::from_utf8_lossy(&logs.captured()).into_owned();
-        let Ok(outcome) = ended else {
+        let timeout = self.manifest.limits.idle;
+        let result = tokio::time::timeout(timeout, child.exited()).await;
+        let stdout = String::from_utf8_lossy(&logs.captured()).into_owned();
+        let Ok(outcome) = result else {
             child.kill().await;
-            return Err(BacklogError::Late {
-                command: shown,
-                within,
-                output: printed.trim().to_owned(),
+            return Err(BacklogError::TimedOut {
+                command: display,
+                timeout,
+                output: stdout.trim().to_owned(),
             }
             .into());
         };
         if !outcome.is_success() {
-            let errors = fs::read_to_string(&logs.stderr).unwrap_or_default();
+            let stderr = fs::read_to_string(&logs.stderr).unwrap_or_default();
             return Err(BacklogError::Command {
-                command: shown,
+                command: display,
                 outcome: outcome.to_string(),
-                output: format!("{}{}", printed.trim(), errors.trim()),
+                output: format!("{}{}", stdout.trim(), stderr.trim()),
             }
             .into());
         }
-        Ok(number(&format!("`{shown}`"), &printed)?)
+        Ok(parse_count(&format!("`{display}`"), &stdout)?)
     }
 
-    async fn waiting_by_request(
+    async fn measure_by_request(
         &self,
         role: &RoleName,
         path: &str,
@@ -126,34 +129,34 @@ impl BacklogProbe {
             path: path.to_owned(),
             reason,
         };
-        let Some(behind) = self.processes.behind(role).await else {
+        let Some(address) = self.processes.direct_address(role).await else {
             return Ok(None);
         };
         let client = http_client();
-        let asking = client
-            .get(format!("http://{behind}{path}"))
-            .timeout(PATIENCE);
-        let answer = match asking.send().await {
-            Ok(answer) => answer,
+        let request = client
+            .get(format!("http://{address}{path}"))
+            .timeout(REQUEST_TIMEOUT);
+        let response = match request.send().await {
+            Ok(response) => response,
             Err(error) if error.is_connect() => return Ok(None),
-            Err(error) => return Err(failed(innermost(&error))),
+            Err(error) => return Err(failed(root_cause(&error))),
         };
-        let status = answer.status();
+        let status = response.status();
         if !status.is_success() {
             return Err(failed(format!("status {status}")));
         }
-        let body: serde_json::Value = answer
+        let body: serde_json::Value = response
             .json()
             .await
-            .map_err(|error| failed(innermost(&error)))?;
+            .map_err(|error| failed(root_cause(&error)))?;
         let found = lookup::lookup_body(&body, json).unwrap_or_else(|| body.to_string());
-        number(&format!("`GET {path}` on the {role}"), &found).map(Some)
+        parse_count(&format!("`GET {path}` on the {role}"), &found).map(Some)
     }
 }
 
-fn number(asked: &str, seen: &str) -> Result<i64, BacklogError> {
-    seen.trim().parse().map_err(|_| BacklogError::NotANumber {
-        asked: asked.to_owned(),
-        seen: redactor().text(seen.trim()).chars().take(200).collect(),
+fn parse_count(probe: &str, output: &str) -> Result<i64, BacklogError> {
+    output.trim().parse().map_err(|_| BacklogError::NotANumber {
+        probe: probe.to_owned(),
+        output: redactor().text(output.trim()).chars().take(200).collect(),
     })
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use rehearsal_checker::history::Event;
-use rehearsal_proxy::dependency::Unlisted;
+use rehearsal_proxy::dependency::UndeclaredQueue;
 
 use super::coordinator::Coordinator;
 use super::dependencies::Dependencies;
@@ -30,46 +30,56 @@ impl Audit {
     }
 
     /// Records a harness error for each dependency that was reached without a proxy.
-    pub(super) async fn note_bypasses(&self) {
+    pub(super) async fn record_bypasses(&self) {
         for (name, provided) in &self.dependencies.provided {
-            let reason = match provided.visitors().await {
-                Ok(Some(callers)) => {
-                    let known = self.coordinator.processes().tap_ports(name);
-                    let past: Vec<String> = callers
-                        .difference(&known)
+            let reason = match provided.clients().await {
+                Ok(Some(client_ports)) => {
+                    let proxy_ports = self.coordinator.processes().proxy_ports(name);
+                    let bypassing: Vec<String> = client_ports
+                        .difference(&proxy_ports)
                         .map(ToString::to_string)
                         .collect();
-                    if past.is_empty() {
+                    if bypassing.is_empty() {
                         continue;
                     }
                     format!(
                         "a client connected to `{name}` without a proxy (from port {}), so its \
                          calls were not observed; pass the address to every process with the \
                          manifest's placeholders",
-                        past.join(", ")
+                        bypassing.join(", ")
                     )
                 }
                 Ok(None) => continue,
                 Err(reason) => format!("cannot list the clients of `{name}`: {reason}"),
             };
-            self.coordinator.history().append(Event::Trouble { reason });
+            self.coordinator
+                .history()
+                .append(Event::HarnessError { reason });
         }
     }
 
     /// Reports undeclared queues. Creating or sending to one is a warning. Receiving from one is a
     /// harness error, because those messages were not checked.
-    pub(super) fn note_undeclared(&self) {
-        for warning in self.coordinator.quiescence().note_consumers() {
-            self.environment.note_inferred(&warning);
+    pub(super) fn record_undeclared_queues(&self) {
+        for warning in self.coordinator.pending_work().check_consumers() {
+            self.environment.record_inferred(&warning);
             self.coordinator.history().append(Event::Warned { warning });
         }
         for (name, provided) in &self.dependencies.provided {
             let queues = provided.lease.queues().into_iter();
-            for Unlisted { taken, told } in queues.flat_map(|queues| queues.unlisted(name)) {
-                self.coordinator.history().append(if taken {
-                    Event::Trouble { reason: told }
+            for UndeclaredQueue {
+                was_consumed: received,
+                message: description,
+            } in queues.flat_map(|queues| queues.undeclared_queues(name))
+            {
+                self.coordinator.history().append(if received {
+                    Event::HarnessError {
+                        reason: description,
+                    }
                 } else {
-                    Event::Warned { warning: told }
+                    Event::Warned {
+                        warning: description,
+                    }
                 });
             }
         }

@@ -9,7 +9,7 @@ use rehearsal_checker::history::Event;
 use rehearsal_core::ids::{MessageName, RoleName};
 use rehearsal_manifest::lookup::lookup_body;
 use rehearsal_manifest::{
-    Manifest, PathStep, Place, Submit, SubmitPut, UnknownPlaceholder, render_json,
+    Manifest, PathStep, Selector, Submit, SubmitToQueue, UnknownPlaceholder, render_json,
 };
 use rehearsal_proxy::http::job_in_reply;
 use reqwest::Method;
@@ -20,14 +20,14 @@ use super::coordinator::Coordinator;
 use super::dependencies::Dependencies;
 use super::error::RehearsalError;
 use super::messages::{Contents, key_of, uuid_of};
-use super::observer::{Observer, Refusal};
+use super::observer::{Observer, RejectionCause};
 use super::plan::Plan;
 use super::process_error::ProcessError;
 use super::processes::Processes;
 use super::resources::Resources;
 
 /// How long the client waits for a reply that a fault may be blocking.
-const PATIENCE: Duration = Duration::from_secs(10);
+const FAULT_REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The outcome of a submission.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub enum Submission {
     /// The system returned a job ID.
     Accepted { job: String },
     /// The system rejected the submission or did not reply.
-    Refused {
+    Rejected {
         /// The reply, or the transport error.
         reason: String,
         /// The HTTP status, if there was a reply.
@@ -45,7 +45,7 @@ pub enum Submission {
 
 /// The parts of one submission request.
 #[derive(Clone, Debug)]
-pub struct Posting {
+pub struct SubmissionRequest {
     /// The message that provides the content.
     pub content: MessageName,
     /// The message that provides the idempotency key.
@@ -54,9 +54,9 @@ pub struct Posting {
     pub reversed: bool,
 }
 
-impl Posting {
+impl SubmissionRequest {
     /// Returns the normal request for a message.
-    pub fn of(message: &MessageName) -> Self {
+    pub fn for_message(message: &MessageName) -> Self {
         Self {
             content: message.clone(),
             key: message.clone(),
@@ -67,21 +67,21 @@ impl Posting {
 
 /// The response to a submission request.
 #[derive(Clone, Debug)]
-pub struct ClientAnswer {
+pub struct ClientResponse {
     /// The HTTP status, if there was a reply.
     pub status: Option<u16>,
     /// The job ID, if the reply contained one.
     pub job: Option<String>,
     /// The status and body, or the reason why there was no reply.
-    pub said: String,
+    pub summary: String,
 }
 
-impl ClientAnswer {
-    fn none(said: String) -> Self {
+impl ClientResponse {
+    fn no_reply(summary: String) -> Self {
         Self {
             status: None,
             job: None,
-            said,
+            summary,
         }
     }
 }
@@ -95,7 +95,7 @@ pub(super) struct Client {
     processes: Processes,
     observer: Arc<Observer>,
     /// The scenario's override for the reply timeout.
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
 }
 
 impl Client {
@@ -107,25 +107,25 @@ impl Client {
             dependencies: Arc::clone(&resources.dependencies),
             processes: resources.processes.clone(),
             observer,
-            patience: plan.patience(),
+            timeout: plan.client_timeout(),
         }
     }
 
     pub(super) async fn submit(&self, message: &MessageName) -> Result<Submission, RehearsalError> {
-        self.coordinator.messages().submitting(message);
+        self.coordinator.messages().record_submitting(message);
         let submission = self.try_submit(message).await;
         match &submission {
             Ok(Submission::Accepted { job }) => {
-                self.contents.accepted(message, job);
-                self.coordinator.messages().accepted(message, job);
+                self.contents.record_job(message, job);
+                self.coordinator.messages().record_accepted(message, job);
             }
-            Ok(Submission::Refused { reason, .. }) => {
-                self.coordinator.messages().refused(message, reason);
+            Ok(Submission::Rejected { reason, .. }) => {
+                self.coordinator.messages().record_rejected(message, reason);
             }
             Err(error) => self
                 .coordinator
                 .messages()
-                .refused(message, &error.to_string()),
+                .record_rejected(message, &error.to_string()),
         }
         submission
     }
@@ -133,124 +133,131 @@ impl Client {
     pub(super) async fn submit_all(
         &self,
         messages: &[MessageName],
-        at_a_time: usize,
+        concurrency: usize,
     ) -> Result<Option<(MessageName, Submission)>, RehearsalError> {
-        let goes_on = AtomicBool::new(true);
-        let begins =
-            || goes_on.load(Ordering::Relaxed) && self.observer.unexpected_stop().is_none();
+        let keep_going = AtomicBool::new(true);
+        let should_start =
+            || keep_going.load(Ordering::Relaxed) && self.observer.unexpected_stop().is_none();
         // Wait for submissions that have started, because their replies contain the job IDs.
         let outcomes = futures::stream::iter(messages)
-            .take_while(|_| future::ready(begins()))
+            .take_while(|_| future::ready(should_start()))
             .map(|message| async move { (message, self.submit(message).await) })
-            .buffer_unordered(at_a_time.max(1));
-        let mut first = Ok(None);
+            .buffer_unordered(concurrency.max(1));
+        let mut first_failure = Ok(None);
         let mut outcomes = std::pin::pin!(outcomes);
         while let Some((message, outcome)) = outcomes.next().await {
-            let refused = match outcome {
+            let failure = match outcome {
                 Ok(Submission::Accepted { .. }) => continue,
-                Ok(refused) => Ok(Some((message.clone(), refused))),
+                Ok(failure) => Ok(Some((message.clone(), failure))),
                 Err(error) => Err(error),
             };
-            goes_on.store(false, Ordering::Relaxed);
-            if matches!(first, Ok(None)) {
-                first = refused;
+            keep_going.store(false, Ordering::Relaxed);
+            if matches!(first_failure, Ok(None)) {
+                first_failure = failure;
             }
         }
-        first
+        first_failure
     }
 
     pub(super) fn submits_in_order(&self) -> bool {
         let mut dependencies = self.manifest.dependencies.values();
-        let has_fifo = dependencies.any(|dependency| dependency.config.keeps_order());
+        let has_fifo = dependencies.any(|dependency| dependency.config.is_ordered());
         has_fifo || self.coordinator.log().waits_for_submissions()
     }
 
     async fn try_submit(&self, message: &MessageName) -> Result<Submission, RehearsalError> {
-        let answer = self.send(&Posting::of(message)).await?;
-        Ok(match answer.job {
+        let response = self.send(&SubmissionRequest::for_message(message)).await?;
+        Ok(match response.job {
             Some(job) => Submission::Accepted { job },
-            None => Submission::Refused {
-                reason: answer.said,
-                status: answer.status,
+            None => Submission::Rejected {
+                reason: response.summary,
+                status: response.status,
             },
         })
     }
 
-    pub(super) async fn post(&self, posting: &Posting) -> Result<ClientAnswer, RehearsalError> {
+    pub(super) async fn post(
+        &self,
+        submission: &SubmissionRequest,
+    ) -> Result<ClientResponse, RehearsalError> {
         self.coordinator.history().append(Event::Submitting {
-            message: posting.content.clone(),
+            message: submission.content.clone(),
             probe: true,
         });
-        self.send(posting).await
+        self.send(submission).await
     }
 
-    async fn send(&self, posting: &Posting) -> Result<ClientAnswer, RehearsalError> {
+    async fn send(&self, submission: &SubmissionRequest) -> Result<ClientResponse, RehearsalError> {
         let submit = match &self.manifest.messages.submit {
             Submit::Request(request) => request,
-            Submit::Put(put) => return self.send_to_queue(put, posting).await,
+            Submit::Queue(put) => return self.send_to_queue(put, submission).await,
         };
-        let front = self.processes.front(&submit.role).await?;
-        let lookup = |name: &str| self.value(posting, name);
+        let address = self.processes.client_address(&submit.role).await?;
+        let lookup = |name: &str| self.placeholder_value(submission, name);
         let path = match submit.path.render(&lookup) {
             Ok(path) => path,
-            Err(source) => return Err(placeholder(&submit.role, source)),
+            Err(source) => return Err(placeholder_error(&submit.role, source)),
         };
         let body = match render_json(&submit.body, &lookup) {
             Ok(body) => body,
-            Err(error) => return Ok(ClientAnswer::none(error.to_string())),
+            Err(error) => return Ok(ClientResponse::no_reply(error.to_string())),
         };
-        let body = if posting.reversed {
+        let body = if submission.reversed {
             reversed(&body)
         } else {
             body.to_string()
         };
         let method = Method::from_bytes(submit.method.as_bytes()).unwrap_or(Method::POST);
         let mut request = http_client()
-            .request(method, format!("http://{front}{path}"))
-            .timeout(self.patience.unwrap_or_else(|| self.longest_wait()))
+            .request(method, format!("http://{address}{path}"))
+            .timeout(self.timeout.unwrap_or_else(|| self.default_timeout()))
             .header("content-type", "application/json");
         for (name, value) in &submit.headers {
             match value.render(&lookup) {
                 Ok(value) => request = request.header(name, value),
-                Err(source) => return Err(placeholder(&submit.role, source)),
+                Err(source) => return Err(placeholder_error(&submit.role, source)),
             }
         }
         let sent = tokio::select! {
-            sent = request.body(body).send() => sent.map_err(|error| innermost(&error)),
-            () = self.kept_waiting(&posting.content), if self.patience.is_none() => {
+            sent = request.body(body).send() => sent.map_err(|error| root_cause(&error)),
+            () = self.fault_timeout(&submission.content), if self.timeout.is_none() => {
                 Err("operation timed out".to_owned())
             }
         };
         Ok(match sent {
-            Ok(answer) => understood(&submit.job, path, answer).await,
-            Err(reason) => ClientAnswer::none(reason),
+            Ok(response) => parse_response(&submit.job, path, response).await,
+            Err(reason) => ClientResponse::no_reply(reason),
         })
     }
 
     /// Returns the default reply timeout, which is most of the step timeout. A slow reply is not a
     /// violation, and every reply is slow on a busy machine.
-    fn longest_wait(&self) -> Duration {
-        self.manifest.limits.step.mul_f64(0.75).max(PATIENCE)
+    fn default_timeout(&self) -> Duration {
+        self.manifest
+            .limits
+            .step
+            .mul_f64(0.75)
+            .max(FAULT_REPLY_TIMEOUT)
     }
 
     /// Completes after [`PATIENCE`] if a fault may be blocking the reply. Otherwise never
     /// completes.
-    async fn kept_waiting(&self, message: &MessageName) {
-        tokio::time::sleep(PATIENCE).await;
-        if self.observer.refusal(message, None) == Refusal::System
-            && self.observer.own_doings().is_empty()
+    async fn fault_timeout(&self, message: &MessageName) {
+        tokio::time::sleep(FAULT_REPLY_TIMEOUT).await;
+        if self.observer.rejection_cause(message, None) == RejectionCause::System
+            && self.observer.active_faults().is_empty()
         {
             future::pending::<()>().await;
         }
     }
 
     /// Returns the value of a placeholder in a submission.
-    fn value(&self, posting: &Posting, name: &str) -> Option<String> {
+    fn placeholder_value(&self, submission: &SubmissionRequest, name: &str) -> Option<String> {
         match name {
-            "message.name" => Some(posting.content.as_str().to_owned()),
-            "message.key" => Some(key_of(&posting.key)),
-            "message.uuid" => Some(uuid_of(&posting.key)),
-            "message.kind" => self.contents.kind(&posting.content),
+            "message.name" => Some(submission.content.as_str().to_owned()),
+            "message.key" => Some(key_of(&submission.key)),
+            "message.uuid" => Some(uuid_of(&submission.key)),
+            "message.kind" => self.contents.kind(&submission.content),
             _ => self.dependencies.settings().get(name).cloned(),
         }
     }
@@ -259,74 +266,81 @@ impl Client {
     /// UUID if the body contains only the UUID.
     async fn send_to_queue(
         &self,
-        put: &SubmitPut,
-        posting: &Posting,
-    ) -> Result<ClientAnswer, RehearsalError> {
-        let body = match render_json(&put.body, &|name: &str| self.value(posting, name)) {
-            Ok(body) if posting.reversed => reversed(&body),
+        put: &SubmitToQueue,
+        submission: &SubmissionRequest,
+    ) -> Result<ClientResponse, RehearsalError> {
+        let body = match render_json(&put.body, &|name: &str| {
+            self.placeholder_value(submission, name)
+        }) {
+            Ok(body) if submission.reversed => reversed(&body),
             Ok(body) => body.to_string(),
-            Err(error) => return Ok(ClientAnswer::none(error.to_string())),
+            Err(error) => return Ok(ClientResponse::no_reply(error.to_string())),
         };
         let sent = self
             .dependencies
             .put(&put.dependency, &put.queue, &body, None);
         let message_id = sent.await?;
-        let copies = self
-            .dependencies
-            .copies_put(&put.dependency, &put.queue, &message_id);
-        self.coordinator.messages().put(&posting.content, &copies);
-        let (key, uuid) = (key_of(&posting.key), uuid_of(&posting.key));
+        let copies =
+            self.dependencies
+                .created_queue_messages(&put.dependency, &put.queue, &message_id);
+        self.coordinator
+            .messages()
+            .record_put(&submission.content, &copies);
+        let (key, uuid) = (key_of(&submission.key), uuid_of(&submission.key));
         let is_uuid = body.contains(&uuid) && !body.contains(&key);
-        Ok(ClientAnswer {
+        Ok(ClientResponse {
             status: None,
             job: Some(if is_uuid { uuid } else { key }),
-            said: format!("sent {message_id} to {}", put.queue),
+            summary: format!("sent {message_id} to {}", put.queue),
         })
     }
 
-    pub(super) async fn submit_at_once(
+    pub(super) async fn submit_concurrently(
         &self,
         message: &MessageName,
         times: usize,
-    ) -> Result<Vec<ClientAnswer>, RehearsalError> {
-        self.coordinator.messages().submitting(message);
-        let posting = Posting::of(message);
-        let posts = (0..times).map(|_| self.send(&posting));
-        let answers: Vec<ClientAnswer> = futures::future::try_join_all(posts).await?;
-        for answer in &answers {
-            match &answer.job {
+    ) -> Result<Vec<ClientResponse>, RehearsalError> {
+        self.coordinator.messages().record_submitting(message);
+        let submission = SubmissionRequest::for_message(message);
+        let posts = (0..times).map(|_| self.send(&submission));
+        let responses: Vec<ClientResponse> = futures::future::try_join_all(posts).await?;
+        for response in &responses {
+            match &response.job {
                 Some(job) => {
-                    self.contents.accepted(message, job);
-                    self.coordinator.messages().accepted(message, job);
+                    self.contents.record_job(message, job);
+                    self.coordinator.messages().record_accepted(message, job);
                 }
-                None => self.coordinator.messages().refused(message, &answer.said),
+                None => self
+                    .coordinator
+                    .messages()
+                    .record_rejected(message, &response.summary),
             }
         }
-        Ok(answers)
+        Ok(responses)
     }
 
     /// Sends a GET request to a process and returns one value from the JSON reply.
-    pub(super) async fn ask(
+    pub(super) async fn get_json(
         &self,
         role: &RoleName,
         path: &str,
         json: &[PathStep],
     ) -> Result<Result<Option<String>, String>, RehearsalError> {
-        let front = self.processes.front(role).await?;
-        let answer = match http_client()
-            .get(format!("http://{front}{path}"))
-            .timeout(self.longest_wait())
+        let address = self.processes.client_address(role).await?;
+        let response = match http_client()
+            .get(format!("http://{address}{path}"))
+            .timeout(self.default_timeout())
             .send()
             .await
         {
-            Ok(answer) => answer,
-            Err(error) => return Ok(Err(innermost(&error))),
+            Ok(response) => response,
+            Err(error) => return Ok(Err(root_cause(&error))),
         };
-        let status = answer.status();
-        match answer.json::<Value>().await {
+        let status = response.status();
+        match response.json::<Value>().await {
             Ok(body) if status.is_success() => Ok(Ok(lookup_body(&body, json))),
             Ok(body) => Ok(Err(format!("GET {path}: {status}: {body}"))),
-            Err(error) => Ok(Err(format!("GET {path}: {status}: {}", innermost(&error)))),
+            Err(error) => Ok(Err(format!("GET {path}: {status}: {}", root_cause(&error)))),
         }
     }
 }
@@ -352,7 +366,7 @@ fn reversed(value: &Value) -> String {
     }
 }
 
-fn placeholder(role: &RoleName, source: UnknownPlaceholder) -> RehearsalError {
+fn placeholder_error(role: &RoleName, source: UnknownPlaceholder) -> RehearsalError {
     let role = role.clone();
     ProcessError::Placeholder { role, source }.into()
 }
@@ -365,14 +379,14 @@ pub(super) fn http_client() -> &'static reqwest::Client {
             .no_proxy()
             .redirect(Policy::none())
             .pool_max_idle_per_host(0)
-            .timeout(PATIENCE)
+            .timeout(FAULT_REPLY_TIMEOUT)
             .build()
             .expect("a client without TLS always builds")
     });
     &CLIENT
 }
 
-pub(super) fn innermost(error: &dyn std::error::Error) -> String {
+pub(super) fn root_cause(error: &dyn std::error::Error) -> String {
     let mut error = error;
     while let Some(source) = error.source() {
         error = source;
@@ -380,34 +394,40 @@ pub(super) fn innermost(error: &dyn std::error::Error) -> String {
     error.to_string()
 }
 
-async fn understood(job: &Place, path: String, answer: reqwest::Response) -> ClientAnswer {
-    let status = answer.status();
-    let headers: Vec<(String, String)> = answer
+async fn parse_response(
+    job: &Selector,
+    path: String,
+    response: reqwest::Response,
+) -> ClientResponse {
+    let status = response.status();
+    let headers: Vec<(String, String)> = response
         .headers()
         .iter()
         .filter_map(|(name, value)| {
             Some((name.as_str().to_owned(), value.to_str().ok()?.to_owned()))
         })
         .collect();
-    let body = match answer.bytes().await {
+    let body = match response.bytes().await {
         Ok(body) => body,
-        Err(error) => return ClientAnswer::none(innermost(&error)),
+        Err(error) => return ClientResponse::no_reply(root_cause(&error)),
     };
-    let said = String::from_utf8_lossy(&body).into_owned();
+    let text = String::from_utf8_lossy(&body).into_owned();
     let job = status
         .is_success()
         .then(|| job_in_reply(job, path, headers.into(), body))
         .flatten();
-    let said = match &job {
+    let text = match &job {
         None if status.is_success() => {
-            format!("{status}, but the reply has no job ID at the selector in `messages.submit.job`: {said}")
+            format!(
+                "{status}, but the reply has no job ID at the selector in `messages.submit.job`: {text}"
+            )
         }
-        _ => format!("{status}: {said}"),
+        _ => format!("{status}: {text}"),
     };
-    ClientAnswer {
+    ClientResponse {
         status: Some(status.as_u16()),
         job,
-        said,
+        summary: text,
     }
 }
 
@@ -416,7 +436,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_opposite_order_means_the_same() {
+    fn reversed_json_is_equivalent() {
         let value = serde_json::json!({"a": {"b": 1, "c": [true, null]}, "d": "e"});
         let text = reversed(&value);
         assert_eq!(

@@ -30,19 +30,22 @@ impl ConsumptionMode {
         let Some(consumption) = &self.manifest.consumption else {
             return Ok(None);
         };
-        let claim = &consumption.mode;
-        self.coordinator.outages().usable(&claim.dependency).await;
+        let query = &consumption.mode;
+        self.coordinator
+            .outages()
+            .wait_until_usable(&query.dependency)
+            .await;
         Ok(self
             .dependencies
-            .value(&claim.dependency, &claim.query, None)
+            .query_value(&query.dependency, &query.query, None)
             .await?)
     }
 
-    pub(super) async fn mode_becomes(&self, wanted: &str) -> Result<(), RehearsalError> {
+    pub(super) async fn wait_for_mode(&self, expected: &str) -> Result<(), RehearsalError> {
         let mut watch = self.coordinator.history().watch();
         loop {
             watch.mark_unchanged();
-            if self.mode().await?.as_deref() == Some(wanted) {
+            if self.mode().await?.as_deref() == Some(expected) {
                 return Ok(());
             }
             // The sender lives as long as the history.
@@ -52,7 +55,7 @@ impl ConsumptionMode {
 
     /// Returns whether consumption is paused until an operator acts or a step ends an outage.
     /// Messages may stay in their queues during such a pause.
-    pub(super) async fn rests(&self) -> Result<bool, RehearsalError> {
+    pub(super) async fn is_paused_indefinitely(&self) -> Result<bool, RehearsalError> {
         let Some(consumption) = &self.manifest.consumption else {
             return Ok(false);
         };
@@ -60,23 +63,26 @@ impl ConsumptionMode {
             return Ok(false);
         };
         let waits_for_outage = mode != consumption.normal
-            && self.coordinator.outages().has_lasting_outage()
-            && self.paused(consumption.paused.as_ref(), &consumption.resumed);
-        Ok(consumption.rests.contains(&mode) || waits_for_outage)
+            && self.coordinator.outages().has_indefinite_outage()
+            && self.has_paused(consumption.paused.as_ref(), &consumption.resumed);
+        Ok(consumption.paused_modes.contains(&mode) || waits_for_outage)
     }
 
-    fn paused(&self, begins: Option<&StageName>, ends: &[StageName]) -> bool {
-        let (begun, ended) = self.coordinator.history().tally(|tally| {
-            let last = |stage| tally.last_passage_of_any(stage);
-            (begins.map_or(0, last), ends.iter().map(last).max())
+    fn has_paused(&self, pause_stage: Option<&StageName>, resume_stages: &[StageName]) -> bool {
+        let (paused_at, resumed_at) = self.coordinator.history().tally(|tally| {
+            let last = |stage| tally.last_hit_by_any(stage);
+            (
+                pause_stage.map_or(0, last),
+                resume_stages.iter().map(last).max(),
+            )
         });
-        begun > ended.unwrap_or_default()
+        paused_at > resumed_at.unwrap_or_default()
     }
 
     /// Returns the configured limit on in-flight messages.
-    pub(super) fn configured_in_hand(&self) -> Option<u32> {
+    pub(super) fn max_in_flight(&self) -> Option<u32> {
         let consumption = self.manifest.consumption.as_ref()?;
         let lookup = |name: &str| self.dependencies.settings().get(name).cloned();
-        consumption.in_hand.render(&lookup).ok()?.parse().ok()
+        consumption.in_flight.render(&lookup).ok()?.parse().ok()
     }
 }

@@ -12,33 +12,33 @@ use rehearsal_core::redact::{Source, redactor};
 use rehearsal_manifest::Manifest;
 use rehearsal_proxy::dependency::stub::Stub;
 use rehearsal_proxy::dependency::{
-    CopyTimer, Expiry, QueryFailure, QueueCounts, QueueFailure, Queues, RedriveStep, SqlDatabase,
-    TableContents,
+    Expiry, MessageTimer, QueryFailure, QueueCounts, QueueFailure, Queues, RedriveStep,
+    SqlDatabase, TableContents,
 };
 use serde_json::{Map, Value};
 
 use crate::encryption::Encryption;
-use crate::supply::Provided;
+use crate::servers::ProvisionedDependency;
 
 /// A failed request from the harness to a dependency.
 #[derive(Debug, thiserror::Error)]
 pub enum DependencyError {
-    #[error("`{dependency}` rejected the query `{query}`{place}: {reason}")]
+    #[error("`{dependency}` rejected the query `{query}`{location}: {reason}")]
     Query {
         dependency: DependencyName,
         query: String,
         /// The query's location in the manifest, in parentheses. Empty if it is not from the
         /// manifest.
-        place: String,
+        location: String,
         reason: String,
     },
     /// A query result with the wrong rows or columns.
-    #[error("the query `{query}` on `{dependency}` returned {seen}; expected {expected}")]
-    Shape {
+    #[error("the query `{query}` on `{dependency}` returned {actual}; expected {expected}")]
+    UnexpectedResult {
         dependency: DependencyName,
         query: String,
         expected: &'static str,
-        seen: String,
+        actual: String,
     },
     #[error("{action} on queue `{queue}` of `{dependency}` failed: {reason}")]
     Queue {
@@ -49,7 +49,7 @@ pub enum DependencyError {
     },
 }
 
-fn refused(dependency: &DependencyName, queue: &str, failure: QueueFailure) -> DependencyError {
+fn queue_error(dependency: &DependencyName, queue: &str, failure: QueueFailure) -> DependencyError {
     DependencyError::Queue {
         dependency: dependency.clone(),
         action: failure.action,
@@ -58,18 +58,18 @@ fn refused(dependency: &DependencyName, queue: &str, failure: QueueFailure) -> D
     }
 }
 
-fn rejected(dependency: &DependencyName, failure: QueryFailure) -> DependencyError {
+fn query_error(dependency: &DependencyName, failure: QueryFailure) -> DependencyError {
     DependencyError::Query {
         dependency: dependency.clone(),
         query: failure.query,
-        place: String::new(),
+        location: String::new(),
         reason: failure.reason,
     }
 }
 
 /// The servers and stubs that the processes of one rehearsal use.
 pub(super) struct Dependencies {
-    pub(super) provided: BTreeMap<DependencyName, Provided>,
+    pub(super) provided: BTreeMap<DependencyName, ProvisionedDependency>,
     pub(super) stubs: Vec<Arc<Stub>>,
     /// The values of the `${setting.…}` placeholders.
     pub(super) settings: BTreeMap<String, String>,
@@ -94,12 +94,12 @@ impl Dependencies {
     }
 
     /// Removes everything that was created for the rehearsal. Returns the cleanup errors.
-    pub(super) async fn withdraw(&self) -> Vec<String> {
-        let mut troubles = Vec::new();
+    pub(super) async fn release(&self) -> Vec<String> {
+        let mut errors = Vec::new();
         for (name, provided) in &self.provided {
-            troubles.extend(provided.withdraw(name).await);
+            errors.extend(provided.release(name).await);
         }
-        troubles
+        errors
     }
 
     fn try_queues(&self, dependency: &DependencyName) -> Option<&dyn Queues> {
@@ -113,12 +113,12 @@ impl Dependencies {
 
     /// See [`Queues::seen_waiting`].
     pub(super) fn seen_waiting(&self, dependency: &DependencyName, queue: &str) -> i64 {
-        self.queues(dependency).seen_waiting(queue)
+        self.queues(dependency).observed_waiting(queue)
     }
 
     /// Returns the name that a queue of the manifest has on its server.
     pub(super) fn queue_name(&self, dependency: &DependencyName, queue: &str) -> String {
-        self.queues(dependency).name_at_server(queue)
+        self.queues(dependency).server_name(queue)
     }
 
     /// Returns the server-side name of every queue, by dependency and name in the manifest.
@@ -141,7 +141,7 @@ impl Dependencies {
             return Ok(Expiry::Visible);
         };
         let expired = queues.expire(queue, receipt).await;
-        expired.map_err(|failure| refused(dependency, queue, failure))
+        expired.map_err(|failure| queue_error(dependency, queue, failure))
     }
 
     /// Puts a message on a queue of the manifest and returns its queue message ID.
@@ -157,7 +157,7 @@ impl Dependencies {
             Some(attributes) => queues.put_with_attributes(queue, body, attributes).await,
             None => queues.put(queue, body).await,
         };
-        put.map_err(|failure| refused(dependency, queue, failure))
+        put.map_err(|failure| queue_error(dependency, queue, failure))
     }
 
     /// See [`Queues::redrive`].
@@ -168,20 +168,20 @@ impl Dependencies {
         report: impl Fn(RedriveStep<'_>) + Sync,
     ) -> Result<usize, DependencyError> {
         let moved = self.queues(dependency).redrive(queue, &report).await;
-        moved.map_err(|failure| refused(dependency, queue, failure))
+        moved.map_err(|failure| queue_error(dependency, queue, failure))
     }
 
     /// Calls [`Queues::end_timer`] on each dependency until one has the queue message.
     pub(super) async fn end_timer(
         &self,
         queue: &str,
-        copy: &str,
-        timer: CopyTimer,
+        message_id: &str,
+        timer: MessageTimer,
     ) -> Result<bool, DependencyError> {
         for (dependency, provided) in &self.provided {
             if let Some(queues) = provided.lease.queues() {
-                let ended = queues.end_timer(queue, copy, timer).await;
-                if ended.map_err(|failure| refused(dependency, queue, failure))? {
+                let ended = queues.end_timer(queue, message_id, timer).await;
+                if ended.map_err(|failure| queue_error(dependency, queue, failure))? {
                     return Ok(true);
                 }
             }
@@ -199,19 +199,22 @@ impl Dependencies {
             return Ok(());
         };
         let released = queues.release_polls(queue).await;
-        released.map_err(|failure| refused(dependency, &queues.name_at_server(queue), failure))
+        released.map_err(|failure| queue_error(dependency, &queues.server_name(queue), failure))
     }
 
     /// Returns the server-side queue name and ID of every queue message that one put created.
-    pub(super) fn copies_put(
+    pub(super) fn created_queue_messages(
         &self,
         dependency: &DependencyName,
         queue: &str,
-        copy: &str,
+        message_id: &str,
     ) -> Vec<(String, String)> {
-        let mut copies = vec![(self.queue_name(dependency, queue), copy.to_owned())];
-        copies.extend(self.queues(dependency).copies_beside(queue, copy));
-        copies
+        let mut queue_messages = vec![(self.queue_name(dependency, queue), message_id.to_owned())];
+        queue_messages.extend(
+            self.queues(dependency)
+                .fanned_out_messages(queue, message_id),
+        );
+        queue_messages
     }
 
     pub(super) async fn counts(
@@ -220,19 +223,22 @@ impl Dependencies {
         queue: &str,
     ) -> Result<QueueCounts, DependencyError> {
         let counted = self.queues(dependency).counts(queue).await;
-        counted.map_err(|failure| refused(dependency, queue, failure))
+        counted.map_err(|failure| queue_error(dependency, queue, failure))
     }
 
     /// Returns how many seconds a message may stay invisible after its consumer exits: the queue's
     /// visibility timeout or `limits.visibility`, whichever is longer.
-    pub(super) fn hides(
+    pub(super) fn max_visibility_timeout(
         &self,
         manifest: &Manifest,
         dependency: &DependencyName,
         queue: &str,
     ) -> Option<u64> {
         let visibility = self.try_queues(dependency)?.visibility_timeout(queue)?;
-        let allowed = manifest.limits.hidden.map_or(0, |hidden| hidden.as_secs());
+        let allowed = manifest
+            .limits
+            .visibility
+            .map_or(0, |limit| limit.as_secs());
         Some(allowed.max(visibility))
     }
 
@@ -262,7 +268,7 @@ impl Dependencies {
             .map_err(|failure| DependencyError::Query {
                 dependency: dependency.clone(),
                 query: query.to_owned(),
-                place: self.where_asked(dependency, query),
+                location: self.query_location(dependency, query),
                 reason: failure.reason,
             })?;
         Ok(rows
@@ -274,9 +280,9 @@ impl Dependencies {
             .collect())
     }
 
-    fn where_asked(&self, dependency: &DependencyName, query: &str) -> String {
-        let place = self.manifest.where_asked(dependency, query);
-        place.map_or_else(String::new, |place| format!(" ({place})"))
+    fn query_location(&self, dependency: &DependencyName, query: &str) -> String {
+        let location = self.manifest.query_location(dependency, query);
+        location.map_or_else(String::new, |location| format!(" ({location})"))
     }
 
     /// Runs a `select` and returns each row by column name.
@@ -286,13 +292,13 @@ impl Dependencies {
         query: &str,
     ) -> Result<Vec<Value>, DependencyError> {
         let rows = self.database(dependency).json_rows(query, None).await;
-        let rows = rows.map_err(|failure| rejected(dependency, failure))?;
+        let rows = rows.map_err(|failure| query_error(dependency, failure))?;
         let parse = |row: &String| {
-            serde_json::from_str(row).map_err(|_| DependencyError::Shape {
+            serde_json::from_str(row).map_err(|_| DependencyError::UnexpectedResult {
                 dependency: dependency.clone(),
                 query: query.to_owned(),
                 expected: "rows that can be read as JSON",
-                seen: row.clone(),
+                actual: row.clone(),
             })
         };
         rows.iter().map(parse).collect()
@@ -304,7 +310,7 @@ impl Dependencies {
         dependency: &DependencyName,
     ) -> Result<Vec<TableContents>, DependencyError> {
         let tables = self.database(dependency).tables().await;
-        let tables = tables.map_err(|failure| rejected(dependency, failure))?;
+        let tables = tables.map_err(|failure| query_error(dependency, failure))?;
         for table in &tables {
             register_sensitive(&table.name, &table.rows);
         }
@@ -315,44 +321,44 @@ impl Dependencies {
     pub(super) async fn advance_sequences(&self, by: i64) -> Result<(), DependencyError> {
         for dependency in self.databases() {
             let advanced = self.database(dependency).advance_sequences(by).await;
-            advanced.map_err(|failure| rejected(dependency, failure))?;
+            advanced.map_err(|failure| query_error(dependency, failure))?;
         }
         Ok(())
     }
 
     /// Runs a query that returns one number, or one number per label.
-    pub(super) async fn figure(
+    pub(super) async fn query_counts(
         &self,
         dependency: &DependencyName,
         query: &str,
         job: Option<&str>,
     ) -> Result<BTreeMap<String, i64>, DependencyError> {
-        let mut figure = BTreeMap::new();
+        let mut counts = BTreeMap::new();
         for row in self.rows(dependency, query, job).await? {
             let number = row.iter().find_map(Value::as_i64);
             let label = row.iter().find_map(Value::as_str).unwrap_or_default();
             let Some(number) = number.filter(|_| row.len() <= 2) else {
-                return Err(DependencyError::Shape {
+                return Err(DependencyError::UnexpectedResult {
                     dependency: dependency.clone(),
                     query: query.to_owned(),
                     expected: "rows with a number, or with a label and a number",
-                    seen: serde_json::to_string(&row).unwrap_or_default(),
+                    actual: serde_json::to_string(&row).unwrap_or_default(),
                 });
             };
-            if figure.insert(label.to_owned(), number).is_some() {
-                return Err(DependencyError::Shape {
+            if counts.insert(label.to_owned(), number).is_some() {
+                return Err(DependencyError::UnexpectedResult {
                     dependency: dependency.clone(),
                     query: query.to_owned(),
                     expected: "one row per label",
-                    seen: format!("several rows for the label {label:?}"),
+                    actual: format!("several rows for the label {label:?}"),
                 });
             }
         }
-        Ok(figure)
+        Ok(counts)
     }
 
     /// Runs a query that returns one value. Returns `None` for an empty result or NULL.
-    pub(super) async fn value(
+    pub(super) async fn query_value(
         &self,
         dependency: &DependencyName,
         query: &str,
@@ -360,11 +366,11 @@ impl Dependencies {
     ) -> Result<Option<String>, DependencyError> {
         let rows = self.rows(dependency, query, job).await?;
         if rows.len() > 1 || rows.iter().any(|row| row.len() != 1) {
-            return Err(DependencyError::Shape {
+            return Err(DependencyError::UnexpectedResult {
                 dependency: dependency.clone(),
                 query: query.to_owned(),
                 expected: "at most one row with one column",
-                seen: serde_json::to_string(&rows).unwrap_or_default(),
+                actual: serde_json::to_string(&rows).unwrap_or_default(),
             });
         }
         Ok(rows
@@ -382,8 +388,8 @@ impl Dependencies {
 /// Registers the values of sensitive columns, including those that the database computed itself.
 fn register_sensitive(table: &str, rows: &[Map<String, Value>]) {
     for name in redactor().names(Source::Column) {
-        let (of, column) = name.rsplit_once('.').unwrap_or((table, &name));
-        if of.rsplit('.').next() != table.rsplit('.').next() {
+        let (owner_table, column) = name.rsplit_once('.').unwrap_or((table, &name));
+        if owner_table.rsplit('.').next() != table.rsplit('.').next() {
             continue;
         }
         for value in rows.iter().filter_map(|row| row.get(column)?.as_str()) {

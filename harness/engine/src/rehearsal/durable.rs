@@ -19,15 +19,15 @@ use super::error::RehearsalError;
 use super::resources::Resources;
 
 /// A number with fewer digits than this is not treated as an ID.
-const SHORTEST_NUMBER: usize = 5;
+const MIN_NUMERIC_ID_LEN: usize = 5;
 
 /// The durable state of a rehearsal.
 #[derive(Clone, Debug, Default)]
-pub struct Durable {
+pub struct DurableState {
     /// The rows that contain the ID of a message.
     pub rows: Vec<Row>,
     /// All other rows, such as balances, counters and child rows.
-    pub unnamed: Vec<Row>,
+    pub other_rows: Vec<Row>,
     /// The writes that external services performed.
     pub writes: Vec<Write>,
     /// The number of messages in each queue, keyed by `dependency/queue`.
@@ -59,14 +59,14 @@ pub struct Write {
 }
 
 /// Replaces IDs with the names of their messages.
-struct Names(KnownIds);
+struct IdReplacer(KnownIds);
 
-impl Names {
+impl IdReplacer {
     fn new(ids: Vec<(String, MessageName)>) -> Self {
         Self(ids.into_iter().collect())
     }
 
-    fn meaning(&self, id: &str) -> Option<MessageName> {
+    fn message_of(&self, id: &str) -> Option<MessageName> {
         self.0.get(id).cloned()
     }
 
@@ -74,7 +74,12 @@ impl Names {
         let mut messages = BTreeSet::new();
         let columns = row
             .into_iter()
-            .map(|(column, value)| (column, self.named(value, &mut messages).to_string()))
+            .map(|(column, value)| {
+                (
+                    column,
+                    self.replace_in_value(value, &mut messages).to_string(),
+                )
+            })
             .collect();
         Row {
             table: table.to_owned(),
@@ -84,13 +89,13 @@ impl Names {
     }
 
     /// Replaces the IDs in a value, and adds their messages to `found`.
-    fn named(&self, value: Value, found: &mut BTreeSet<MessageName>) -> Value {
+    fn replace_in_value(&self, value: Value, found: &mut BTreeSet<MessageName>) -> Value {
         match value {
-            Value::String(text) => Value::String(self.in_text(&text, found)),
+            Value::String(text) => Value::String(self.replace_in_text(&text, found)),
             Value::Number(number) => {
-                let written = number.to_string();
-                let known = (written.len() >= SHORTEST_NUMBER)
-                    .then(|| self.meaning(&written))
+                let digits = number.to_string();
+                let known = (digits.len() >= MIN_NUMERIC_ID_LEN)
+                    .then(|| self.message_of(&digits))
                     .flatten();
                 match known {
                     Some(message) => {
@@ -102,13 +107,15 @@ impl Names {
                 }
             }
             Value::Array(items) => {
-                let items = items.into_iter().map(|item| self.named(item, found));
+                let items = items
+                    .into_iter()
+                    .map(|item| self.replace_in_value(item, found));
                 Value::Array(items.collect())
             }
             Value::Object(members) => {
                 let members = members
                     .into_iter()
-                    .map(|(name, member)| (name, self.named(member, found)));
+                    .map(|(name, member)| (name, self.replace_in_value(member, found)));
                 Value::Object(members.collect())
             }
             other => other,
@@ -116,21 +123,23 @@ impl Names {
     }
 
     /// Replaces the IDs that appear as whole words in a text.
-    fn in_text(&self, text: &str, found: &mut BTreeSet<MessageName>) -> String {
+    fn replace_in_text(&self, text: &str, found: &mut BTreeSet<MessageName>) -> String {
         let mut ids: Vec<_> = occurrences(&self.0, text.as_bytes()).into_iter().collect();
         // Replace the longest first, because one ID can contain another.
         ids.sort_by_key(|(id, _)| std::cmp::Reverse(id.len()));
         let mut text = text.to_owned();
         for (id, message) in ids {
-            let too_short = id.len() < SHORTEST_NUMBER && id.chars().all(|c| c.is_ascii_digit());
+            let too_short = id.len() < MIN_NUMERIC_ID_LEN && id.chars().all(|c| c.is_ascii_digit());
             if too_short {
                 continue;
             }
             let mut from = 0;
             while let Some(at) = text[from..].find(id.as_str()).map(|at| at + from) {
                 let end = at + id.len();
-                let word = |c: Option<char>| c.is_some_and(char::is_alphanumeric);
-                if word(text[..at].chars().next_back()) || word(text[end..].chars().next()) {
+                let is_word_char = |c: Option<char>| c.is_some_and(char::is_alphanumeric);
+                if is_word_char(text[..at].chars().next_back())
+                    || is_word_char(text[end..].chars().next())
+                {
                     from = end;
                     continue;
                 }
@@ -165,11 +174,11 @@ impl DurableReader {
         }
     }
 
-    pub(super) async fn durable(&self) -> Result<Durable, RehearsalError> {
-        let names = Names::new(self.coordinator.messages().ids());
-        let mut durable = Durable {
-            writes: self.outside_writes(),
-            ..Durable::default()
+    pub(super) async fn read(&self) -> Result<DurableState, RehearsalError> {
+        let replacer = IdReplacer::new(self.coordinator.messages().ids());
+        let mut durable = DurableState {
+            writes: self.external_writes(),
+            ..DurableState::default()
         };
         let databases = self.dependencies.databases();
         let several = databases.len() > 1;
@@ -181,11 +190,11 @@ impl DurableReader {
                     name
                 };
                 durable.tables.insert(table.clone());
-                let rows = rows.into_iter().map(|row| names.row(&table, row));
-                let (unnamed, of_messages): (Vec<Row>, Vec<Row>) =
+                let rows = rows.into_iter().map(|row| replacer.row(&table, row));
+                let (other_rows, message_rows): (Vec<Row>, Vec<Row>) =
                     rows.partition(|row| row.messages.is_empty());
-                durable.rows.extend(of_messages);
-                durable.unnamed.extend(unnamed);
+                durable.rows.extend(message_rows);
+                durable.other_rows.extend(other_rows);
             }
         }
         for (name, dependency) in &self.manifest.dependencies {
@@ -193,14 +202,14 @@ impl DurableReader {
                 let counts = self.dependencies.counts(name, queue).await?;
                 durable
                     .queues
-                    .insert(format!("{name}/{queue}"), counts.all());
+                    .insert(format!("{name}/{queue}"), counts.total());
             }
         }
         Ok(durable)
     }
 
-    fn outside_writes(&self) -> Vec<Write> {
-        let names = Names::new(self.coordinator.messages().ids());
+    fn external_writes(&self) -> Vec<Write> {
+        let replacer = IdReplacer::new(self.coordinator.messages().ids());
         let mut writes: Vec<Write> = self.coordinator.history().read(|entries| {
             let performed = entries.iter().filter_map(|entry| match &entry.event {
                 Event::Performed {
@@ -211,11 +220,11 @@ impl DurableReader {
                     job,
                     ..
                 } => {
-                    let meant = job.as_deref().and_then(|job| names.meaning(job));
+                    let inferred = job.as_deref().and_then(|job| replacer.message_of(job));
                     Some(Write {
                         service: dependency.clone(),
-                        request: self.manifest.request_shape(dependency, request),
-                        message: message.clone().or(meant),
+                        request: self.manifest.normalize_request(dependency, request),
+                        message: message.clone().or(inferred),
                     })
                 }
                 _ => None,
@@ -240,19 +249,19 @@ mod tests {
             ("700001", "M1"),
             ("3", "M2"),
         ];
-        let names = Names::new(
+        let replacer = IdReplacer::new(
             ids.iter()
                 .map(|(id, message)| ((*id).to_owned(), MessageName::new(*message)))
                 .collect(),
         );
         match value {
-            Value::Object(columns) => names.row("parcels", columns),
+            Value::Object(columns) => replacer.row("parcels", columns),
             other => panic!("expected a JSON object, found {other}"),
         }
     }
 
     #[test]
-    fn ids_are_replaced_by_the_messages_that_they_mean() {
+    fn replaces_ids_with_message_names() {
         let row = row(json!({
             "id": 700_001, "key": "key-of-M1", "note": "for M1, not M10", "tries": 3,
             "body": {"list": ["M1", null]},
@@ -266,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_without_an_id_names_nobody() {
+    fn row_without_id_has_no_messages() {
         assert!(
             row(json!({"tries": 3, "text": "M10", "none": null}))
                 .messages

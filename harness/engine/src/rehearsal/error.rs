@@ -30,7 +30,7 @@ pub enum RehearsalError {
     Backlog(#[from] BacklogError),
     /// The stable address of a process could not be bound.
     #[error("cannot open a port for connections between processes: {0}")]
-    Door(std::io::Error),
+    Forwarder(std::io::Error),
     #[error("cannot start a thread for a rehearsal: {0}")]
     Thread(std::io::Error),
     #[error("cannot start the stub for `{dependency}`: {source}")]
@@ -56,18 +56,18 @@ pub enum BacklogError {
         output: String,
     },
     #[error(
-        "the backlog command `{command}` timed out after {within:?} (`limits.idle`): {output}"
+        "the backlog command `{command}` timed out after {timeout:?} (`limits.idle`): {output}"
     )]
-    Late {
+    TimedOut {
         command: String,
-        within: Duration,
+        timeout: Duration,
         output: String,
     },
-    #[error("invalid backlog from {asked}: expected an integer, found `{seen}`")]
+    #[error("invalid backlog from {probe}: expected an integer, found `{output}`")]
     NotANumber {
         /// The command or request that measures the backlog.
-        asked: String,
-        seen: String,
+        probe: String,
+        output: String,
     },
     #[error("the backlog request `GET {path}` to the {role} failed: {reason}")]
     Request {

@@ -12,19 +12,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rehearsal_checker::check::{Ledger, ORPHANED_ATTEMPTS};
 use rehearsal_checker::history::{CountSource, Event};
-use rehearsal_checker::judge::{Ledger, OWNERLESS};
 use rehearsal_core::ids::{DependencyName, Incarnation};
-use rehearsal_manifest::protocol::Receiving;
+use rehearsal_manifest::protocol::ReceiveMode;
 use rehearsal_manifest::{Backlog, Manifest};
 use tokio::time::Instant;
 
 use super::backlog::BacklogProbe;
 use super::consumption::ConsumptionMode;
-use super::coordinator::{Coordinator, LONG_REST, REST};
+use super::coordinator::{CONSUMER_IDLE_AFTER, Coordinator, TIMER_IDLE_AFTER};
 use super::dependencies::Dependencies;
 use super::error::RehearsalError;
 use super::idle_report::IdleReport;
+use super::not_idle::{NotIdle, PendingWork, ProgressStatus, Reason};
 use super::observer::Observer;
 use super::plan::Plan;
 use super::process_error::ProcessError;
@@ -32,17 +33,16 @@ use super::processes::Processes;
 use super::progress::Progress;
 use super::queue_admin::QueueAdmin;
 use super::resources::Resources;
-use super::settling::Settling;
-use super::unrest::{NotQuiet, Pace, Reason, Unrest};
+use super::settling::SettleTimer;
 
 /// The polling interval for queues that do not report changes.
-const TICK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The minimum pause between two checks. A busy system appends thousands of entries per second.
-const PAUSE: Duration = Duration::from_millis(4);
+const MIN_PAUSE: Duration = Duration::from_millis(4);
 
 /// The pause grows with the elapsed time divided by this number, up to [`TICK`].
-const PAUSE_PART: u32 = 100;
+const PAUSE_DIVISOR: u32 = 100;
 
 /// Waits until nothing more will happen without a step.
 pub(super) struct IdleWaiter {
@@ -54,9 +54,9 @@ pub(super) struct IdleWaiter {
     queues: Arc<QueueAdmin>,
     backlog: Arc<BacklogProbe>,
     consumption: Arc<ConsumptionMode>,
-    explainer: Arc<IdleReport>,
+    report: Arc<IdleReport>,
     /// How long a process that deleted a message early must only poll before it counts as idle.
-    rest: Duration,
+    idle_after: Duration,
 }
 
 impl IdleWaiter {
@@ -67,7 +67,7 @@ impl IdleWaiter {
         queues: Arc<QueueAdmin>,
         backlog: Arc<BacklogProbe>,
         consumption: Arc<ConsumptionMode>,
-        explainer: Arc<IdleReport>,
+        report: Arc<IdleReport>,
     ) -> Self {
         Self {
             manifest: Arc::clone(&resources.manifest),
@@ -78,92 +78,97 @@ impl IdleWaiter {
             queues,
             backlog,
             consumption,
-            explainer,
-            rest: plan.rest().unwrap_or(LONG_REST),
+            report,
+            idle_after: plan.idle_after().unwrap_or(CONSUMER_IDLE_AFTER),
         }
     }
 
-    pub(super) async fn quiet(&self) -> Result<Result<(), Unrest>, RehearsalError> {
-        let within = self.manifest.limits.quiet;
-        let begun = Instant::now();
+    pub(super) async fn wait(&self) -> Result<Result<(), PendingWork>, RehearsalError> {
+        let timeout = self.manifest.limits.idle;
+        let started = Instant::now();
         // Extend the deadline while the system makes progress, up to the step timeout.
         let step = self.manifest.limits.step.mul_f64(0.9);
-        let last = begun + (2 * within).min(step).max(within);
+        let max_deadline = started + (2 * timeout).min(step).max(timeout);
         // A process that is still starting gets more time.
-        let last_start = begun + step.max(within);
-        let mut deadline = begun + within;
-        let mut effect = self.coordinator.quiescence().last_effect();
+        let max_start_deadline = started + step.max(timeout);
+        let mut deadline = started + timeout;
+        let mut effect = self.coordinator.pending_work().last_effect();
         let mut watch = self.coordinator.history().watch();
         let mut progress = Progress::new();
         let mut released = BTreeSet::new();
-        let mut settling = Settling::new(self.manifest.settle, effect, begun);
+        let mut settling = SettleTimer::new(self.manifest.settle, effect, started);
         loop {
             watch.mark_unchanged();
-            let now = self.coordinator.quiescence().last_effect();
-            if now > effect {
-                effect = now;
-                deadline = (Instant::now() + within).min(last);
+            let latest_effect = self.coordinator.pending_work().last_effect();
+            if latest_effect > effect {
+                effect = latest_effect;
+                deadline = (Instant::now() + timeout).min(max_deadline);
             }
-            if let Some(error) = self.processes.broken() {
-                return Err(ProcessError::Broken(error).into());
+            if let Some(error) = self.processes.failure() {
+                return Err(ProcessError::Failed(error).into());
             }
             if let Some(stop) = self.observer.unexpected_stop() {
-                return Ok(Err(Unrest::Stopped(stop)));
+                return Ok(Err(PendingWork::Stopped(stop)));
             }
             let before = self.coordinator.history().last();
             let mut reasons = match self.reasons(&mut progress).await {
                 Ok(reasons) => reasons,
                 // An outage may kill a server while the harness is querying it.
-                Err(error) => match self.coordinator.outages().passing_outages().pop() {
+                Err(error) => match self.coordinator.outages().temporary_outages().pop() {
                     Some(outage) => vec![Reason::Outage { outage }],
                     None => return Err(error),
                 },
             };
-            reasons.extend(
-                settling.remains(self.coordinator.quiescence().last_effect(), Instant::now()),
-            );
+            reasons.extend(settling.check(
+                self.coordinator.pending_work().last_effect(),
+                Instant::now(),
+            ));
             self.coordinator
                 .history()
                 .read(|entries| progress.read(entries));
-            let start = progress.start_under_way(&self.manifest);
+            let start = progress.pending_start(&self.manifest);
             if start.is_some() || self.coordinator.outages().is_restarting() {
-                deadline = deadline.max((Instant::now() + within).min(last_start));
+                deadline = deadline.max((Instant::now() + timeout).min(max_start_deadline));
             }
-            let ahead = reasons.is_empty() && self.is_a_table_ahead().await;
-            let late = Instant::now() >= deadline;
+            let ahead = reasons.is_empty() && self.is_table_ahead_of_history().await;
+            let timed_out = Instant::now() >= deadline;
             // A consumer that polls in a tight loop never stops adding to the history.
-            let still = self.coordinator.history().last() == before
-                || (late
-                    && self.coordinator.quiescence().last_effect() == now
+            let is_unchanged = self.coordinator.history().last() == before
+                || (timed_out
+                    && self.coordinator.pending_work().last_effect() == latest_effect
                     && self.observer.unchanged_since(before));
-            if reasons.is_empty() && still {
+            if reasons.is_empty() && is_unchanged {
                 // An API that replies before it enqueues may be about to enqueue.
-                if late || !(ahead || self.any_on_its_way()) {
-                    tracing::debug!(waited = ?begun.elapsed(), "the system is idle");
-                    self.note_quiet().await?;
+                if timed_out || !(ahead || self.has_message_in_transit()) {
+                    tracing::debug!(waited = ?started.elapsed(), "the system is idle");
+                    self.record_idle().await?;
                     return Ok(Ok(()));
                 }
-                let until = deadline.min(Instant::now() + 5 * TICK);
+                let until = deadline.min(Instant::now() + 5 * POLL_INTERVAL);
                 let _ = tokio::time::timeout_at(until, watch.changed()).await;
                 continue;
             }
             tracing::trace!(reasons = reasons.len(), "not idle yet");
-            if late && !reasons.is_empty() {
+            if timed_out && !reasons.is_empty() {
                 log_timeout(&reasons);
-                let not_quiet = NotQuiet {
-                    within,
-                    pace: start.map_or_else(|| progress.pace(within), |seq| Pace::GetsOn { seq }),
-                    own: self.observer.own_doings(),
-                    reasons: self.explainer.told(reasons),
+                let not_idle = NotIdle {
+                    timeout,
+                    progress: start.map_or_else(
+                        || progress.status(timeout),
+                        |seq| ProgressStatus::Progressing { seq },
+                    ),
+                    active_faults: self.observer.active_faults(),
+                    reasons: self.report.explain(reasons),
                 };
-                return Ok(Err(Box::new(not_quiet).into()));
+                return Ok(Err(Box::new(not_idle).into()));
             }
             self.release_stale_polls(&reasons, &mut released).await?;
-            tokio::time::sleep((begun.elapsed() / PAUSE_PART).clamp(PAUSE, TICK)).await;
+            tokio::time::sleep((started.elapsed() / PAUSE_DIVISOR).clamp(MIN_PAUSE, POLL_INTERVAL))
+                .await;
             tokio::select! {
                 _ = watch.changed() => {}
-                () = tokio::time::sleep(TICK) => {}
-                () = tokio::time::sleep_until(deadline), if !late => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
+                () = tokio::time::sleep_until(deadline), if !timed_out => {}
             }
         }
     }
@@ -174,9 +179,17 @@ impl IdleWaiter {
         reasons: &[Reason],
         released: &mut BTreeSet<(DependencyName, String, u64)>,
     ) -> Result<(), RehearsalError> {
-        let polls = |reason: &Reason| matches!(reason, Reason::NotAsked { ever: true, .. });
-        if !reasons.is_empty() && reasons.iter().all(polls) {
-            for poll in self.coordinator.quiescence().stale_polls() {
+        let is_poll = |reason: &Reason| {
+            matches!(
+                reason,
+                Reason::NotPolled {
+                    observed_before: true,
+                    ..
+                }
+            )
+        };
+        if !reasons.is_empty() && reasons.iter().all(is_poll) {
+            for poll in self.coordinator.pending_work().stale_polls() {
                 if released.insert(poll.clone()) {
                     self.queues.release_polls(&poll.0, &poll.1).await?;
                 }
@@ -188,7 +201,7 @@ impl IdleWaiter {
     /// Returns the reasons why the system is not idle now.
     async fn reasons(&self, progress: &mut Progress) -> Result<Vec<Reason>, RehearsalError> {
         let starting = self.processes.starting();
-        let mut reasons = self.coordinator.quiescence().busy(&starting);
+        let mut reasons = self.coordinator.pending_work().reasons(&starting);
         let (idle, waiting) = self.idle_timers(&reasons).await?;
         reasons.retain(|reason| !idle.contains(reason));
         reasons.extend(waiting);
@@ -197,9 +210,12 @@ impl IdleWaiter {
         }
         // Paused consumers do not poll, so messages may stay in their queues.
         if !reasons.is_empty() {
-            let mut at_rest = self.coordinator.quiescence().busy_at_rest(&starting);
-            at_rest.retain(|reason| !idle.contains(reason));
-            if at_rest.is_empty() && self.consumption.rests().await? {
+            let mut while_paused = self
+                .coordinator
+                .pending_work()
+                .reasons_while_paused(&starting);
+            while_paused.retain(|reason| !idle.contains(reason));
+            if while_paused.is_empty() && self.consumption.is_paused_indefinitely().await? {
                 reasons.clear();
             }
         }
@@ -211,37 +227,43 @@ impl IdleWaiter {
 
     /// Returns whether an unfinished message has not been enqueued yet, or was deleted by a process
     /// that may still be working on it.
-    fn any_on_its_way(&self) -> bool {
-        let works = |by: &Incarnation| {
-            self.coordinator.processes().is_registered(by)
-                && !self.coordinator.processes().is_left_standing(by)
-                && !self.coordinator.quiescence().is_at_rest(by, self.rest)
+    fn has_message_in_transit(&self) -> bool {
+        let is_working = |process: &Incarnation| {
+            self.coordinator.processes().is_registered(process)
+                && !self.coordinator.processes().is_left_suspended(process)
+                && !self
+                    .coordinator
+                    .pending_work()
+                    .is_idle_for(process, self.idle_after)
         };
         self.observer.ledger(|ledger| {
-            ledger.shares().any(|share| {
-                let account = share.account;
+            ledger.subscriber_accounts().any(|subscriber| {
+                let account = subscriber.account;
                 let deleted = || {
-                    let by = account.deletions.iter().filter_map(|one| one.by.as_ref());
-                    account.left().is_empty() && by.into_iter().any(works)
+                    let process = account
+                        .deletions
+                        .iter()
+                        .filter_map(|deletion| deletion.by.as_ref());
+                    account.undeleted().is_empty() && process.into_iter().any(is_working)
                 };
-                share.is_unsettled() && (!account.is_sent() || deleted())
+                subscriber.is_unsettled() && (!account.is_sent() || deleted())
             })
         })
     }
 
     /// Returns whether a row has left a table queue that the history still counts. A table shows a
     /// commit before the proxy sees the reply.
-    async fn is_a_table_ahead(&self) -> bool {
+    async fn is_table_ahead_of_history(&self) -> bool {
         let has_tables = self.manifest.dependencies.values().any(|dependency| {
-            dependency.protocol.receiving() == Some(Receiving::Claimed)
+            dependency.protocol.receive_mode() == Some(ReceiveMode::Claimed)
                 && !dependency.config.queues().is_empty()
         });
         if !has_tables {
             return false;
         }
-        let (witnessed, _) = self.observer.ledger(Ledger::copies_left);
-        let fewer = |(left, dead): (i64, i64)| left + dead < witnessed;
-        witnessed > 0 && self.queues.held_by_queues().await.is_ok_and(fewer)
+        let (observed, _) = self.observer.ledger(Ledger::remaining_queue_messages);
+        let fewer = |(left, dead): (i64, i64)| left + dead < observed;
+        observed > 0 && self.queues.count_messages().await.is_ok_and(fewer)
     }
 
     /// Returns the backlogs of live timers, except those that an indefinite outage blocks.
@@ -253,16 +275,16 @@ impl IdleWaiter {
             };
             let role = &background.role;
             if self.processes.running(role, None).is_empty()
-                || self.coordinator.quiescence().is_kept_from_work(role)
-                || self.coordinator.processes().is_all_left_standing(role)
+                || self.coordinator.pending_work().is_blocked_by_outage(role)
+                || self.coordinator.processes().are_all_left_suspended(role)
             {
                 continue;
             }
             let role = role.clone();
-            match self.backlog.waiting(backlog).await? {
-                None => reasons.push(Reason::Unanswered { role }),
+            match self.backlog.measure(backlog).await? {
+                None => reasons.push(Reason::BacklogUnavailable { role }),
                 Some(waiting) => {
-                    progress.waits(&role, waiting);
+                    progress.record_backlog(&role, waiting);
                     if waiting > 0 {
                         reasons.push(Reason::Backlog { role, waiting });
                     }
@@ -291,18 +313,21 @@ impl IdleWaiter {
             };
             let backlog = self.manifest.background[*timer].backlog.as_ref();
             // A query is cheap. Measure other backlogs only if the timer has gone silent.
-            let rests = |backlog: &Backlog| {
+            let should_measure = |backlog: &Backlog| {
                 matches!(backlog, Backlog::Query(_))
                     && self
                         .coordinator
-                        .quiescence()
-                        .has_looked(*timer, incarnation)
-                    || self.coordinator.quiescence().is_at_rest(incarnation, REST)
+                        .pending_work()
+                        .has_ticked(*timer, incarnation)
+                    || self
+                        .coordinator
+                        .pending_work()
+                        .is_idle_for(incarnation, TIMER_IDLE_AFTER)
             };
-            let Some(backlog) = backlog.filter(|backlog| rests(backlog)) else {
+            let Some(backlog) = backlog.filter(|backlog| should_measure(backlog)) else {
                 continue;
             };
-            match self.backlog.waiting(backlog).await? {
+            match self.backlog.measure(backlog).await? {
                 Some(0) => idle.push(reason.clone()),
                 Some(waiting) => backlogs.push(Reason::Backlog {
                     role: incarnation.role.clone(),
@@ -314,35 +339,36 @@ impl IdleWaiter {
         Ok((idle, backlogs))
     }
 
-    async fn note_quiet(&self) -> Result<(), RehearsalError> {
+    async fn record_idle(&self) -> Result<(), RehearsalError> {
         if let Some(mode) = self.consumption.mode().await? {
-            self.note_ownerless(&mode).await?;
-            let configured = self.consumption.configured_in_hand();
+            self.record_orphaned_attempts(&mode).await?;
+            let configured = self.consumption.max_in_flight();
             self.coordinator
                 .history()
                 .append(Event::Consumption { mode, configured });
         }
-        self.coordinator.history().append(Event::Quiet);
+        self.coordinator.history().append(Event::Idle);
         Ok(())
     }
 
     /// Records the number of orphaned attempts. Only a consumer in normal mode is expected to
     /// reclaim them.
-    async fn note_ownerless(&self, mode: &str) -> Result<(), RehearsalError> {
+    async fn record_orphaned_attempts(&self, mode: &str) -> Result<(), RehearsalError> {
         let consumption = self.manifest.consumption.as_ref();
         let normal = consumption.filter(|consumption| consumption.normal == mode);
-        let Some(claim) = normal.and_then(|consumption| consumption.ownerless.as_ref()) else {
+        let Some(query) = normal.and_then(|consumption| consumption.orphaned_attempts.as_ref())
+        else {
             return Ok(());
         };
-        let figure = self
+        let counts = self
             .dependencies
-            .figure(&claim.dependency, &claim.query, None)
+            .query_counts(&query.dependency, &query.query, None)
             .await?;
         self.coordinator.history().append(Event::Counted {
-            total: OWNERLESS.to_owned(),
+            total: ORPHANED_ATTEMPTS.to_owned(),
             label: None,
-            source: CountSource::Claim,
-            value: figure.values().sum(),
+            source: CountSource::Reported,
+            value: counts.values().sum(),
         });
         Ok(())
     }
@@ -350,25 +376,25 @@ impl IdleWaiter {
     /// Returns the non-empty queues that have a live consumer or lack a required one.
     async fn unsettled_queues(&self) -> Result<Vec<Reason>, RehearsalError> {
         let mut reasons = Vec::new();
-        for (dependency, queue) in self.coordinator.quiescence().without_consumer() {
-            let holds = self.dependencies.counts(&dependency, &queue).await?.all();
-            if holds > 0 {
+        for (dependency, queue) in self.coordinator.pending_work().without_consumer() {
+            let count = self.dependencies.counts(&dependency, &queue).await?.total();
+            if count > 0 {
                 reasons.push(Reason::Unconsumed {
                     dependency,
                     queue,
-                    holds,
+                    count,
                 });
             }
         }
         for (name, dependency) in &self.manifest.dependencies {
             for queue in dependency.config.queues() {
-                if !self.coordinator.quiescence().has_consumer(name, queue) {
+                if !self.coordinator.pending_work().has_consumer(name, queue) {
                     continue;
                 }
                 let mut counts = self.dependencies.counts(name, queue).await?;
                 let waiting = self.dependencies.seen_waiting(name, queue);
                 counts.visible = counts.visible.max(waiting);
-                if counts.all() > 0 {
+                if counts.total() > 0 {
                     reasons.push(Reason::Queue {
                         dependency: name.clone(),
                         queue: queue.clone(),

@@ -13,9 +13,9 @@ use rehearsal_manifest::Manifest;
 
 use super::coordinator::Coordinator;
 use super::dependencies::Dependencies;
-use super::index::{Index, Refused};
+use super::index::{FailedCall, HistoryIndex};
+use super::not_idle::{ExplainedReason, Reason, format_seconds};
 use super::resources::Resources;
-use super::unrest::{Reason, Told, seconds};
 
 /// Adds context from the history to the reasons why the system is not idle.
 pub(super) struct IdleReport {
@@ -33,39 +33,46 @@ impl IdleReport {
         }
     }
 
-    pub(super) fn told(&self, reasons: Vec<Reason>) -> Vec<Told> {
-        let hidden = |reason: Reason| (self.coordinator.quiescence().hidden(&reason), reason);
-        let reasons: Vec<_> = reasons.into_iter().map(hidden).collect();
+    pub(super) fn explain(&self, reasons: Vec<Reason>) -> Vec<ExplainedReason> {
+        let invisible = |reason: Reason| {
+            (
+                self.coordinator
+                    .pending_work()
+                    .invisible_deliveries(&reason),
+                reason,
+            )
+        };
+        let reasons: Vec<_> = reasons.into_iter().map(invisible).collect();
         self.coordinator.history().read(|entries| {
- let index = Index::of(&self.manifest, entries);
+            let index = HistoryIndex::new(&self.manifest, entries);
             reasons
                 .into_iter()
-                .map(|(hidden, reason)| {
-                    let forgotten = forgotten(&index, &reason);
-                    let mut more = more(&self.manifest, &index, &reason);
-                    if let Some(end) = forgotten {
+                .map(|(invisible, reason)| {
+                    let finished_at = finished_at(&index, &reason);
+                    let mut details = describe_details(&self.manifest, &index, &reason);
+                    if let Some(end) = finished_at {
                         let _ = write!(
-                            more,
+                            details,
                             "; the message finished (history: {end}) but was never deleted or \
                              released"
                         );
                     }
-                    let returns = match forgotten {
+                    let visible_in = match finished_at {
                         Some(_) => None,
-                        None => self.by_clock(&index, &reason, &hidden),
+                        None => self.time_until_visible(&index, &reason, &invisible),
                     };
-                    if let Some(returns) = returns {
+                    if let Some(visible_in) = visible_in {
                         let _ = write!(
-                            more,
+                            details,
                             "; nothing can happen until its visibility timeout expires in {}",
-                            seconds(returns)
+                            format_seconds(visible_in)
                         );
                     }
-                    Told {
-                        more,
+                    ExplainedReason {
+                        details,
                         reason,
-                        forgotten: forgotten.is_some(),
-                        by_clock: returns.is_some(),
+                        is_finished_but_held: finished_at.is_some(),
+                        awaits_queue_timeout: visible_in.is_some(),
                     }
                 })
                 .collect()
@@ -74,17 +81,17 @@ impl IdleReport {
 
     /// Returns the time until a visibility timeout resolves this reason, or `None` if a process has
     /// to act. `invisible` holds the deliveries that the reason refers to.
-    fn by_clock(
+    fn time_until_visible(
         &self,
-        index: &Index<'_>,
+        index: &HistoryIndex<'_>,
         reason: &Reason,
-        hidden: &[Delivery],
+        invisible: &[Delivery],
     ) -> Option<Duration> {
         match reason {
-            Reason::InHand { owner, receipt, .. } => {
-                let asked = index.has_asked(owner, index.taken(receipt)?.place);
-                let delivery = hidden.first().filter(|_| asked)?;
-                self.remains(index, delivery)
+            Reason::InFlight { owner, receipt, .. } => {
+                let has_polled = index.has_polled_since(owner, index.delivery(receipt)?.position);
+                let delivery = invisible.first().filter(|_| has_polled)?;
+                self.remaining_timeout(index, delivery)
             }
             Reason::Queue {
                 visible: 0,
@@ -92,10 +99,12 @@ impl IdleReport {
                 delayed,
                 ..
             } => {
-                let known = i64::try_from(hidden.len()).is_ok_and(|known| known >= *in_flight);
-                let remain = hidden.iter().map(|one| self.remains(index, one));
-                let remain: Vec<Duration> = remain.collect::<Option<_>>()?;
-                let latest = remain.into_iter().max().unwrap_or_default();
+                let known = i64::try_from(invisible.len()).is_ok_and(|known| known >= *in_flight);
+                let remaining = invisible
+                    .iter()
+                    .map(|one| self.remaining_timeout(index, one));
+                let remaining: Vec<Duration> = remaining.collect::<Option<_>>()?;
+                let latest = remaining.into_iter().max().unwrap_or_default();
                 (known && in_flight + delayed > 0).then_some(latest)
             }
             _ => None,
@@ -104,60 +113,68 @@ impl IdleReport {
 
     /// Returns the remaining visibility timeout of a delivery, or `None` if it has expired or
     /// exceeds the allowed timeout.
-    fn remains(&self, index: &Index<'_>, delivery: &Delivery) -> Option<Duration> {
+    fn remaining_timeout(&self, index: &HistoryIndex<'_>, delivery: &Delivery) -> Option<Duration> {
         let Delivery {
             dependency,
             queue,
             receipt,
             ..
         } = delivery;
-        let allowed = self.dependencies.hides(&self.manifest, dependency, queue)?;
-        let (since, hides) = hidden(index, receipt, allowed)?;
+        let allowed =
+            self.dependencies
+                .max_visibility_timeout(&self.manifest, dependency, queue)?;
+        let (start, timeout) = visibility_window(index, receipt, allowed)?;
         let now = index.entries.last()?.at_us;
-        let over = since + hides.checked_mul(1_000_000)?;
-        let remains = over.checked_sub(now).filter(|_| hides <= allowed)?;
-        Some(Duration::from_micros(remains))
+        let expires_at = start + timeout.checked_mul(1_000_000)?;
+        let remaining = expires_at.checked_sub(now).filter(|_| timeout <= allowed)?;
+        Some(Duration::from_micros(remaining))
     }
 }
 
-fn more(manifest: &Manifest, index: &Index<'_>, reason: &Reason) -> String {
+fn describe_details(manifest: &Manifest, index: &HistoryIndex<'_>, reason: &Reason) -> String {
     let entries = index.entries;
     match reason {
-        Reason::InHand { owner, receipt, .. } => {
-            let Some(taken) = index.taken(receipt) else {
+        Reason::InFlight { owner, receipt, .. } => {
+            let Some(delivered) = index.delivery(receipt) else {
                 return String::new();
             };
-            let mut more = since(entries, &entries[taken.place]);
-            if let Some(Refused {
-                seq, asked, answer, ..
-            }) = index.refused(owner, taken.place)
+            let mut details = describe_age(entries, &entries[delivered.position]);
+            if let Some(FailedCall {
+                seq,
+                request: call,
+                reply,
+                ..
+            }) = index.last_failed_call(owner, delivered.position)
             {
                 let _ = write!(
-                    more,
-                    "; its last failed call was {asked}, with the result {answer} (history: {seq})"
+                    details,
+                    "; its last failed call was {call}, with the result {reply} (history: {seq})"
                 );
             }
-            more
+            details
         }
-        Reason::NotAsked { consumer, .. } => {
+        Reason::NotPolled { consumer, .. } => {
             let consumption = manifest.consumption.as_ref();
-            let begins = consumption.filter(|consumption| consumption.role == consumer.role);
-            let Some(consumption) = begins else {
+            let of_consumer = consumption.filter(|consumption| consumption.role == consumer.role);
+            let Some(consumption) = of_consumer else {
                 return String::new();
             };
-            let turn = entries.iter().rev().find(|entry| match &entry.event {
+            let last_change = entries.iter().rev().find(|entry| match &entry.event {
                 Event::Stage { stage, .. } => {
                     consumption.paused.as_ref() == Some(stage)
                         || consumption.resumed.contains(stage)
                 }
                 _ => false,
             });
-            match turn {
+            match last_change {
                 Some(entry)
                     if matches!(&entry.event, Event::Stage { stage, .. }
                         if consumption.paused.as_ref() == Some(stage)) =>
                 {
-                    format!("; consumption is still paused{}", since(entries, entry))
+                    format!(
+                        "; consumption is still paused{}",
+                        describe_age(entries, entry)
+                    )
                 }
                 _ => String::new(),
             }
@@ -168,8 +185,8 @@ fn more(manifest: &Manifest, index: &Index<'_>, reason: &Reason) -> String {
 
 /// Returns the sequence number at which a message finished, if its consumer has polled again since
 /// without deleting or releasing it.
-fn forgotten(index: &Index<'_>, reason: &Reason) -> Option<u64> {
-    let Reason::InHand {
+fn finished_at(index: &HistoryIndex<'_>, reason: &Reason) -> Option<u64> {
+    let Reason::InFlight {
         owner,
         message,
         receipt,
@@ -177,56 +194,63 @@ fn forgotten(index: &Index<'_>, reason: &Reason) -> Option<u64> {
     else {
         return None;
     };
-    let end = index.end(message, owner)?;
+    let end = index.finish_position(message, owner)?;
     // Another queue message for a finished job may have just arrived.
-    let taken = index.taken(receipt)?;
-    let asked = index.has_asked(owner, end.max(taken.place));
-    asked.then_some(index.entries[end].seq)
+    let delivered = index.delivery(receipt)?;
+    let has_polled = index.has_polled_since(owner, end.max(delivered.position));
+    has_polled.then_some(index.entries[end].seq)
 }
 
-fn since(entries: &[Entry], entry: &Entry) -> String {
+fn describe_age(entries: &[Entry], entry: &Entry) -> String {
     let now = entries.last().map_or(entry.at_us, |last| last.at_us);
     let ago = Duration::from_micros(now.saturating_sub(entry.at_us));
-    format!(" after {} (history: {})", seconds(ago), entry.seq)
+    format!(" after {} (history: {})", format_seconds(ago), entry.seq)
 }
 
 /// Returns the start (in microseconds) and length (in seconds) of a delivery's latest visibility
 /// timeout.
-fn hidden(index: &Index<'_>, receipt: &str, usual: u64) -> Option<(u64, u64)> {
-    let taken = index.taken(receipt)?;
-    Some((taken.since, taken.hides.unwrap_or(usual)))
+fn visibility_window(
+    index: &HistoryIndex<'_>,
+    receipt: &str,
+    default_timeout: u64,
+) -> Option<(u64, u64)> {
+    let delivered = index.delivery(receipt)?;
+    Some((
+        delivered.since,
+        delivered.visibility_timeout.unwrap_or(default_timeout),
+    ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rehearsal_checker::check::story::{MANIFEST, Story, packer};
     use rehearsal_checker::history::Event;
-    use rehearsal_checker::judge::story::{MANIFEST, Story, packer};
 
-    fn in_hand(receipt: &str) -> Reason {
-        Reason::InHand {
+    fn in_flight(receipt: &str) -> Reason {
+        Reason::InFlight {
             owner: packer(1),
             message: "M1".to_owned(),
             receipt: receipt.to_owned(),
         }
     }
 
-    fn more_of(story: &Story, receipt: &str) -> String {
+    fn details_of(story: &Story, receipt: &str) -> String {
         let entries = story.entries();
-        more(
+        describe_details(
             &MANIFEST,
-            &Index::of(&MANIFEST, &entries),
-            &in_hand(receipt),
+            &HistoryIndex::new(&MANIFEST, &entries),
+            &in_flight(receipt),
         )
     }
 
     #[test]
-    fn what_is_in_hand_is_told_with_its_delivery_and_the_refusal_that_keeps_it_there() {
+    fn describes_delivery_and_last_failed_call() {
         let story = Story::new().delivered("M1", "copy");
         let receipt = format!("copy-{}", story.last_call().0);
         let at = story.entries().len();
-        let told = more_of(&story, &receipt);
-        assert_eq!(told, format!(" after 0.0 s (history: {at})"));
+        let details = details_of(&story, &receipt);
+        assert_eq!(details, format!(" after 0.0 s (history: {at})"));
         let story = story.called(&packer(1), "DeleteMessage orders");
         let call = story.last_call();
         let story = story.then(Event::Replied {
@@ -239,60 +263,69 @@ mod tests {
             wrote: false,
             content: None,
         });
-        let told = more_of(&story, &receipt);
-        insta::assert_snapshot!(told);
+        let details = details_of(&story, &receipt);
+        insta::assert_snapshot!(details);
     }
 
     #[test]
-    fn what_has_its_end_is_forgotten_once_its_owner_asks_for_more() {
+    fn detects_finished_message_after_next_poll() {
         let story = Story::new().delivered("M1", "copy");
         let receipt = format!("copy-{}", story.last_call().0);
-        let forgets =
-            |story: &Story| forgotten(&Index::of(&MANIFEST, &story.entries()), &in_hand(&receipt));
-        assert_eq!(forgets(&story), None);
-        let story = story.passed("shipped", "M1");
+        let finished = |story: &Story| {
+            finished_at(
+                &HistoryIndex::new(&MANIFEST, &story.entries()),
+                &in_flight(&receipt),
+            )
+        };
+        assert_eq!(finished(&story), None);
+        let story = story.reached("shipped", "M1");
         let end = story.entries().len() as u64;
-        assert_eq!(forgets(&story), None);
+        assert_eq!(finished(&story), None);
         let call = story.last_call();
         let story = story.then(Event::Receiving {
             call,
             incarnation: packer(1),
-            at_most: 1,
-            hides: None,
+            max_messages: 1,
+            visibility_timeout: None,
         });
-        assert_eq!(forgets(&story), Some(end));
+        assert_eq!(finished(&story), Some(end));
         let story = story.delivered("M1", "other");
-        let fresh = in_hand(&format!("other-{}", story.last_call().0));
+        let fresh = in_flight(&format!("other-{}", story.last_call().0));
         assert_eq!(
-            forgotten(&Index::of(&MANIFEST, &story.entries()), &fresh),
+            finished_at(&HistoryIndex::new(&MANIFEST, &story.entries()), &fresh),
             None
         );
     }
 
     #[test]
-    fn a_delivery_that_nobody_saw_tells_nothing() {
-        let told = more_of(&Story::new(), "none");
-        assert_eq!(told, "");
+    fn unknown_delivery_has_no_details() {
+        let details = details_of(&Story::new(), "none");
+        assert_eq!(details, "");
     }
 
     #[test]
-    fn a_delivery_hides_for_as_long_as_was_said_last() {
+    fn uses_latest_visibility_timeout() {
         let story = Story::new().delivered("M1", "copy");
         let call = story.last_call();
         let receipt = format!("copy-{}", call.0);
-        let hides = |story: &Story| {
-            hidden(&Index::of(&MANIFEST, &story.entries()), &receipt, 30).map(|(_, hides)| hides)
+        let timeout = |story: &Story| {
+            visibility_window(
+                &HistoryIndex::new(&MANIFEST, &story.entries()),
+                &receipt,
+                30,
+            )
+            .map(|(_, timeout)| timeout)
         };
-        assert_eq!(hides(&story), Some(30));
+        assert_eq!(timeout(&story), Some(30));
         let story = story.then(Event::VisibilityChanged {
             call,
             receipt: receipt.as_str().into(),
             message: None,
             seconds: 5,
         });
-        assert_eq!(hides(&story), Some(5));
+        assert_eq!(timeout(&story), Some(5));
         assert_eq!(
-            hidden(&Index::of(&MANIFEST, &story.entries()), "none", 30),
+            visibility_window(&HistoryIndex::new(&MANIFEST, &story.entries()), "none", 30),
             None
         );
     }

@@ -10,76 +10,79 @@ use rustc_hash::FxHashMap;
 
 /// Lookup tables for a history. A position is an index into `entries`.
 #[derive(Default)]
-pub(super) struct Index<'e> {
+pub(super) struct HistoryIndex<'e> {
     pub(super) entries: &'e [Entry],
     /// The latest delivery for each receipt.
-    taken: FxHashMap<&'e str, Taken>,
+    delivery: FxHashMap<&'e str, IndexedDelivery>,
     /// The position of each process's latest poll.
-    asked: FxHashMap<&'e Incarnation, usize>,
+    last_polls: FxHashMap<&'e Incarnation, usize>,
     /// The position at which each message last finished, per role if there are subscribers.
-    ends: FxHashMap<(&'e str, Option<&'e RoleName>), usize>,
+    finishes: FxHashMap<(&'e str, Option<&'e RoleName>), usize>,
     /// The failed calls of each process, latest call first. An entry is dropped once a later call
     /// fails afterward, so a binary search finds the last failure since any position.
-    refusals: FxHashMap<&'e Incarnation, Vec<Refused<'e>>>,
+    failed_calls: FxHashMap<&'e Incarnation, Vec<FailedCall<'e>>>,
 }
 
 /// The latest delivery for a receipt.
 #[derive(Clone, Copy)]
-pub(super) struct Taken {
-    pub(super) place: usize,
+pub(super) struct IndexedDelivery {
+    pub(super) position: usize,
     /// The start of the visibility timeout, in microseconds.
     pub(super) since: u64,
     /// The visibility timeout in seconds, if the consumer set one.
-    pub(super) hides: Option<u64>,
+    pub(super) visibility_timeout: Option<u64>,
 }
 
 /// A call that failed.
-pub(super) struct Refused<'e> {
+pub(super) struct FailedCall<'e> {
     /// The position of the request.
-    called: usize,
+    position: usize,
     /// The sequence number of the reply.
     pub(super) seq: u64,
-    pub(super) asked: &'e str,
-    pub(super) answer: &'e str,
+    pub(super) request: &'e str,
+    pub(super) reply: &'e str,
 }
 
-impl<'e> Index<'e> {
-    pub(super) fn of(manifest: &Manifest, entries: &'e [Entry]) -> Self {
+impl<'e> HistoryIndex<'e> {
+    pub(super) fn new(manifest: &Manifest, entries: &'e [Entry]) -> Self {
         let mut index = Self {
             entries,
-            refusals: refusals(entries),
+            failed_calls: failed_calls(entries),
             ..Self::default()
         };
-        let mut said: FxHashMap<CallId, u64> = FxHashMap::default();
-        for (place, entry) in entries.iter().enumerate() {
+        let mut timeouts: FxHashMap<CallId, u64> = FxHashMap::default();
+        for (position, entry) in entries.iter().enumerate() {
             match &entry.event {
                 Event::Receiving {
                     call,
                     incarnation,
-                    hides,
+                    visibility_timeout,
                     ..
                 } => {
-                    index.asked.insert(incarnation, place);
-                    said.extend(hides.map(|hides| (*call, hides)));
+                    index.last_polls.insert(incarnation, position);
+                    timeouts.extend(
+                        visibility_timeout.map(|visibility_timeout| (*call, visibility_timeout)),
+                    );
                 }
                 Event::Delivered { call, receipt, .. } => {
-                    let (since, hides) = (entry.at_us, said.get(call).copied());
-                    index.taken.insert(
+                    let (since, visibility_timeout) = (entry.at_us, timeouts.get(call).copied());
+                    index.delivery.insert(
                         receipt,
-                        Taken {
-                            place,
+                        IndexedDelivery {
+                            position,
                             since,
-                            hides,
+                            visibility_timeout,
                         },
                     );
                 }
                 Event::VisibilityChanged {
                     receipt, seconds, ..
                 } => {
-                    if let Some(taken) = index.taken.get_mut(receipt.as_str())
+                    if let Some(delivery) = index.delivery.get_mut(receipt.as_str())
                         && let Ok(seconds) = u64::try_from(*seconds)
                     {
-                        (taken.since, taken.hides) = (entry.at_us, Some(seconds));
+                        (delivery.since, delivery.visibility_timeout) =
+                            (entry.at_us, Some(seconds));
                     }
                 }
                 Event::Stage {
@@ -87,9 +90,9 @@ impl<'e> Index<'e> {
                     incarnation,
                     message: Some(message),
                     ..
-                } if manifest.is_end(stage) => {
+                } if manifest.is_terminal(stage) => {
                     let role = (!manifest.subscribers.is_empty()).then_some(&incarnation.role);
-                    index.ends.insert((message.as_str(), role), place);
+                    index.finishes.insert((message.as_str(), role), position);
                 }
                 _ => {}
             }
@@ -97,40 +100,46 @@ impl<'e> Index<'e> {
         index
     }
 
-    pub(super) fn taken(&self, receipt: &str) -> Option<Taken> {
-        self.taken.get(receipt).copied()
+    pub(super) fn delivery(&self, receipt: &str) -> Option<IndexedDelivery> {
+        self.delivery.get(receipt).copied()
     }
 
-    pub(super) fn end(&self, message: &str, owner: &Incarnation) -> Option<usize> {
-        let of = |role| self.ends.get(&(message, role)).copied();
-        of(None).or_else(|| of(Some(&owner.role)))
+    pub(super) fn finish_position(&self, message: &str, owner: &Incarnation) -> Option<usize> {
+        let lookup = |role| self.finishes.get(&(message, role)).copied();
+        lookup(None).or_else(|| lookup(Some(&owner.role)))
     }
 
     /// Returns whether a process has polled since a position.
-    pub(super) fn has_asked(&self, owner: &Incarnation, since: usize) -> bool {
-        self.asked.get(owner).is_some_and(|last| *last >= since)
+    pub(super) fn has_polled_since(&self, owner: &Incarnation, since: usize) -> bool {
+        self.last_polls
+            .get(owner)
+            .is_some_and(|last| *last >= since)
     }
 
     /// Returns the most recent failure among the calls that a process made since a position.
-    pub(super) fn refused(&self, owner: &Incarnation, since: usize) -> Option<&Refused<'e>> {
-        let all = self.refusals.get(owner)?;
-        all[..all.partition_point(|one| one.called >= since)].last()
+    pub(super) fn last_failed_call(
+        &self,
+        owner: &Incarnation,
+        since: usize,
+    ) -> Option<&FailedCall<'e>> {
+        let all = self.failed_calls.get(owner)?;
+        all[..all.partition_point(|failed| failed.position >= since)].last()
     }
 }
 
-fn refusals(entries: &[Entry]) -> FxHashMap<&Incarnation, Vec<Refused<'_>>> {
+fn failed_calls(entries: &[Entry]) -> FxHashMap<&Incarnation, Vec<FailedCall<'_>>> {
     let mut calls: FxHashMap<CallId, (usize, &Incarnation, &str)> = FxHashMap::default();
-    let mut refusals: FxHashMap<&Incarnation, Vec<Refused<'_>>> = FxHashMap::default();
-    for (place, entry) in entries.iter().enumerate() {
-        let (call, answer) = match &entry.event {
+    let mut failed_calls: FxHashMap<&Incarnation, Vec<FailedCall<'_>>> = FxHashMap::default();
+    for (position, entry) in entries.iter().enumerate() {
+        let (call, reply) = match &entry.event {
             Event::Called {
                 call,
-                author,
+                caller,
                 summary,
                 ..
             } => {
-                if let Some(owner) = author.incarnation() {
-                    calls.insert(*call, (place, owner, summary));
+                if let Some(owner) = caller.incarnation() {
+                    calls.insert(*call, (position, owner, summary));
                 }
                 continue;
             }
@@ -140,20 +149,22 @@ fn refusals(entries: &[Entry]) -> FxHashMap<&Incarnation, Vec<Refused<'_>>> {
                 summary,
                 ..
             } => (call, &**summary),
-            Event::Injected { call, what, .. } => (call, what.as_str()),
+            Event::Injected {
+                call, description, ..
+            } => (call, description.as_str()),
             _ => continue,
         };
-        let Some(&(called, owner, asked)) = calls.get(call) else {
+        let Some(&(call_position, owner, request)) = calls.get(call) else {
             continue;
         };
-        let all = refusals.entry(owner).or_default();
-        all.truncate(all.partition_point(|one| one.called > called));
-        all.push(Refused {
-            called,
+        let all = failed_calls.entry(owner).or_default();
+        all.truncate(all.partition_point(|failed| failed.position > call_position));
+        all.push(FailedCall {
+            position: call_position,
             seq: entry.seq,
-            asked,
-            answer,
+            request,
+            reply,
         });
     }
-    refusals
+    failed_calls
 }

@@ -13,49 +13,49 @@ use rehearsal_proxy::dependency::stub::StubContent;
 use sha2::{Digest as _, Sha256};
 use uuid::Builder;
 
-use super::coordinator::{Coordinator, Late};
+use super::coordinator::{Coordinator, CoordinatorSlot};
 use super::error::RehearsalError;
 use super::plan::PlannedMessage;
 
 /// The content of each message, which stub services serve to the system.
 #[derive(Default)]
-pub(super) struct Contents(Mutex<Known>);
+pub(super) struct Contents(Mutex<ContentsState>);
 
-struct Carried {
+struct MessageContent {
     kind: String,
     content: StubContent,
     blob: Shared<Blob>,
 }
 
 #[derive(Default)]
-struct Known {
-    by_name: BTreeMap<MessageName, Arc<Carried>>,
+struct ContentsState {
+    by_name: BTreeMap<MessageName, Arc<MessageContent>>,
     jobs: BTreeMap<String, MessageName>,
     /// The content files by message kind. All messages of a kind share one buffer.
-    files: BTreeMap<String, Arc<Carried>>,
+    files: BTreeMap<String, Arc<MessageContent>>,
 }
 
 impl Contents {
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn state(&self) -> MutexGuard<'_, ContentsState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn kind(&self, message: &MessageName) -> Option<String> {
-        self.known()
+        self.state()
             .by_name
             .get(message)
-            .map(|carried| carried.kind.clone())
+            .map(|stored| stored.kind.clone())
     }
 
-    pub(super) fn accepted(&self, message: &MessageName, job: &str) {
-        self.known().jobs.insert(job.to_owned(), message.clone());
+    pub(super) fn record_job(&self, message: &MessageName, job: &str) {
+        self.state().jobs.insert(job.to_owned(), message.clone());
     }
 
     pub(super) fn get(&self, message: &MessageName) -> Option<StubContent> {
-        self.known()
+        self.state()
             .by_name
             .get(message)
-            .map(|carried| carried.content.clone())
+            .map(|stored| stored.content.clone())
     }
 
     /// Registers a message with the coordinator and the stub services.
@@ -68,8 +68,8 @@ impl Contents {
         let kind = &manifest.messages.kinds[&message.kind];
         let name = &message.name;
         let history = coordinator.history();
-        let described = |bytes: Vec<u8>| {
-            Arc::new(Carried {
+        let store = |bytes: Vec<u8>| {
+            Arc::new(MessageContent {
                 kind: message.kind.clone(),
                 blob: history.blob(&bytes).into(),
                 content: StubContent {
@@ -78,9 +78,9 @@ impl Contents {
                 },
             })
         };
-        let carried = match &kind.content {
-            None => described(name.as_str().into()),
-            Some(content) => match self.known().files.entry(message.kind.clone()) {
+        let stored = match &kind.content {
+            None => store(name.as_str().into()),
+            Some(content) => match self.state().files.entry(message.kind.clone()) {
                 Entry::Occupied(known) => known.get().clone(),
                 Entry::Vacant(new) => {
                     let path = manifest.root.join(content);
@@ -89,7 +89,7 @@ impl Contents {
                         path,
                         source,
                     });
-                    new.insert(described(read?)).clone()
+                    new.insert(store(read?)).clone()
                 }
             },
         };
@@ -97,9 +97,9 @@ impl Contents {
             message: name.clone(),
             kind: message.kind.clone(),
             kills: kind.kills.as_ref().map(ToString::to_string),
-            content: carried.blob.clone(),
+            content: stored.blob.clone(),
         });
-        self.known().by_name.insert(name.clone(), carried);
+        self.state().by_name.insert(name.clone(), stored);
         let (key, uuid) = (key_of(name), uuid_of(name));
         coordinator
             .messages()
@@ -109,13 +109,13 @@ impl Contents {
 }
 
 /// Looks up message content on behalf of a stub service.
-pub(super) struct Served {
+pub(super) struct ContentProvider {
     contents: Arc<Contents>,
-    coordinator: Late,
+    coordinator: CoordinatorSlot,
 }
 
-impl Served {
-    pub(super) fn new(contents: &Arc<Contents>, coordinator: &Late) -> Self {
+impl ContentProvider {
+    pub(super) fn new(contents: &Arc<Contents>, coordinator: &CoordinatorSlot) -> Self {
         Self {
             contents: Arc::clone(contents),
             coordinator: coordinator.clone(),
@@ -123,15 +123,16 @@ impl Served {
     }
 }
 
-impl stub::Contents for Served {
-    fn of_message(&self, name: &str) -> Option<StubContent> {
+impl stub::ContentSource for ContentProvider {
+    fn for_message(&self, name: &str) -> Option<StubContent> {
         self.contents.get(&name.into())
     }
 
-    fn of_job(&self, job: &str) -> Option<StubContent> {
+    fn for_job(&self, job: &str) -> Option<StubContent> {
         // The system may start on a job before the client has learned its ID.
-        let told = self.contents.known().jobs.get(job).cloned();
-        let message = told.or_else(|| self.coordinator.get()?.messages().job_can_only_be(job))?;
+        let accepted = self.contents.state().jobs.get(job).cloned();
+        let message =
+            accepted.or_else(|| self.coordinator.get()?.messages().infer_job_message(job))?;
         self.contents.get(&message)
     }
 }
@@ -142,7 +143,7 @@ pub(super) fn key_of(message: &MessageName) -> String {
 }
 
 /// Returns the placeholder values that depend only on the message's name.
-pub(super) fn names_of(message: &MessageName) -> [(&'static str, String); 3] {
+pub(super) fn message_placeholders(message: &MessageName) -> [(&'static str, String); 3] {
     [
         ("message.name", message.to_string()),
         ("message.key", key_of(message)),
@@ -153,6 +154,6 @@ pub(super) fn names_of(message: &MessageName) -> [(&'static str, String); 3] {
 /// Returns a UUID for a message that is the same in every rehearsal.
 pub(super) fn uuid_of(message: &MessageName) -> String {
     let digest = Sha256::digest(key_of(message));
-    let bytes = std::array::from_fn(|place| digest[place]);
+    let bytes = std::array::from_fn(|index| digest[index]);
     Builder::from_random_bytes(bytes).into_uuid().to_string()
 }

@@ -15,14 +15,15 @@ mod consumption;
 mod coordinator;
 mod correlation;
 mod dependencies;
-mod doors;
 mod durable;
 mod environment;
 mod error;
+mod forwarders;
 mod idle;
 mod idle_report;
 mod index;
 mod messages;
+mod not_idle;
 mod observer;
 mod operator;
 mod overrides;
@@ -37,7 +38,6 @@ mod services;
 mod settling;
 mod snapshot;
 mod tracking;
-mod unrest;
 mod wiring;
 
 use std::collections::BTreeMap;
@@ -45,57 +45,57 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use nix::sys::signal::Signal;
+use rehearsal_checker::check::{CheckResult, Evidence, Ledger, check_with_ledger};
 use rehearsal_checker::history::{Conclusion, Event, History, SCHEMA};
-use rehearsal_checker::judge::{Evidence, Judgement, Ledger, judge_by};
 use rehearsal_core::ids::{DependencyName, FaultId, Incarnation, MessageName, RoleName, StageName};
 use rehearsal_manifest::Manifest;
-use rehearsal_manifest::protocol::Wanted;
+use rehearsal_manifest::protocol::CallPattern;
 
 use self::backlog::BacklogProbe;
 use self::bypass::Audit;
 use self::client::Client;
 use self::consumption::ConsumptionMode;
-use self::coordinator::{Coordinator, Injector, Late};
+use self::coordinator::{Coordinator, CoordinatorSlot, Injector};
 use self::dependencies::Dependencies;
-use self::doors::{Doors, OpenDoors};
 use self::durable::DurableReader;
+use self::forwarders::{Forwarders, RunningForwarders};
 use self::idle::IdleWaiter;
 use self::idle_report::IdleReport;
 use self::messages::Contents;
+use self::not_idle::describe_active_faults;
 use self::observer::Observer;
 use self::operator::Operator;
 use self::processes::Processes;
 use self::queue_admin::QueueAdmin;
 use self::resources::Resources;
 use self::snapshot::Accounting;
-use self::unrest::lasting;
 use crate::fault::Fault;
 
-pub use client::{ClientAnswer, Posting, Submission};
+pub use client::{ClientResponse, Submission, SubmissionRequest};
 pub use error::{BacklogError, RehearsalError};
 
-pub use coordinator::{Passed, Site, Unended};
+pub use coordinator::{ExpireError, RecordedCall, SurveyedCall};
 pub use correlation::search;
 pub use dependencies::DependencyError;
-pub use durable::{Durable, Row, Write};
+pub use durable::{DurableState, Row, Write};
 pub use environment::{Environment, EnvironmentError, EnvironmentOptions};
 
-pub use observer::Refusal;
-pub use operator::{OperatorAnswer, OperatorError};
+pub use not_idle::{Blame, ExplainedReason, NotIdle, PendingWork, ProgressStatus, Reason};
+pub use observer::RejectionCause;
+pub use operator::{OperatorError, OperatorOutput};
 pub use overrides::Overrides;
-pub use plan::{ExpectedDeath, Plan, PlanError};
-pub use preflight::unjudged;
+pub use plan::{ExpectedExit, Plan, PlanError};
+pub use preflight::unchecked_warning;
 pub use process_error::ProcessError;
 pub use snapshot::Snapshot;
-pub use unrest::{Blame, NotQuiet, Pace, Reason, Told, Unrest};
 
 /// The metadata of a rehearsal, which is written to the history header.
 #[derive(Clone, Debug)]
-pub struct Title {
+pub struct RehearsalInfo {
     pub run: String,
     pub scenario: String,
     /// The location of the scenario in its feature file.
-    pub place: String,
+    pub location: String,
     pub seed: u64,
     /// Whether to wait for visibility timeouts instead of ending them early.
     pub real_time: bool,
@@ -124,7 +124,7 @@ pub struct Rehearsal {
     /// The coordinator holds this weakly, so faults stop acting when the rehearsal is dropped.
     _injector: Arc<dyn Injector>,
     /// The stable addresses at which processes reach each other.
-    _doors: OpenDoors,
+    _forwarders: RunningForwarders,
     /// Keeps the servers of the run alive.
     _environment: Arc<Environment>,
 }
@@ -134,7 +134,7 @@ impl Drop for Rehearsal {
         // Resume any frozen server, in case `end` was never called.
         self.coordinator
             .faults()
-            .switch_off_all(|fault| fault.outage().is_some());
+            .deactivate_all(|fault| fault.outage().is_some());
     }
 }
 
@@ -147,39 +147,41 @@ impl Rehearsal {
     pub async fn start(
         environment: &Arc<Environment>,
         plan: &Plan,
-        info: &Title,
+        info: &RehearsalInfo,
         directory: PathBuf,
     ) -> Result<Self, RehearsalError> {
         let manifest = Arc::clone(environment.manifest());
-        let history = Arc::new(History::begin(&directory)?);
+        let history = Arc::new(History::create(&directory)?);
         history.append(Event::Began {
             system: manifest.name.clone(),
             schema: SCHEMA,
             run: info.run.as_str().into(),
             scenario: info.scenario.as_str().into(),
-            place: info.place.as_str().into(),
+            location: info.location.as_str().into(),
             seed: info.seed,
             versions: environment.versions().clone(),
         });
         let contents = Arc::new(Contents::default());
-        let late = Late::default();
-        let doors = Doors::build(&manifest, environment.driver().near_side()).await;
-        let doors = doors.map_err(RehearsalError::Door)?;
+        let coordinator_slot = CoordinatorSlot::default();
+        let forwarders = Forwarders::bind(&manifest, environment.driver().host_address()).await;
+        let forwarders = forwarders.map_err(RehearsalError::Forwarder)?;
         let mut settings = plan.settings(&manifest);
-        settings.extend(doors.values().map_err(RehearsalError::Door)?);
-        let stubs = services::start_stubs(&manifest, &settings, &contents, &late).await?;
-        let witnessed = services::witnessed(&manifest, &settings, &contents, &late)
-            .map_err(|(dependency, source)| RehearsalError::Stub { dependency, source })?;
-        let dependencies = environment.provide(plan, settings, stubs).await?;
+        settings.extend(forwarders.values().map_err(RehearsalError::Forwarder)?);
+        let stubs =
+            services::start_stubs(&manifest, &settings, &contents, &coordinator_slot).await?;
+        let observed_services =
+            services::observed_services(&manifest, &settings, &contents, &coordinator_slot)
+                .map_err(|(dependency, source)| RehearsalError::Stub { dependency, source })?;
+        let dependencies = environment.provision(plan, settings, stubs).await?;
         let dependencies = Arc::new(dependencies);
         let queue_names = dependencies.queue_names();
         let coordinator = Coordinator::new(Arc::clone(&manifest), history, queue_names);
         // Stubs get no calls until a process runs, so the coordinator is set in time.
-        late.set(&coordinator);
-        coordinator.calls().set_witnessed(witnessed);
+        coordinator_slot.set(&coordinator);
+        coordinator.calls().set_observed_services(observed_services);
         for (name, provided) in &dependencies.provided {
-            if let Some(server) = provided.own.clone() {
-                coordinator.outages().provide(name.clone(), server);
+            if let Some(server) = provided.dedicated.clone() {
+                coordinator.outages().add_server(name.clone(), server);
             }
         }
         let processes = Processes::new(
@@ -188,11 +190,11 @@ impl Rehearsal {
             Arc::clone(environment.driver()),
             directory.join("processes"),
             info.real_time,
-            plan.own_values(),
+            plan.cloned_overrides(),
         );
         let injector: Arc<dyn Injector> = Arc::new(processes.clone());
         coordinator.set_injector(&injector);
-        let doors = doors.open(&processes);
+        let forwarders = forwarders.start(&processes);
         let resources = Resources {
             manifest,
             environment: Arc::clone(environment),
@@ -202,7 +204,7 @@ impl Rehearsal {
             processes,
             directory,
         };
-        let mut rehearsal = Self::assemble(resources, plan, injector, doors);
+        let mut rehearsal = Self::assemble(resources, plan, injector, forwarders);
         if let Err(error) = rehearsal.begin(plan).await {
             rehearsal.end().await;
             return Err(error);
@@ -216,7 +218,7 @@ impl Rehearsal {
         resources: Resources,
         plan: &Plan,
         injector: Arc<dyn Injector>,
-        doors: OpenDoors,
+        forwarders: RunningForwarders,
     ) -> Self {
         let observer = Arc::new(Observer::new(&resources, plan));
         let queues = Arc::new(QueueAdmin::new(&resources));
@@ -228,7 +230,7 @@ impl Rehearsal {
         ));
         let backlog = Arc::new(BacklogProbe::new(&resources));
         let consumption = Arc::new(ConsumptionMode::new(&resources));
-        let explainer = Arc::new(IdleReport::new(&resources));
+        let report = Arc::new(IdleReport::new(&resources));
         let idle = IdleWaiter::new(
             &resources,
             plan,
@@ -236,7 +238,7 @@ impl Rehearsal {
             Arc::clone(&queues),
             Arc::clone(&backlog),
             Arc::clone(&consumption),
-            Arc::clone(&explainer),
+            Arc::clone(&report),
         );
         let accounting = Accounting::new(
             &resources,
@@ -263,40 +265,40 @@ impl Rehearsal {
             audit,
             snapshot: None,
             _injector: injector,
-            _doors: doors,
+            _forwarders: forwarders,
             _environment: resources.environment,
         }
     }
 
     /// Applies the plan and starts the processes.
     async fn begin(&mut self, plan: &Plan) -> Result<(), RehearsalError> {
-        if let Some(offset) = plan.surveyed() {
+        if let Some(offset) = plan.survey_offset() {
             self.dependencies.advance_sequences(offset).await?;
         }
-        let unjudged = unjudged(&self.manifest).filter(|_| !plan.is_surveyed());
+        let unchecked = unchecked_warning(&self.manifest).filter(|_| !plan.is_surveyed());
         for warning in preflight::warnings(&self.manifest, plan)
             .into_iter()
-            .chain(unjudged)
+            .chain(unchecked)
         {
             self.coordinator.history().append(Event::Warned { warning });
         }
         if plan.stop_expected() {
             self.coordinator.history().append(Event::StopExpected);
         }
-        for death in plan.expected_deaths() {
-            self.coordinator.processes().expect_death(death.clone());
+        for exit in plan.expected_exits() {
+            self.coordinator.processes().expect_exit(exit.clone());
         }
         if plan.is_surveyed() {
-            self.coordinator.call_survey().begin_survey();
+            self.coordinator.call_survey().start();
         }
         if plan.is_recorded() {
-            self.coordinator.call_recording().begin_recording();
+            self.coordinator.call_recording().start();
         }
         for message in plan.messages() {
             self.contents.declare(&self.coordinator, message)?;
         }
         for fault in plan.faults() {
-            self.strike(fault.clone()).await;
+            self.inject(fault.clone()).await;
         }
         let instances: Vec<(RoleName, u32)> = self
             .manifest
@@ -307,7 +309,7 @@ impl Rehearsal {
             })
             .collect();
         let starting = self.processes.start_all(instances);
-        Ok(self.until_ready(starting).await?)
+        Ok(self.wait_until_ready(starting).await?)
     }
 
     /// Arms a fault in the running deployment.
@@ -362,54 +364,58 @@ impl Rehearsal {
     ///
     /// # Errors
     /// Fails if an instance is not running or shares the host's network.
-    pub async fn cut_off(&mut self, role: &RoleName) -> Result<(), RehearsalError> {
-        Ok(self.processes.cut_off(role).await?)
+    pub async fn partition(&mut self, role: &RoleName) -> Result<(), RehearsalError> {
+        Ok(self.processes.partition(role).await?)
     }
 
     /// Heals a partition that [`Rehearsal::cut_off`] created.
     ///
     /// # Errors
     /// Fails if the container engine returns an error.
-    pub async fn join(&mut self, role: &RoleName) -> Result<(), RehearsalError> {
-        Ok(self.processes.join(role).await?)
+    pub async fn heal_partition(&mut self, role: &RoleName) -> Result<(), RehearsalError> {
+        Ok(self.processes.heal_partition(role).await?)
     }
 
     /// Kills every process, waits for its connections to close, and removes the rehearsal's
     /// resources. Cleanup errors are recorded in the history.
     pub async fn end(&mut self) {
-        self.coordinator.call_survey().note_unmet();
+        self.coordinator.call_survey().report_untriggered_faults();
         self.coordinator.faults().disarm_all();
-        self.coordinator.faults().heal(None).await;
+        self.coordinator.faults().end_outages(None).await;
 
         self.processes.shut_down().await;
-        self.coordinator.messages().doubt_unattributed();
-        self.coordinator.messages().doubt_deferred();
-        self.audit.note_bypasses().await;
-        self.audit.note_undeclared();
-        for reason in self.dependencies.withdraw().await {
-            self.coordinator.history().append(Event::Trouble { reason });
+        self.coordinator.messages().report_uncorrelated_traffic();
+        self.coordinator.messages().report_unresolved_faults();
+        self.audit.record_bypasses().await;
+        self.audit.record_undeclared_queues();
+        for reason in self.dependencies.release().await {
+            self.coordinator
+                .history()
+                .append(Event::HarnessError { reason });
         }
-        if let Some(reason) = self.coordinator.history().trouble() {
-            self.coordinator.history().append(Event::Trouble { reason });
+        if let Some(reason) = self.coordinator.history().write_error() {
+            self.coordinator
+                .history()
+                .append(Event::HarnessError { reason });
         }
-        self.coordinator.history().end();
+        self.coordinator.history().finish();
         tracing::info!(history = %self.history().path().display(), "rehearsal ended");
     }
 
     /// Returns the normalized calls, if the plan enabled the survey.
-    pub fn survey(&self) -> Vec<Site> {
-        self.coordinator.call_survey().survey()
+    pub fn survey(&self) -> Vec<SurveyedCall> {
+        self.coordinator.call_survey().calls()
     }
 
     /// Returns whether at least one fault is unconfirmed and all unconfirmed faults are optional.
-    pub fn lacks_what_may_be(&self) -> bool {
-        self.coordinator.log().lacks_what_may_be()
+    pub fn has_only_optional_unconfirmed(&self) -> bool {
+        self.coordinator.log().has_only_optional_unconfirmed()
     }
 
     /// Returns the complete calls, if the plan enabled recording, and all known IDs.
-    pub fn recording(&self) -> (Vec<Passed>, BTreeMap<String, MessageName>) {
+    pub fn recording(&self) -> (Vec<RecordedCall>, BTreeMap<String, MessageName>) {
         (
-            self.coordinator.call_recording().recording(),
+            self.coordinator.call_recording().calls(),
             self.coordinator.messages().known_ids(),
         )
     }
@@ -422,8 +428,8 @@ impl Rehearsal {
     }
 
     /// Checks the history so far against the rules.
-    pub fn judgement(&self) -> Judgement {
-        self.observer.with_ledger(judge_by)
+    pub fn check(&self) -> CheckResult {
+        self.observer.with_ledger(check_with_ledger)
     }
 
     pub fn history(&self) -> &Arc<History> {
@@ -435,8 +441,8 @@ impl Rehearsal {
     }
 
     /// Allows a process to exit on its own from now on.
-    pub fn expect_death(&mut self, death: ExpectedDeath) {
-        self.coordinator.processes().expect_death(death);
+    pub fn expect_exit(&mut self, exit: ExpectedExit) {
+        self.coordinator.processes().expect_exit(exit);
     }
 
     /// Returns the content of a message.
@@ -450,12 +456,12 @@ impl Rehearsal {
     ///
     /// The timers also start after half of the shortest readiness timeout, because the system may
     /// be waiting for an outage to end.
-    pub(crate) async fn until_ready<T>(&self, starting: impl Future<Output = T>) -> T {
+    pub(crate) async fn wait_until_ready<T>(&self, starting: impl Future<Output = T>) -> T {
         let processes = self.manifest.processes.values();
         let shortest = processes.map(|process| process.ready_within).min();
         let mut starting = std::pin::pin!(starting);
         let in_time = tokio::time::timeout(shortest.unwrap_or_default() / 2, &mut starting).await;
-        self.coordinator.faults().start_clocks();
+        self.coordinator.faults().start_timers();
         match in_time {
             Ok(started) => started,
             Err(_) => starting.await,
@@ -463,33 +469,36 @@ impl Rehearsal {
     }
 
     /// Injects a fault into the running deployment. It is active on return unless it has a trigger.
-    pub async fn strike(&mut self, fault: Fault) {
+    pub async fn inject(&mut self, fault: Fault) {
         self.coordinator.faults().inject(fault).await;
     }
 
     /// Ends every outage of a dependency and returns how many there were.
-    pub async fn heal(&mut self, dependency: &DependencyName) -> usize {
-        self.coordinator.faults().heal(Some(dependency)).await
+    pub async fn end_outages(&mut self, dependency: &DependencyName) -> usize {
+        self.coordinator
+            .faults()
+            .end_outages(Some(dependency))
+            .await
     }
 
     /// Returns whether a dependency has a server that no other rehearsal uses.
-    pub fn owns(&self, dependency: &DependencyName) -> bool {
+    pub fn has_dedicated_server(&self, dependency: &DependencyName) -> bool {
         let provided = self.dependencies.provided.get(dependency);
-        provided.is_some_and(|provided| provided.own.is_some())
+        provided.is_some_and(|provided| provided.dedicated.is_some())
     }
 
     /// Waits until a process of a role is held at a stage.
-    pub async fn somebody_held(&self, role: &RoleName) {
-        self.coordinator.effects().somebody_held(role).await;
+    pub async fn wait_until_held(&self, role: &RoleName) {
+        self.coordinator.effects().wait_until_held(role).await;
     }
 
     /// Releases every held process of a role.
-    pub fn let_go(&self, role: &RoleName) {
-        self.coordinator.effects().let_go(role);
+    pub fn release(&self, role: &RoleName) {
+        self.coordinator.effects().release(role);
     }
 
     /// Ends the visibility timeout of every in-flight delivery of a message.
-    pub async fn end_visibility(&self, message: &MessageName) -> Result<(), Unended> {
+    pub async fn end_visibility(&self, message: &MessageName) -> Result<(), ExpireError> {
         self.coordinator
             .redelivery()
             .expire_now(self.coordinator.redelivery().in_flight(message))
@@ -498,17 +507,20 @@ impl Rehearsal {
 
     /// Ends the visibility timeout of one queue message. Queue messages are numbered from 1 in the
     /// order in which they were sent.
-    pub async fn end_visibility_of_copy(
+    pub async fn end_visibility_of_queue_message(
         &self,
         message: &MessageName,
-        copy: usize,
-    ) -> Result<(), Unended> {
-        let copies = self.observer.copies_in_order(message);
-        let Some(wanted) = copy.checked_sub(1).and_then(|place| copies.get(place)) else {
-            return Err(Unended::NoCopy(copies.len()));
+        number: usize,
+    ) -> Result<(), ExpireError> {
+        let message_ids = self.observer.queue_message_ids(message);
+        let Some(message_id) = number
+            .checked_sub(1)
+            .and_then(|index| message_ids.get(index))
+        else {
+            return Err(ExpireError::NoSuchQueueMessage(message_ids.len()));
         };
         let mut deliveries = self.coordinator.redelivery().in_flight(message);
-        deliveries.retain(|delivery| delivery.message_id == *wanted);
+        deliveries.retain(|delivery| delivery.message_id == *message_id);
         self.coordinator.redelivery().expire_now(deliveries).await
     }
 
@@ -516,19 +528,19 @@ impl Rehearsal {
     ///
     /// # Errors
     /// Fails if no such instance is running, or the signal has no effect.
-    pub async fn leave_standing(
+    pub async fn suspend_permanently(
         &self,
         role: &RoleName,
         instance: Option<u32>,
     ) -> Result<(), RehearsalError> {
-        for incarnation in self.running_of(role, instance)? {
-            self.processes.leave_standing(incarnation).await?;
+        for incarnation in self.running_incarnations(role, instance)? {
+            self.processes.suspend_permanently(incarnation).await?;
         }
         Ok(())
     }
 
     /// Returns the running incarnations of a role or instance. Fails if there are none.
-    fn running_of(
+    fn running_incarnations(
         &self,
         role: &RoleName,
         instance: Option<u32>,
@@ -557,7 +569,7 @@ impl Rehearsal {
         instance: Option<u32>,
         signal: Signal,
     ) -> Result<(), RehearsalError> {
-        for incarnation in self.running_of(role, instance)? {
+        for incarnation in self.running_incarnations(role, instance)? {
             self.signal_one(incarnation, signal).await?;
         }
         Ok(())
@@ -579,32 +591,32 @@ impl Rehearsal {
     }
 
     /// Waits until a message has reached a stage `times` times and all triggered faults have acted.
-    pub async fn passed(&self, message: &MessageName, wanted: &StageName, times: usize) {
+    pub async fn wait_for_stage(&self, message: &MessageName, stage: &StageName, times: usize) {
         self.coordinator
-            .until(|| {
-                let passed = self.passages(message, wanted) >= times;
-                (passed && !self.coordinator.log().has_faults_at_work()).then_some(())
+            .wait_until(|| {
+                let reached = self.stage_hits(message, stage) >= times;
+                (reached && !self.coordinator.log().has_faults_in_progress()).then_some(())
             })
             .await;
     }
 
     /// Waits until the visibility timeout of a message has been extended `times` times.
-    pub async fn extended(&self, wanted: &MessageName, times: usize) {
+    pub async fn wait_for_extensions(&self, message: &MessageName, times: usize) {
         self.coordinator
-            .until(|| (self.extensions(wanted) >= times).then_some(()))
+            .wait_until(|| (self.extensions(message) >= times).then_some(()))
             .await;
     }
 
     /// Returns how often the visibility timeout of a message was extended.
-    pub fn extensions(&self, wanted: &MessageName) -> usize {
+    pub fn extensions(&self, message: &MessageName) -> usize {
         let history = self.coordinator.history();
-        history.tally(|tally| tally.extensions(wanted))
+        history.tally(|tally| tally.extensions(message))
     }
 
     /// Returns how often a message has reached a stage.
-    pub fn passages(&self, message: &MessageName, wanted: &StageName) -> usize {
+    pub fn stage_hits(&self, message: &MessageName, stage: &StageName) -> usize {
         let history = self.coordinator.history();
-        history.tally(|tally| tally.passages(message, wanted))
+        history.tally(|tally| tally.hit_count(message, stage))
     }
 
     /// Waits until the system is idle and counts all totals. Reuses the previous snapshot if
@@ -613,14 +625,14 @@ impl Rehearsal {
     /// # Errors
     /// Fails if a total cannot be counted. The inner error means that the system did not become
     /// idle.
-    pub async fn snapshot(&mut self) -> Result<Result<Snapshot, Unrest>, RehearsalError> {
+    pub async fn snapshot(&mut self) -> Result<Result<Snapshot, PendingWork>, RehearsalError> {
         if let Some((at, snapshot)) = &self.snapshot
             && self.observer.unchanged_since(*at)
         {
             return Ok(Ok(snapshot.clone()));
         }
-        if let Err(not_quiet) = self.idle.quiet().await? {
-            return Ok(Err(not_quiet));
+        if let Err(not_idle) = self.idle.wait().await? {
+            return Ok(Err(not_idle));
         }
         let snapshot = self.accounting.take_snapshot().await?;
         self.snapshot = Some((self.coordinator.history().last(), snapshot.clone()));
@@ -633,31 +645,32 @@ impl Rehearsal {
     }
 
     /// Returns whether a required fault has not been triggered yet.
-    pub fn awaits_fault(&self) -> bool {
-        self.coordinator.log().awaits_fault()
+    pub fn has_untriggered_fault(&self) -> bool {
+        self.coordinator.log().has_untriggered_fault()
     }
 
     /// Waits for the observation period (`limits.observe`), so that undeclared timers can run.
     /// First waits up to twice that long for any untriggered fault, which may depend on such a
     /// timer.
-    pub async fn linger(&self) {
-        let linger = self.manifest.limits.linger;
+    pub async fn wait_observation_period(&self) {
+        let period = self.manifest.limits.observe;
         let mut changes = self.coordinator.history().watch();
-        let struck = async { while self.awaits_fault() && changes.changed().await.is_ok() {} };
+        let triggered =
+            async { while self.has_untriggered_fault() && changes.changed().await.is_ok() {} };
         // The checker reports a fault that never triggers.
-        let _ = tokio::time::timeout(linger.saturating_mul(2), struck).await;
-        tokio::time::sleep(linger).await;
+        let _ = tokio::time::timeout(period.saturating_mul(2), triggered).await;
+        tokio::time::sleep(period).await;
     }
 
     /// Describes the faults that are still active, starting with a newline. Empty if there are
     /// none.
-    pub fn still_on(&self) -> String {
-        lasting(&self.observer.own_doings())
+    pub fn describe_active_faults(&self) -> String {
+        describe_active_faults(&self.observer.active_faults())
     }
 
     /// Calls `f` with the history so far and the ledger for exactly that history.
-    pub fn with_ledger<T>(&self, look: impl FnOnce(Evidence<'_>, &Ledger) -> T) -> T {
-        self.observer.with_ledger(look)
+    pub fn with_ledger<T>(&self, f: impl FnOnce(Evidence<'_>, &Ledger) -> T) -> T {
+        self.observer.with_ledger(f)
     }
 
     /// Returns the job ID of a message: the one that the client received, or else the one that the
@@ -668,28 +681,38 @@ impl Rehearsal {
 
     /// Describes the stages that a fault waits for but were never reached, with the similar calls
     /// that were made instead.
-    pub fn unpassed(&self) -> Vec<String> {
-        self.observer.unpassed()
+    pub fn unreached_stages(&self) -> Vec<String> {
+        self.observer.unreached_stages()
     }
 
     /// Returns the times of a process's matching calls, in microseconds since the rehearsal began.
-    pub fn calls(&self, role: &RoleName, instance: Option<u32>, wanted: &Wanted) -> Vec<u64> {
-        self.observer.calls(role, instance, wanted)
-    }
-
-    /// Suggests a corrected pattern if `pattern` is a typo for a call that the process made.
-    pub fn respelt(
+    pub fn call_times(
         &self,
         role: &RoleName,
         instance: Option<u32>,
-        wanted: &Wanted,
-    ) -> Option<Wanted> {
-        self.observer.respelt(role, instance, wanted)
+        pattern: &CallPattern,
+    ) -> Vec<u64> {
+        self.observer.call_times(role, instance, pattern)
+    }
+
+    /// Suggests a corrected pattern if `pattern` is a typo for a call that the process made.
+    pub fn suggest_pattern(
+        &self,
+        role: &RoleName,
+        instance: Option<u32>,
+        pattern: &CallPattern,
+    ) -> Option<CallPattern> {
+        self.observer.suggest_pattern(role, instance, pattern)
     }
 
     /// Explains that a process made no matching call, and lists its most similar calls.
-    pub fn no_call_like(&self, role: &RoleName, instance: Option<u32>, wanted: &Wanted) -> String {
-        self.observer.no_call_like(role, instance, wanted)
+    pub fn describe_missing_call(
+        &self,
+        role: &RoleName,
+        instance: Option<u32>,
+        pattern: &CallPattern,
+    ) -> String {
+        self.observer.describe_missing_call(role, instance, pattern)
     }
 
     /// Moves all messages in a dead-letter queue back to their source queues. Returns their number.
@@ -704,20 +727,20 @@ impl Rehearsal {
     ///
     /// # Errors
     /// Fails if the queue request fails.
-    pub async fn visible(&self, queue: &str) -> Result<i64, RehearsalError> {
-        self.queues.visible(queue).await
+    pub async fn visible_count(&self, queue: &str) -> Result<i64, RehearsalError> {
+        self.queues.visible_count(queue).await
     }
 
     /// Waits for the first delivery of a message, then sends a duplicate of it to a queue.
     ///
     /// # Errors
     /// Fails if the queue rejects the message.
-    pub async fn put_copy(
+    pub async fn put_duplicate(
         &mut self,
         message: &MessageName,
         queue: &str,
     ) -> Result<(), RehearsalError> {
-        self.queues.put_copy(message, queue).await
+        self.queues.put_duplicate(message, queue).await
     }
 
     /// Returns the warnings so far, including those from the preflight checks.
@@ -726,14 +749,14 @@ impl Rehearsal {
     }
 
     /// Returns a value that was captured the last time a message reached a stage.
-    pub fn captured(&self, wanted: &MessageName, at: &StageName, name: &str) -> Option<String> {
-        self.observer.captured(wanted, at, name)
+    pub fn captured(&self, message: &MessageName, stage: &StageName, name: &str) -> Option<String> {
+        self.observer.captured(message, stage, name)
     }
 
     /// Returns the output tail and log path of a role's latest process, starting with a newline.
     /// Empty if the process printed nothing.
-    pub fn last_words(&self, role: &RoleName) -> String {
-        self.observer.last_words(role)
+    pub fn output_tail(&self, role: &RoleName) -> String {
+        self.observer.output_tail(role)
     }
 
     /// Returns whether any incarnation of a role has printed this text.
@@ -757,9 +780,9 @@ impl Rehearsal {
     pub async fn submit_all(
         &self,
         messages: &[MessageName],
-        at_a_time: usize,
+        concurrency: usize,
     ) -> Result<Option<(MessageName, Submission)>, RehearsalError> {
-        self.client.submit_all(messages, at_a_time).await
+        self.client.submit_all(messages, concurrency).await
     }
 
     /// Returns whether messages must be submitted one at a time, because there is a FIFO queue or a
@@ -772,25 +795,28 @@ impl Rehearsal {
     ///
     /// # Errors
     /// Fails if the process that accepts submissions is not running.
-    pub async fn post(&self, posting: &Posting) -> Result<ClientAnswer, RehearsalError> {
-        self.client.post(posting).await
+    pub async fn post(
+        &self,
+        submission: &SubmissionRequest,
+    ) -> Result<ClientResponse, RehearsalError> {
+        self.client.post(submission).await
     }
 
     /// Submits a message several times concurrently, with the same idempotency key.
     ///
     /// # Errors
     /// Fails if the process that accepts submissions is not running.
-    pub async fn submit_at_once(
+    pub async fn submit_concurrently(
         &mut self,
         message: &MessageName,
         times: usize,
-    ) -> Result<Vec<ClientAnswer>, RehearsalError> {
-        self.client.submit_at_once(message, times).await
+    ) -> Result<Vec<ClientResponse>, RehearsalError> {
+        self.client.submit_concurrently(message, times).await
     }
 
     /// Returns the reason why the latest submission of a message returned no job ID.
-    pub fn refusal(&self, message: &MessageName, status: Option<u16>) -> Refusal {
-        self.observer.refusal(message, status)
+    pub fn rejection_cause(&self, message: &MessageName, status: Option<u16>) -> RejectionCause {
+        self.observer.rejection_cause(message, status)
     }
 
     /// Returns the observed value of a total for each message, or `None` if it is not observed.
@@ -799,8 +825,8 @@ impl Rehearsal {
     }
 
     /// Calls `f` with the up-to-date ledger.
-    pub fn ledger<T>(&self, look: impl FnOnce(&Ledger) -> T) -> T {
-        self.observer.ledger(look)
+    pub fn ledger<T>(&self, f: impl FnOnce(&Ledger) -> T) -> T {
+        self.observer.ledger(f)
     }
 
     /// Waits until a message has a delayed queue message, and ends the delay.
@@ -836,8 +862,8 @@ impl Rehearsal {
     ///
     /// # Errors
     /// Fails if a request to a dependency fails.
-    pub async fn durable(&self) -> Result<Durable, RehearsalError> {
-        self.durable.durable().await
+    pub async fn durable(&self) -> Result<DurableState, RehearsalError> {
+        self.durable.read().await
     }
 
     /// Waits until the system is idle.
@@ -845,21 +871,21 @@ impl Rehearsal {
     /// # Errors
     /// Fails if a request to a dependency fails. The inner error means that the system did not
     /// become idle, and lists the pending work.
-    pub async fn quiet(&mut self) -> Result<Result<(), Unrest>, RehearsalError> {
-        self.idle.quiet().await
+    pub async fn wait_until_idle(&mut self) -> Result<Result<(), PendingWork>, RehearsalError> {
+        self.idle.wait().await
     }
 
     /// Runs an operator command and waits for it to exit.
     ///
     /// # Errors
     /// Fails if the command cannot be started. A nonzero exit code is not an error.
-    pub async fn operate(
+    pub async fn run_operator_command(
         &mut self,
         name: &str,
         message: Option<&MessageName>,
         argument: Option<&str>,
-    ) -> Result<OperatorAnswer, RehearsalError> {
-        self.operator.operate(name, message, argument).await
+    ) -> Result<OperatorOutput, RehearsalError> {
+        self.operator.run_command(name, message, argument).await
     }
 
     /// Reads one of the manifest's observations for a message.
@@ -887,8 +913,8 @@ impl Rehearsal {
     ///
     /// # Errors
     /// Fails if the query fails.
-    pub async fn mode_becomes(&self, wanted: &str) -> Result<(), RehearsalError> {
-        self.consumption.mode_becomes(wanted).await
+    pub async fn wait_for_mode(&self, mode: &str) -> Result<(), RehearsalError> {
+        self.consumption.wait_for_mode(mode).await
     }
 
     /// Describes the consumers' stop, if they stopped and the scenario did not expect it.
@@ -898,7 +924,7 @@ impl Rehearsal {
 
     /// Waits until a role has made `calls` more calls. Returns descriptions of the stage hits,
     /// queue effects, exits and external writes that happened in the meantime.
-    pub async fn over_calls(&self, role: &RoleName, calls: usize) -> Vec<String> {
-        self.observer.over_calls(role, calls).await
+    pub async fn events_during_calls(&self, role: &RoleName, calls: usize) -> Vec<String> {
+        self.observer.events_during_calls(role, calls).await
     }
 }

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use rehearsal_checker::history::{Entry, Event, Made, Tally};
-use rehearsal_checker::judge::{Account, Evidence, Ledger, count_each};
-use rehearsal_core::ids::{Author, CallId, Incarnation, MessageName, RoleName, StageName};
-use rehearsal_core::shape::Shape;
-use rehearsal_manifest::built_in_totals::{OUTSIDE_REPETITIONS, OUTSIDE_REQUESTS};
-use rehearsal_manifest::instead;
-use rehearsal_manifest::protocol::Wanted;
+use rehearsal_checker::check::{Account, Evidence, Ledger, count_each};
+use rehearsal_checker::history::{CallGroup, Entry, Event, Tally};
+use rehearsal_core::ids::{CallId, Caller, Incarnation, MessageName, RoleName, StageName};
+use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_manifest::built_in_totals::{EXTERNAL_REPETITIONS, EXTERNAL_REQUESTS};
+use rehearsal_manifest::protocol::CallPattern;
+use rehearsal_manifest::similar_calls_hint;
 use rehearsal_manifest::{Binding, Manifest};
 use rehearsal_process::Logs;
 
@@ -19,14 +19,14 @@ use super::plan::Plan;
 use super::resources::Resources;
 
 /// A role, optionally narrowed to one instance.
-type Caller<'a> = (&'a RoleName, Option<u32>);
+type ProcessFilter<'a> = (&'a RoleName, Option<u32>);
 
 /// The number of log lines that are shown when a process fails.
-const LAST_WORDS: usize = 10;
+const OUTPUT_TAIL_LINES: usize = 10;
 
 /// The reason why a submission returned no job ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum RejectionCause {
     /// The system rejected it or did not reply in time.
     System,
     /// A fault replied in place of the system, or dropped the call or its reply.
@@ -59,24 +59,24 @@ impl Observer {
         }
     }
 
-    pub(super) fn evidence<T>(&self, look: impl FnOnce(Evidence<'_>) -> T) -> T {
+    pub(super) fn evidence<T>(&self, f: impl FnOnce(Evidence<'_>) -> T) -> T {
         let manifest = &*self.manifest;
         self.coordinator
             .history()
-            .read(|entries| look(Evidence { manifest, entries }))
+            .read(|entries| f(Evidence { manifest, entries }))
     }
 
-    pub(super) fn ledger<T>(&self, look: impl FnOnce(&Ledger) -> T) -> T {
+    pub(super) fn ledger<T>(&self, f: impl FnOnce(&Ledger) -> T) -> T {
         let mut ledger = self.ledger.lock().unwrap_or_else(PoisonError::into_inner);
         self.evidence(|evidence| ledger.catch_up(evidence));
-        look(&ledger)
+        f(&ledger)
     }
 
-    pub(super) fn with_ledger<T>(&self, look: impl FnOnce(Evidence<'_>, &Ledger) -> T) -> T {
+    pub(super) fn with_ledger<T>(&self, f: impl FnOnce(Evidence<'_>, &Ledger) -> T) -> T {
         let mut ledger = self.ledger.lock().unwrap_or_else(PoisonError::into_inner);
         self.evidence(|evidence| {
             ledger.catch_up(evidence);
-            look(evidence, &ledger)
+            f(evidence, &ledger)
         })
     }
 
@@ -89,7 +89,7 @@ impl Observer {
         if self.stop_expected {
             return None;
         }
-        let stop = self.coordinator.processes().stop()?;
+        let stop = self.coordinator.processes().consumer_stop()?;
         Some(format!("{stop}, which the scenario did not expect"))
     }
 
@@ -114,40 +114,46 @@ impl Observer {
         })
     }
 
-    pub(super) fn own_doings(&self) -> Vec<String> {
-        let mut own = self.coordinator.outages().outages_in_force();
-        own.extend(self.coordinator.quiescence().standing());
-        own
+    pub(super) fn active_faults(&self) -> Vec<String> {
+        let mut faults = self.coordinator.outages().active_outages();
+        faults.extend(self.coordinator.pending_work().active_interventions());
+        faults
     }
 
     pub(super) fn total_of_each(&self, name: &str, messages: &[MessageName]) -> Option<Vec<i64>> {
-        let of_account = |look: fn(&Account) -> usize| {
+        let of_account = |f: fn(&Account) -> usize| {
             self.ledger(|ledger| {
-                let figure = |message| ledger.accounts.get(message).map_or(0, look);
-                let figures = messages.iter().map(figure);
-                figures
-                    .map(|figure| i64::try_from(figure).unwrap_or(i64::MAX))
+                let count = |message| ledger.accounts.get(message).map_or(0, f);
+                let counts = messages.iter().map(count);
+                counts
+                    .map(|count| i64::try_from(count).unwrap_or(i64::MAX))
                     .collect()
             })
         };
         match name {
-            OUTSIDE_REQUESTS => return Some(of_account(|account| account.writes.len())),
-            OUTSIDE_REPETITIONS => return Some(of_account(|account| account.repetitions.len())),
+            EXTERNAL_REQUESTS => return Some(of_account(|account| account.writes.len())),
+            EXTERNAL_REPETITIONS => {
+                return Some(of_account(|account| account.deduplicated_writes.len()));
+            }
             _ => {}
         }
-        let witness = self.manifest.totals.get(name)?.witness.as_ref()?;
-        let each = self.evidence(|evidence| count_each(evidence, witness));
-        let figure = |message| each.get(message).map_or(0, |figure| figure.values().sum());
-        Some(messages.iter().map(figure).collect())
+        let observed = self.manifest.totals.get(name)?.observed.as_ref()?;
+        let each = self.evidence(|evidence| count_each(evidence, observed));
+        let count = |message| each.get(message).map_or(0, |count| count.values().sum());
+        Some(messages.iter().map(count).collect())
     }
 
-    pub(super) fn refusal(&self, message: &MessageName, status: Option<u16>) -> Refusal {
+    pub(super) fn rejection_cause(
+        &self,
+        message: &MessageName,
+        status: Option<u16>,
+    ) -> RejectionCause {
         let role = self.manifest.messages.submit.role();
-        let (touched, struck, accepted) = self.coordinator.history().read(|entries| {
+        let (call_affected, signaled, accepted) = self.coordinator.history().read(|entries| {
             let since = since_submitted(entries, message);
             (
-                is_touched(since),
-                role.is_some_and(|role| is_struck(since, role)),
+                was_client_call_affected(since),
+                role.is_some_and(|role| was_signaled(since, role)),
                 entries
                     .iter()
                     .any(|entry| matches!(entry.event, Event::Accepted { .. })),
@@ -155,33 +161,33 @@ impl Observer {
         });
         // A killed process fails all its open requests, including those that the fault did not
         // target.
-        if touched || (struck && status.is_none()) {
-            Refusal::Scenario
+        if call_affected || (signaled && status.is_none()) {
+            RejectionCause::Scenario
         } else if status.is_some_and(|status| (200..300).contains(&status)) {
-            Refusal::Manifest
-        } else if !accepted && status.is_some_and(says_asked_wrongly) {
-            Refusal::Request
+            RejectionCause::Manifest
+        } else if !accepted && status.is_some_and(is_malformed_request) {
+            RejectionCause::Request
         } else if status.is_none()
             && let Some(role) = role
-            && self.coordinator.quiescence().is_held(role)
+            && self.coordinator.pending_work().is_held(role)
         {
-            Refusal::Harness
+            RejectionCause::Harness
         } else {
-            Refusal::System
+            RejectionCause::System
         }
     }
 
     /// Returns the IDs of a message's queue messages, in the order in which they were sent.
-    pub(super) fn copies_in_order(&self, message: &MessageName) -> Vec<String> {
-        let mut copies: Vec<String> = self.coordinator.history().read(|entries| {
+    pub(super) fn queue_message_ids(&self, message: &MessageName) -> Vec<String> {
+        let mut message_ids: Vec<String> = self.coordinator.history().read(|entries| {
             let sent = entries.iter().filter_map(|entry| match &entry.event {
                 Event::Sent { message_id, .. } => Some(message_id.to_string()),
                 _ => None,
             });
             sent.collect()
         });
-        copies.retain(|copy| self.coordinator.messages().means(copy, message));
-        copies
+        message_ids.retain(|id| self.coordinator.messages().identifies(id, message));
+        message_ids
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {
@@ -196,22 +202,22 @@ impl Observer {
 
     pub(super) fn captured(
         &self,
-        wanted: &MessageName,
-        at: &StageName,
+        message: &MessageName,
+        stage: &StageName,
         name: &str,
     ) -> Option<String> {
         let history = self.coordinator.history();
-        let last = history.tally(|tally| tally.last_passage(wanted, at));
+        let last = history.tally(|tally| tally.last_hit(message, stage));
         history.read(|entries| {
-            let place = entries.partition_point(|entry| entry.seq < last);
-            match &entries.get(place)?.event {
+            let index = entries.partition_point(|entry| entry.seq < last);
+            match &entries.get(index)?.event {
                 Event::Stage { captured, .. } if last > 0 => captured.get(name).cloned(),
                 _ => None,
             }
         })
     }
 
-    pub(super) fn last_words(&self, role: &RoleName) -> String {
+    pub(super) fn output_tail(&self, role: &RoleName) -> String {
         let last = self.coordinator.history().read(|entries| {
             entries.iter().rev().find_map(|entry| match &entry.event {
                 Event::Started { incarnation, .. } if incarnation.role == *role => {
@@ -227,7 +233,7 @@ impl Observer {
             .directory
             .join("processes")
             .join(format!("{incarnation}.log"));
-        let lines = Logs::together(log.clone()).last_lines(LAST_WORDS);
+        let lines = Logs::combined(log.clone()).last_lines(OUTPUT_TAIL_LINES);
         if lines.is_empty() {
             return String::new();
         }
@@ -254,16 +260,16 @@ impl Observer {
 
     fn is_poll(&self, stage: &StageName) -> bool {
         let stage = self.manifest.stages.get(stage);
-        stage.is_some_and(|stage| stage.is_nobodys() && stage.is_bound_to_receive())
+        stage.is_some_and(|stage| stage.is_global() && stage.is_bound_to_receive())
     }
 
-    pub(super) async fn over_calls(&self, role: &RoleName, calls: usize) -> Vec<String> {
+    pub(super) async fn events_during_calls(&self, role: &RoleName, calls: usize) -> Vec<String> {
         let history = self.coordinator.history();
         let start = history.last();
-        let made = || history.tally(|tally| tally.calls(role));
-        let enough = made().saturating_add(calls);
+        let count = || history.tally(|tally| tally.calls(role));
+        let target = count().saturating_add(calls);
         self.coordinator
-            .until(|| (made() >= enough).then_some(()))
+            .wait_until(|| (count() >= target).then_some(()))
             .await;
         self.coordinator.history().read(|entries| {
             let later = entries.partition_point(|entry| entry.seq <= start);
@@ -280,7 +286,9 @@ impl Observer {
                         Some(message) => format!("{message} reached {stage}"),
                         None => format!("{stage} was reached"),
                     }),
-                    Event::Delivered { message_id, .. } => Some(format!("{message_id} was delivered")),
+                    Event::Delivered { message_id, .. } => {
+                        Some(format!("{message_id} was delivered"))
+                    }
                     Event::Deleted { receipt, .. } => Some(format!("{receipt} was deleted")),
                     Event::Exited { incarnation, .. } => Some(format!("{incarnation} exited")),
                     Event::Performed {
@@ -294,128 +302,140 @@ impl Observer {
         })
     }
 
-    pub(super) fn unpassed(&self) -> Vec<String> {
+    pub(super) fn unreached_stages(&self) -> Vec<String> {
         let manifest = &self.manifest;
         let awaited = self.coordinator.log().awaited_stages();
         self.coordinator.history().tally(|tally| {
-            let passed: Vec<&StageName> = tally.stages().collect();
-            let never = awaited.iter().filter(|stage| !passed.contains(stage));
-            let told = never.filter_map(|name| {
+            let reached: Vec<&StageName> = tally.stages().collect();
+            let unreached = awaited.iter().filter(|stage| !reached.contains(stage));
+            let descriptions = unreached.filter_map(|name| {
                 let stage = manifest.stages.get(name)?;
                 let made = tally
-                    .made()
-                    .filter(|made| stage.roles.contains(&made.by.role));
-                let seen = instead(stage, made.map(|made| made.shape))?;
-                let Binding::Boundary { pattern, .. } = &stage.binding else {
+                    .call_groups()
+                    .filter(|made| stage.roles.contains(&made.caller.role));
+                let similar = similar_calls_hint(stage, made.map(|made| made.normalized))?;
+                let Binding::Call { pattern, .. } = &stage.binding else {
                     return None;
                 };
                 let described = pattern.describe();
-                Some(format!("stage `{name}` ({described}) was never reached; {seen}"))
+                Some(format!(
+                    "stage `{name}` ({described}) was never reached; {similar}"
+                ))
             });
-            told.collect()
+            descriptions.collect()
         })
     }
 
-    pub(super) fn calls(
+    pub(super) fn call_times(
         &self,
         role: &RoleName,
         instance: Option<u32>,
-        wanted: &Wanted,
+        pattern: &CallPattern,
     ) -> Vec<u64> {
         self.coordinator.history().tally(|tally| {
-            let made = tally.made();
-            let such = made.filter(|made| {
-                shape(*made, (role, instance)).is_some_and(|shape| wanted.is(shape))
+            let made = tally.call_groups();
+            let matching = made.filter(|made| {
+                normalized_if_matches(*made, (role, instance))
+                    .is_some_and(|normalized| pattern.matches(normalized))
             });
-            let mut times: Vec<u64> = such.flat_map(|made| made.at_us.all()).collect();
+            let mut times: Vec<u64> = matching.flat_map(|made| made.at_us.all()).collect();
             times.sort_unstable();
             times
         })
     }
 
-    pub(super) fn respelt(
+    pub(super) fn suggest_pattern(
         &self,
         role: &RoleName,
         instance: Option<u32>,
-        wanted: &Wanted,
-    ) -> Option<Wanted> {
+        pattern: &CallPattern,
+    ) -> Option<CallPattern> {
         self.coordinator.history().tally(|tally| {
             let made = tally
-                .made()
-                .filter_map(|made| shape(made, (role, instance)));
-            let shapes: BTreeSet<&Shape> = made.collect();
-            wanted.respelt(&Vec::from_iter(shapes))
+                .call_groups()
+                .filter_map(|made| normalized_if_matches(made, (role, instance)));
+            let calls: BTreeSet<&NormalizedCall> = made.collect();
+            pattern.correct_typo(&Vec::from_iter(calls))
         })
     }
 
-    pub(super) fn no_call_like(
+    pub(super) fn describe_missing_call(
         &self,
         role: &RoleName,
         instance: Option<u32>,
-        wanted: &Wanted,
+        pattern: &CallPattern,
     ) -> String {
         self.coordinator
             .history()
-            .tally(|tally| none_like(tally, (role, instance), wanted))
+            .tally(|tally| describe_similar_calls(tally, (role, instance), pattern))
     }
 }
 
 /// Explains a missing call by listing the most similar calls that were made.
-fn none_like(tally: &Tally, by: Caller<'_>, wanted: &Wanted) -> String {
-    const SHOWN: usize = 5;
-    let role = by.0;
-    let made = tally.made().filter_map(|made| shape(made, by));
-    let nearest: Vec<String> = wanted
-        .nearest(made, SHOWN)
+fn describe_similar_calls(
+    tally: &Tally,
+    filter: ProcessFilter<'_>,
+    pattern: &CallPattern,
+) -> String {
+    const MAX_SUGGESTIONS: usize = 5;
+    let role = filter.0;
+    let made = tally
+        .call_groups()
+        .filter_map(|made| normalized_if_matches(made, filter));
+    let nearest: Vec<String> = pattern
+        .nearest(made, MAX_SUGGESTIONS)
         .into_iter()
-        .map(|shape| format!("\"{shape}\""))
+        .map(|normalized| format!("\"{normalized}\""))
         .collect();
     if nearest.is_empty() {
         return format!("the {role} made no calls");
     }
     format!(
-        "the {role} never called \"{wanted}\"; most similar calls: {}",
+        "the {role} never called \"{pattern}\"; most similar calls: {}",
         nearest.join(", ")
     )
 }
 
-fn shape<'t>(made: Made<'t>, (role, instance): Caller<'_>) -> Option<&'t Shape> {
-    let is_its =
-        made.by.role == *role && instance.is_none_or(|instance| made.by.instance == instance);
-    is_its.then_some(made.shape)
+fn normalized_if_matches<'t>(
+    made: CallGroup<'t>,
+    (role, instance): ProcessFilter<'_>,
+) -> Option<&'t NormalizedCall> {
+    let is_match = made.caller.role == *role
+        && instance.is_none_or(|instance| made.caller.instance == instance);
+    is_match.then_some(made.normalized)
 }
 
 /// Returns whether a status means that the request itself is wrong, regardless of the system's
 /// state.
-fn says_asked_wrongly(status: u16) -> bool {
+fn is_malformed_request(status: u16) -> bool {
     matches!(status, 404 | 405 | 406 | 411 | 415 | 501)
 }
 
 /// Returns the entries since the latest submission of a message.
 fn since_submitted<'e>(entries: &'e [Entry], message: &MessageName) -> &'e [Entry] {
-    let begun = entries.iter().rposition(
+    let start = entries.iter().rposition(
         |entry| matches!(&entry.event, Event::Submitting { message: of, .. } if of == message),
     );
-    &entries[begun.unwrap_or(entries.len())..]
+    &entries[start.unwrap_or(entries.len())..]
 }
 
 /// Returns whether a fault sent a signal to a process of this role.
-fn is_struck(since: &[Entry], role: &RoleName) -> bool {
+fn was_signaled(since: &[Entry], role: &RoleName) -> bool {
     since.iter().any(|entry| {
-        matches!(&entry.event, Event::Signalled { incarnation, fault: Some(_), .. }
+        matches!(&entry.event, Event::Signaled { incarnation, fault: Some(_), .. }
             if incarnation.role == *role)
     })
 }
 
 /// Returns whether a fault acted on one of the client's calls.
-fn is_touched(since: &[Entry]) -> bool {
-    let of_client = |wanted: CallId| {
+fn was_client_call_affected(since: &[Entry]) -> bool {
+    let is_client_call = |call_id: CallId| {
         since.iter().any(|entry| {
-            matches!(&entry.event, Event::Called { call, author: Author::Client, .. } if *call == wanted)
+            matches!(&entry.event, Event::Called { call, caller: Caller::Client, .. } if *call == call_id)
         })
     };
     since.iter().any(|entry| match &entry.event {
-        Event::Injected { call, .. } => of_client(*call),
+        Event::Injected { call, .. } => is_client_call(*call),
         _ => false,
     })
 }
@@ -423,12 +443,12 @@ fn is_touched(since: &[Entry]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rehearsal_checker::check::story::{Story, packer};
     use rehearsal_checker::history::{Attribution, Text};
-    use rehearsal_checker::judge::story::{Story, packer};
-    use rehearsal_core::boundary::Side;
+    use rehearsal_core::call::Side;
     use rehearsal_core::ids::{ConnectionId, FaultId};
 
-    fn injected(author: Author) -> Vec<Entry> {
+    fn injected(caller: Caller) -> Vec<Entry> {
         let story = Story::new()
             .then(Event::Submitting {
                 message: "M1".into(),
@@ -436,10 +456,10 @@ mod tests {
             })
             .then(Event::Called {
                 kind: None,
-                shape: None,
+                normalized: None,
                 call: CallId(1),
                 connection: ConnectionId(1),
-                author,
+                caller,
                 dependency: "shop".into(),
                 summary: Text::default(),
                 actions: vec!["POST".to_owned()].into(),
@@ -452,36 +472,37 @@ mod tests {
                 handling: rehearsal_checker::history::Handling::Dropped,
                 call: CallId(1),
                 side: Side::Before,
-                what: "answered 503".to_owned(),
+                description: "answered 503".to_owned(),
                 fault: None,
             });
         story.entries()
     }
 
     #[test]
-    fn what_the_scenario_did_to_the_clients_call_is_no_refusal_of_the_system() {
-        let touched =
-            |author, message: &str| is_touched(since_submitted(&injected(author), &message.into()));
-        assert!(touched(Author::Client, "M1"));
-        assert!(!touched(Author::Process(packer(1)), "M1"));
-        assert!(!touched(Author::Client, "M2"));
+    fn detects_fault_on_client_call() {
+        let call_affected = |caller, message: &str| {
+            was_client_call_affected(since_submitted(&injected(caller), &message.into()))
+        };
+        assert!(call_affected(Caller::Client, "M1"));
+        assert!(!call_affected(Caller::Process(packer(1)), "M1"));
+        assert!(!call_affected(Caller::Client, "M2"));
     }
 
     #[test]
-    fn whoever_is_killed_by_a_fault_owes_nobody_an_answer() {
-        let signalled = |fault| Event::Signalled {
+    fn detects_signal_from_fault() {
+        let signalled = |fault| Event::Signaled {
             incarnation: packer(1),
             signal: "SIGKILL".to_owned(),
             fault,
         };
-        let story = injected_nothing().then(signalled(Some(FaultId(1))));
-        assert!(is_struck(&story.entries(), &packer(1).role));
-        assert!(!is_struck(&story.entries(), &"shop".into()));
-        let ended = injected_nothing().then(signalled(None));
-        assert!(!is_struck(&ended.entries(), &packer(1).role));
+        let story = submitting_story().then(signalled(Some(FaultId(1))));
+        assert!(was_signaled(&story.entries(), &packer(1).role));
+        assert!(!was_signaled(&story.entries(), &"shop".into()));
+        let ended = submitting_story().then(signalled(None));
+        assert!(!was_signaled(&ended.entries(), &packer(1).role));
     }
 
-    fn injected_nothing() -> Story {
+    fn submitting_story() -> Story {
         Story::new().then(Event::Submitting {
             message: "M1".into(),
             probe: false,

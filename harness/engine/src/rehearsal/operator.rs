@@ -8,19 +8,19 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use base64::Engine as _;
-use rehearsal_checker::history::{DeathCause, Event};
-use rehearsal_core::driver::Room;
+use rehearsal_checker::history::{Event, ExitCause};
+use rehearsal_core::driver::ContainerSettings;
 use rehearsal_core::ids::{Incarnation, MessageName};
 use rehearsal_manifest::lookup;
 use rehearsal_manifest::{Manifest, OPERATOR, Observation};
-use rehearsal_process::{ExitOutcome, Logs, Start};
+use rehearsal_process::{ExitOutcome, Logs, ProcessSpec};
 use serde_json::Value;
 
 use super::client::Client;
 use super::coordinator::Coordinator;
 use super::dependencies::Dependencies;
 use super::error::RehearsalError;
-use super::messages::{Contents, names_of};
+use super::messages::{Contents, message_placeholders};
 use super::observer::Observer;
 use super::process_error::ProcessError;
 use super::processes::Processes;
@@ -28,29 +28,29 @@ use super::resources::Resources;
 use super::wiring::Wiring;
 
 /// The timeout for an operator command.
-const PATIENCE: Duration = Duration::from_secs(30);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The result of an operator command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OperatorAnswer {
+pub struct OperatorOutput {
     /// The full command line.
     pub command: String,
     pub outcome: ExitOutcome,
     /// Standard output.
     pub output: Vec<u8>,
     /// Standard error.
-    pub errors: String,
+    pub stderr: String,
 }
 
 /// An operator command or observation that produced no usable value.
 #[derive(Debug, thiserror::Error)]
 pub enum OperatorError {
-    #[error("`{command}` {outcome}: {errors}")]
+    #[error("`{command}` {outcome}: {stderr}")]
     Failed {
         command: String,
         outcome: ExitOutcome,
         /// Standard error.
-        errors: String,
+        stderr: String,
     },
     #[error("`{command}` printed invalid JSON: {source}")]
     NotJson {
@@ -65,7 +65,7 @@ pub enum OperatorError {
     },
     /// A process returned an error response.
     #[error("{0}")]
-    Answer(String),
+    Response(String),
     #[error("{0} has no job ID because it was not accepted")]
     NoJob(MessageName),
 }
@@ -98,44 +98,44 @@ impl Operator {
         }
     }
 
-    pub(super) async fn operate(
+    pub(super) async fn run_command(
         &self,
         name: &str,
         message: Option<&MessageName>,
         argument: Option<&str>,
-    ) -> Result<OperatorAnswer, RehearsalError> {
+    ) -> Result<OperatorOutput, RehearsalError> {
         let incarnation = Incarnation {
             role: OPERATOR.into(),
             instance: 1,
             start: self.commands_run.fetch_add(1, Ordering::Relaxed) + 1,
         };
         let command = self.manifest.operator[name].command.clone();
-        let near_side = self.processes.driver().near_side();
-        let mut around = Wiring::open(
+        let listen_ip = self.processes.driver().host_address();
+        let mut wiring = Wiring::open(
             &self.coordinator,
             &self.dependencies,
             &incarnation,
-            near_side,
+            listen_ip,
         )
         .await?;
-        around.give(self.processes.overrides(), &incarnation);
+        wiring.apply_overrides(self.processes.overrides(), &incarnation);
         if let Some(message) = message {
-            for (name, value) in names_of(message) {
-                around.set(name, value);
+            for (name, value) in message_placeholders(message) {
+                wiring.set(name, value);
             }
-            around.set(
+            wiring.set(
                 "message.job",
                 self.observer.job_of(message).unwrap_or_default(),
             );
         }
-        around.set("argument", argument.unwrap_or_default().to_owned());
+        wiring.set("argument", argument.unwrap_or_default().to_owned());
         let base = self
             .directory
             .join("processes")
             .join(incarnation.to_string());
         let logs = Logs::capturing(&base);
-        let start = around.start(&self.manifest, &incarnation, &command, logs.clone())?;
-        let shown = std::iter::once(start.program.display().to_string())
+        let start = wiring.render_command(&self.manifest, &incarnation, &command, logs.clone())?;
+        let command_line = std::iter::once(start.program.display().to_string())
             .chain(
                 start
                     .arguments
@@ -144,20 +144,20 @@ impl Operator {
             )
             .collect::<Vec<_>>()
             .join(" ");
-        let (outcome, code) = self.run_once(&incarnation, start, around).await?;
+        let (outcome, code) = self.run_once(&incarnation, start, wiring).await?;
         let output = logs.captured();
-        let errors = fs::read_to_string(&logs.stderr).unwrap_or_default();
+        let stderr = fs::read_to_string(&logs.stderr).unwrap_or_default();
         let history = self.coordinator.history();
         history.append(Event::Operator {
-            command: shown.clone(),
+            command: command_line.clone(),
             code,
             output: history.blob(&output).into(),
         });
-        Ok(OperatorAnswer {
-            command: shown,
+        Ok(OperatorOutput {
+            command: command_line,
             outcome,
             output,
-            errors,
+            stderr,
         })
     }
 
@@ -166,16 +166,16 @@ impl Operator {
     async fn run_once(
         &self,
         incarnation: &Incarnation,
-        start: Start,
-        around: Wiring,
+        start: ProcessSpec,
+        wiring: Wiring,
     ) -> Result<(ExitOutcome, Option<i32>), RehearsalError> {
         let driver = self.processes.driver();
         self.coordinator
             .processes()
-            .register(incarnation, &around.gate);
+            .register(incarnation, &wiring.gate);
         let started = match driver.placement().await {
             Ok(placement) => placement
-                .start(start, &Room::default())
+                .start(start, &ContainerSettings::default())
                 .await
                 .map(|child| (child, placement)),
             Err(error) => Err(error),
@@ -189,22 +189,25 @@ impl Operator {
         };
         self.coordinator
             .processes()
-            .started(incarnation, child.pid().as_raw());
-        let outcome = match tokio::time::timeout(PATIENCE, child.exited()).await {
+            .record_started(incarnation, child.pid().as_raw());
+        let outcome = match tokio::time::timeout(COMMAND_TIMEOUT, child.exited()).await {
             Ok(outcome) => outcome,
             Err(_) => child.kill().await,
         };
-        around.gate.close().await;
+        wiring.gate.close().await;
         self.coordinator.outages().detach(incarnation);
         let code = match outcome {
             ExitOutcome::Code(code) => Some(code),
             ExitOutcome::Signal(_) | ExitOutcome::Unknown => None,
         };
-        self.coordinator
-            .processes()
-            .exited(incarnation, code, None, Some(DeathCause::Ordered));
-        around.drain().await;
-        self.coordinator.processes().drained(incarnation);
+        self.coordinator.processes().record_exited(
+            incarnation,
+            code,
+            None,
+            Some(ExitCause::Requested),
+        );
+        wiring.drain().await;
+        self.coordinator.processes().record_drained(incarnation);
         Ok((outcome, code))
     }
 
@@ -218,45 +221,48 @@ impl Operator {
         };
         let observation = self.manifest.observations[name].clone();
         match observation {
-            Observation::Query { claim, base64 } => {
-                self.coordinator.outages().usable(&claim.dependency).await;
+            Observation::Query { query, base64 } => {
+                self.coordinator
+                    .outages()
+                    .wait_until_usable(&query.dependency)
+                    .await;
                 let value = self
                     .dependencies
-                    .value(&claim.dependency, &claim.query, Some(&job))
+                    .query_value(&query.dependency, &query.query, Some(&job))
                     .await?;
-                Ok(real_value(name, message, value, base64))
+                Ok(decode_value(name, message, value, base64))
             }
             Observation::Operator {
                 command,
                 path,
                 base64,
             } => {
-                let answer = self.operate(&command, Some(message), None).await?;
-                if !answer.outcome.is_success() {
-                    let OperatorAnswer {
+                let result = self.run_command(&command, Some(message), None).await?;
+                if !result.outcome.is_success() {
+                    let OperatorOutput {
                         command,
                         outcome,
-                        errors,
+                        stderr,
                         ..
-                    } = answer;
+                    } = result;
                     return Ok(Err(OperatorError::Failed {
                         command,
                         outcome,
-                        errors,
+                        stderr,
                     }));
                 }
-                let printed: Value = match serde_json::from_slice(&answer.output) {
-                    Ok(printed) => printed,
+                let parsed: Value = match serde_json::from_slice(&result.output) {
+                    Ok(parsed) => parsed,
                     Err(source) => {
-                        let command = answer.command;
+                        let command = result.command;
                         return Ok(Err(OperatorError::NotJson { command, source }));
                     }
                 };
-                let value = lookup::lookup_body(&printed, &path);
-                Ok(real_value(name, message, value, base64))
+                let value = lookup::lookup_body(&parsed, &path);
+                Ok(decode_value(name, message, value, base64))
             }
             Observation::Request { role, path, json } => {
-                let mut values = BTreeMap::from(names_of(message));
+                let mut values = BTreeMap::from(message_placeholders(message));
                 values.insert("message.job", job.clone());
                 values.extend(
                     self.contents
@@ -269,17 +275,17 @@ impl Operator {
                         role: role.clone(),
                         source,
                     })?;
-                let answer = self.client.ask(&role, &path, &json).await?;
-                Ok(answer
+                let result = self.client.get_json(&role, &path, &json).await?;
+                Ok(result
                     .map(|value| value.map(String::into_bytes))
-                    .map_err(OperatorError::Answer))
+                    .map_err(OperatorError::Response))
             }
         }
     }
 }
 
 /// Decodes the value of an observation. Base64 may contain line breaks.
-fn real_value(
+fn decode_value(
     observation: &str,
     message: &MessageName,
     value: Option<String>,
@@ -307,13 +313,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn base64_in_lines_means_the_bytes_and_anything_else_is_named() {
+    fn decodes_multiline_base64_and_rejects_invalid() {
         let value =
-            |text: &str, base64| real_value("kept", &"M1".into(), Some(text.to_owned()), base64);
+            |text: &str, base64| decode_value("kept", &"M1".into(), Some(text.to_owned()), base64);
         assert_eq!(value("YWJj\nZA==\n", true).unwrap().unwrap(), b"abcd");
         assert_eq!(value("YWJj", false).unwrap().unwrap(), b"YWJj");
         assert!(
-            real_value("kept", &"M1".into(), None, true)
+            decode_value("kept", &"M1".into(), None, true)
                 .unwrap()
                 .is_none()
         );

@@ -17,14 +17,14 @@ pub struct Overrides {
 impl Overrides {
     /// Sets a setting of the manifest for a role, or for one instance of it.
     pub fn set(&mut self, role: RoleName, instance: Option<u32>, setting: &str, value: &str) {
-        let of = self.settings.entry((role, instance)).or_default();
-        of.insert(format!("setting.{setting}"), value.to_owned());
+        let values = self.settings.entry((role, instance)).or_default();
+        values.insert(format!("setting.{setting}"), value.to_owned());
     }
 
     /// Sets an environment variable for a role, or for one instance of it.
     pub fn set_variable(&mut self, role: RoleName, instance: Option<u32>, name: &str, value: &str) {
-        let of = self.environment.entry((role, instance)).or_default();
-        of.insert(name.to_owned(), value.to_owned());
+        let variables = self.environment.entry((role, instance)).or_default();
+        variables.insert(name.to_owned(), value.to_owned());
     }
 
     /// Returns the overridden placeholder values for an incarnation.
@@ -32,7 +32,7 @@ impl Overrides {
         &self,
         incarnation: &Incarnation,
     ) -> impl Iterator<Item = (&String, &String)> {
-        of(&self.settings, incarnation)
+        values_for(&self.settings, incarnation)
     }
 
     /// Returns the overridden environment variables for an incarnation.
@@ -40,19 +40,19 @@ impl Overrides {
         &self,
         incarnation: &Incarnation,
     ) -> impl Iterator<Item = (&String, &String)> {
-        of(&self.environment, incarnation)
+        values_for(&self.environment, incarnation)
     }
 }
 
 /// Returns the role's values followed by the instance's, so that the instance's take precedence.
-fn of<'a>(
+fn values_for<'a>(
     values: &'a BTreeMap<Instances, BTreeMap<String, String>>,
     incarnation: &Incarnation,
 ) -> impl Iterator<Item = (&'a String, &'a String)> {
     let role = incarnation.role.clone();
-    let all = values.get(&(role.clone(), None));
-    let own = values.get(&(role, Some(incarnation.instance)));
-    all.into_iter().chain(own).flatten()
+    let role_values = values.get(&(role.clone(), None));
+    let instance_values = values.get(&(role, Some(incarnation.instance)));
+    role_values.into_iter().chain(instance_values).flatten()
 }
 
 #[cfg(test)]
@@ -60,12 +60,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_instance_outweighs_its_role_and_others_are_left_alone() {
+    fn instance_overrides_role() {
         let mut overrides = Overrides::default();
         overrides.set("packer".into(), Some(2), "limit", "5");
         overrides.set("packer".into(), None, "limit", "4");
         overrides.set_variable("packer".into(), Some(1), "ZONE", "a");
-        let of = |instance| {
+        let values_for = |instance| {
             let incarnation = Incarnation {
                 role: "packer".into(),
                 instance,
@@ -75,8 +75,8 @@ mod tests {
             let limit = settings[&"setting.limit".to_owned()].clone();
             (limit, overrides.variables_of(&incarnation).count())
         };
-        assert_eq!(of(1), ("4".to_owned(), 1));
-        assert_eq!(of(2), ("5".to_owned(), 0));
+        assert_eq!(values_for(1), ("4".to_owned(), 1));
+        assert_eq!(values_for(2), ("5".to_owned(), 0));
         let other = Incarnation {
             role: "shop".into(),
             instance: 2,

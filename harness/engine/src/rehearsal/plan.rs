@@ -21,7 +21,9 @@ pub struct PlannedMessage {
 /// An invalid setup in a scenario.
 #[derive(Debug, thiserror::Error)]
 pub enum PlanError {
-    #[error("unknown message {message}; declare it first, for example with `Given the messages M1 to M5`")]
+    #[error(
+        "unknown message {message}; declare it first, for example with `Given the messages M1 to M5`"
+    )]
     UnknownMessage { message: MessageName },
 }
 
@@ -32,16 +34,16 @@ pub struct Plan {
     instances: BTreeMap<RoleName, u32>,
     messages: IndexMap<MessageName, PlannedMessage>,
     faults: Vec<Fault>,
-    own: BTreeSet<DependencyName>,
+    dedicated: BTreeSet<DependencyName>,
     stop_expected: bool,
     /// Messages that the harness itself puts on a queue.
-    foreign: BTreeSet<MessageName>,
-    patience: Option<Duration>,
-    deaths: Vec<ExpectedDeath>,
+    enqueued: BTreeSet<MessageName>,
+    client_timeout: Option<Duration>,
+    expected_exits: Vec<ExpectedExit>,
     overrides: Overrides,
-    surveyed: Option<i64>,
+    survey_offset: Option<i64>,
     /// See [`Self::rest_after`].
-    rest: Option<Duration>,
+    idle_after: Option<Duration>,
     /// Whether to store complete calls and replies.
     recorded: bool,
 }
@@ -53,7 +55,7 @@ impl Plan {
     }
 
     /// Sets the number of instances of a role.
-    pub fn run(&mut self, role: RoleName, instances: u32) {
+    pub fn set_instances(&mut self, role: RoleName, instances: u32) {
         self.instances.insert(role, instances);
     }
 
@@ -71,23 +73,26 @@ impl Plan {
     /// # Errors
     /// Fails if the fault targets an undeclared message.
     pub fn arm(&mut self, fault: Fault) -> Result<(), PlanError> {
-        for message in fault.scope.whose.named() {
-            self.knows(message)?;
+        for message in fault.scope.messages.named() {
+            self.check_declared(message)?;
         }
-        if let Some(calls) = fault.outage().filter(|_| fault.effect.is_real()) {
-            self.own(calls.dependency.clone());
+        if let Some(calls) = fault
+            .outage()
+            .filter(|_| fault.effect.needs_dedicated_server())
+        {
+            self.dedicated(calls.dependency.clone());
         }
         // Put outages last, because starting one takes time.
-        let place = self
+        let index = self
             .faults
-            .partition_point(|other| fault.lasts() || !other.lasts());
-        self.faults.insert(place, fault);
+            .partition_point(|other| fault.is_continuous() || !other.is_continuous());
+        self.faults.insert(index, fault);
         Ok(())
     }
 
     /// Gives a dependency a server that no other rehearsal uses.
-    pub fn own(&mut self, dependency: DependencyName) {
-        self.own.insert(dependency);
+    pub fn dedicated(&mut self, dependency: DependencyName) {
+        self.dedicated.insert(dependency);
     }
 
     /// Allows the consumers to stop.
@@ -96,8 +101,8 @@ impl Plan {
     }
 
     /// Allows a process to exit on its own.
-    pub fn expect_death(&mut self, death: ExpectedDeath) {
-        self.deaths.push(death);
+    pub fn expect_exit(&mut self, exit: ExpectedExit) {
+        self.expected_exits.push(exit);
     }
 
     /// Returns the per-process settings and environment variables.
@@ -109,8 +114,8 @@ impl Plan {
     ///
     /// # Errors
     /// Fails if the message is unknown.
-    pub fn knows(&self, message: &MessageName) -> Result<(), PlanError> {
-        if self.messages.contains_key(message) || self.foreign.contains(message) {
+    pub fn check_declared(&self, message: &MessageName) -> Result<(), PlanError> {
+        if self.messages.contains_key(message) || self.enqueued.contains(message) {
             return Ok(());
         }
         Err(PlanError::UnknownMessage {
@@ -119,33 +124,33 @@ impl Plan {
     }
 
     /// Declares a message that the harness puts on a queue instead of submitting it.
-    pub fn introduce(&mut self, message: &MessageName) {
-        self.foreign.insert(message.clone());
+    pub fn declare_enqueued(&mut self, message: &MessageName) {
+        self.enqueued.insert(message.clone());
     }
 
     /// Sets how long the client waits for a reply.
-    pub fn wait_at_most(&mut self, patience: Duration) {
-        self.patience = Some(patience);
+    pub fn set_client_timeout(&mut self, client_timeout: Duration) {
+        self.client_timeout = Some(client_timeout);
     }
 
     /// Collects every call in normalized form. Also advances the database sequences by `offset`, so
     /// that small numbers are not mistaken for IDs.
-    pub fn survey(&mut self, offset: i64) {
-        self.surveyed = Some(offset);
+    pub fn enable_survey(&mut self, offset: i64) {
+        self.survey_offset = Some(offset);
     }
 
     /// Sets how long a process that deleted a message early must only poll before it counts as
     /// idle.
-    pub fn rest_after(&mut self, rest: Duration) {
-        self.rest = Some(rest);
+    pub fn set_idle_after(&mut self, idle_after: Duration) {
+        self.idle_after = Some(idle_after);
     }
 
-    pub(super) fn rest(&self) -> Option<Duration> {
-        self.rest
+    pub(super) fn idle_after(&self) -> Option<Duration> {
+        self.idle_after
     }
 
     /// Stores every call with its reply.
-    pub fn record(&mut self) {
+    pub fn enable_recording(&mut self) {
         self.recorded = true;
     }
 
@@ -153,16 +158,16 @@ impl Plan {
         self.recorded
     }
 
-    pub(super) fn surveyed(&self) -> Option<i64> {
-        self.surveyed
+    pub(super) fn survey_offset(&self) -> Option<i64> {
+        self.survey_offset
     }
 
     pub(super) fn is_surveyed(&self) -> bool {
-        self.surveyed.is_some()
+        self.survey_offset.is_some()
     }
 
-    pub(super) fn patience(&self) -> Option<Duration> {
-        self.patience
+    pub(super) fn client_timeout(&self) -> Option<Duration> {
+        self.client_timeout
     }
 
     /// Returns the declared messages in order.
@@ -174,19 +179,19 @@ impl Plan {
         &self.faults
     }
 
-    pub(super) fn owned(&self) -> &BTreeSet<DependencyName> {
-        &self.own
+    pub(super) fn dedicated_servers(&self) -> &BTreeSet<DependencyName> {
+        &self.dedicated
     }
 
     pub(super) fn stop_expected(&self) -> bool {
         self.stop_expected
     }
 
-    pub(super) fn expected_deaths(&self) -> &[ExpectedDeath] {
-        &self.deaths
+    pub(super) fn expected_exits(&self) -> &[ExpectedExit] {
+        &self.expected_exits
     }
 
-    pub(super) fn own_values(&self) -> Overrides {
+    pub(super) fn cloned_overrides(&self) -> Overrides {
         self.overrides.clone()
     }
 
@@ -213,7 +218,7 @@ impl Plan {
 
 /// A role or instance that is expected to exit on its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ExpectedDeath {
+pub struct ExpectedExit {
     pub role: RoleName,
     /// The instance, or `None` for any instance.
     pub instance: Option<u32>,

@@ -10,24 +10,27 @@ use rehearsal_manifest::{Binding, Manifest, Pattern, Template};
 use super::plan::Plan;
 use crate::fault::{Effect, Fault, Point, Times};
 
-const NO_ENDS: &str = "the manifest has no `terminal` section, so lost messages cannot be detected; add one, or use \
+const NO_TERMINAL_STATES: &str = "the manifest has no `terminal` section, so lost messages cannot be detected; add one, or use \
  `rehearse explore`, which compares the durable state instead";
 
 /// Returns a warning if the manifest lacks the terminal states that the checker needs.
-pub fn unjudged(manifest: &Manifest) -> Option<String> {
-    manifest.terminal.is_empty().then(|| NO_ENDS.to_owned())
+pub fn unchecked_warning(manifest: &Manifest) -> Option<String> {
+    manifest
+        .terminal
+        .is_empty()
+        .then(|| NO_TERMINAL_STATES.to_owned())
 }
 
 /// Returns the warnings to show with the verdict.
 pub(super) fn warnings(manifest: &Manifest, plan: &Plan) -> Vec<String> {
-    let mut warnings = lacking_room(manifest, plan);
-    warnings.extend(manifest.unclaimed_ends());
-    warnings.extend(manifest.vague_ends());
+    let mut warnings = redrive_warnings(manifest, plan);
+    warnings.extend(manifest.unverified_terminal_warnings());
+    warnings.extend(manifest.ambiguous_write_warnings());
     warnings
 }
 
 /// Returns a warning for each redrive policy that allows too few receives.
-fn lacking_room(manifest: &Manifest, plan: &Plan) -> Vec<String> {
+fn redrive_warnings(manifest: &Manifest, plan: &Plan) -> Vec<String> {
     let settings = plan.settings(manifest);
     let number = |template: &Template| -> Option<u64> {
         let rendered = template.render(&|name: &str| settings.get(name).cloned());
@@ -42,25 +45,25 @@ fn lacking_room(manifest: &Manifest, plan: &Plan) -> Vec<String> {
             let DeadLetter {
                 max_receives,
                 attempts,
-                setbacks,
+                extra_receives,
                 ..
             } = policy;
             let allowed = number(max_receives)?;
             let attempts = number(attempts.as_ref()?)?;
-            let expected = setbacks.as_ref().and_then(number).unwrap_or_default();
-            let ordered: u64 = plan
+            let expected = extra_receives.as_ref().and_then(number).unwrap_or_default();
+            let injected: u64 = plan
                 .faults()
                 .iter()
-                .map(|fault| setbacks_of(manifest, fault))
+                .map(|fault| extra_receives_of(manifest, fault))
                 .sum();
             // It takes one more receive after the last attempt to give up on the message.
-            let needed = attempts + 1 + expected + ordered;
+            let needed = attempts + 1 + expected + injected;
             (allowed < needed).then(|| {
                 format!(
                     "maxReceiveCount is {allowed} on {queue}, but a message may need {needed} \
                      receives (attempts: {attempts}, giving up: 1, extra receives: {}), so it \
                      can reach {} without failing; increase `max_receives`",
-                    expected + ordered,
+                    expected + injected,
                     policy.queue
                 )
             })
@@ -69,20 +72,20 @@ fn lacking_room(manifest: &Manifest, plan: &Plan) -> Vec<String> {
 }
 
 /// Returns how many receives of one message a fault uses without a failed attempt.
-fn setbacks_of(manifest: &Manifest, fault: &Fault) -> u64 {
-    let uses_up = match (&fault.effect, &fault.scope.point) {
+fn extra_receives_of(manifest: &Manifest, fault: &Fault) -> u64 {
+    let uses_receive = match (&fault.effect, &fault.scope.point) {
         // A graceful stop uses a receive. A crash counts as a failed attempt instead.
-        (Effect::Signal(Signal::SIGTERM | Signal::SIGINT) | Effect::Reappear, _) => true,
+        (Effect::Signal(Signal::SIGTERM | Signal::SIGINT) | Effect::Redeliver, _) => true,
         (Effect::LoseReply, Point::Stage { stage, .. }) => matches!(
             &manifest.stages[stage].binding,
-            Binding::Boundary { pattern: Pattern::Action { action, .. }, .. }
+            Binding::Call { pattern: Pattern::Action { action, .. }, .. }
                 if action == "ReceiveMessage"
         ),
         _ => false,
     };
-    match (uses_up, &fault.scope.times) {
+    match (uses_receive, &fault.scope.times) {
         (true, Times::First(_) | Times::Nth(_) | Times::Among(_)) => {
-            u64::from(fault.scope.times.expected())
+            u64::from(fault.scope.times.required_confirmations())
         }
         // With `Every`, the number of receives is unknown.
         (true, Times::Every) | (false, _) => 0,
@@ -95,7 +98,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use rehearsal_core::whose::Whose;
+    use rehearsal_core::message_filter::MessageFilter;
 
     const GOOD: &str = include_str!("../../../fixtures/manifests/good.yaml");
 
@@ -115,10 +118,10 @@ mod tests {
                 "stages:\n  received: { process: worker, after: { dependency: queue, action: ReceiveMessage } }\n",
             );
         Manifest::parse(Path::new("../fixtures/manifests/rehearsal.yaml"), &text)
-            .unwrap_or_else(|error| panic!("{}", error.plain()))
+            .unwrap_or_else(|error| panic!("{}", error.to_plain_text()))
     }
 
-    fn with_all() -> Manifest {
+    fn full_policy() -> Manifest {
         shop(
             "{ queue: orders-dead, max_receives: \"${setting.max receives}\", \
              attempts: \"${setting.attempt limit}\", extra_receives: \"${setting.extra receives}\" }",
@@ -139,7 +142,7 @@ mod tests {
         let fault = Fault::new(
             effect,
             Point::stage(stage),
-            Whose::These(vec!["M1".into()]),
+            MessageFilter::Only(vec!["M1".into()]),
             times,
         );
         plan.arm(fault).unwrap();
@@ -147,46 +150,47 @@ mod tests {
     }
 
     #[test]
-    fn the_attempts_and_their_hand_over_must_have_room() {
-        let manifest = with_all();
-        assert!(lacking_room(&manifest, &plan(&[])).is_empty());
-        assert!(lacking_room(&manifest, &plan(&[("max receives", "4")])).is_empty());
-        let told = lacking_room(&manifest, &plan(&[("max receives", "3")]));
-        insta::assert_snapshot!(told.join("\n"));
-        let told = lacking_room(&manifest, &plan(&[("attempt limit", "10")]));
-        insta::assert_snapshot!(told[0]);
+    fn warns_if_attempts_exceed_max_receives() {
+        let manifest = full_policy();
+        assert!(redrive_warnings(&manifest, &plan(&[])).is_empty());
+        assert!(redrive_warnings(&manifest, &plan(&[("max receives", "4")])).is_empty());
+        let warnings = redrive_warnings(&manifest, &plan(&[("max receives", "3")]));
+        insta::assert_snapshot!(warnings.join("\n"));
+        let warnings = redrive_warnings(&manifest, &plan(&[("attempt limit", "10")]));
+        insta::assert_snapshot!(warnings[0]);
     }
 
     #[test]
-    fn setbacks_that_are_expected_need_room_too() {
-        let settings = |setbacks| [("max receives", "6"), ("extra receives", setbacks)];
-        assert!(lacking_room(&with_all(), &plan(&settings("2"))).is_empty());
-        let told = lacking_room(&with_all(), &plan(&settings("3")));
-        insta::assert_snapshot!(told[0]);
+    fn counts_declared_extra_receives() {
+        let settings = |extra_receives| [("max receives", "6"), ("extra receives", extra_receives)];
+        assert!(redrive_warnings(&full_policy(), &plan(&settings("2"))).is_empty());
+        let warnings = redrive_warnings(&full_policy(), &plan(&settings("3")));
+        insta::assert_snapshot!(warnings[0]);
     }
 
     #[test]
-    fn what_the_scenario_itself_does_is_counted() {
-        let manifest = with_all();
+    fn counts_receives_used_by_faults() {
+        let manifest = full_policy();
         for (effect, stage) in [
             (Effect::Signal(Signal::SIGTERM), "packed"),
             (Effect::Signal(Signal::SIGINT), "packed"),
-            (Effect::Reappear, "packed"),
+            (Effect::Redeliver, "packed"),
             (Effect::LoseReply, "received"),
         ] {
-            let told = |times| lacking_room(&manifest, &armed(effect.clone(), stage, times));
-            assert!(told(Times::First(1)).is_empty(), "{effect}");
+            let warnings =
+                |times| redrive_warnings(&manifest, &armed(effect.clone(), stage, times));
+            assert!(warnings(Times::First(1)).is_empty(), "{effect}");
             insta::allow_duplicates! {
-                insta::assert_snapshot!("two_extra_receives", told(Times::First(2))[0]);
-                insta::assert_snapshot!("three_extra_receives", told(Times::Among([1, 3, 4].into()))[0]);
+                insta::assert_snapshot!("two_extra_receives", warnings(Times::First(2))[0]);
+                insta::assert_snapshot!("three_extra_receives", warnings(Times::Among([1, 3, 4].into()))[0]);
             }
             // With `Every`, the number of receives is unknown.
-            assert!(told(Times::Every).is_empty(), "{effect}");
+            assert!(warnings(Times::Every).is_empty(), "{effect}");
         }
     }
 
     #[test]
-    fn a_failed_attempt_is_no_setback() {
+    fn failed_attempt_is_not_an_extra_receive() {
         for (effect, stage) in [
             (Effect::Signal(Signal::SIGKILL), "packed"),
             (Effect::LoseReply, "packed"),
@@ -194,15 +198,18 @@ mod tests {
             (Effect::Delay(Duration::from_secs(1)), "received"),
         ] {
             let plan = armed(effect.clone(), stage, Times::First(4));
-            assert!(lacking_room(&with_all(), &plan).is_empty(), "{effect}");
+            assert!(
+                redrive_warnings(&full_policy(), &plan).is_empty(),
+                "{effect}"
+            );
         }
     }
 
     #[test]
-    fn a_policy_that_names_no_attempts_is_not_judged() {
+    fn skips_policy_without_attempts() {
         let manifest = shop("{ queue: orders-dead, max_receives: 1 }");
-        assert!(lacking_room(&manifest, &plan(&[])).is_empty());
-        let figure = shop("{ queue: orders-dead, max_receives: 1, attempts: 1 }");
-        insta::assert_snapshot!(lacking_room(&figure, &plan(&[]))[0]);
+        assert!(redrive_warnings(&manifest, &plan(&[])).is_empty());
+        let literal = shop("{ queue: orders-dead, max_receives: 1, attempts: 1 }");
+        insta::assert_snapshot!(redrive_warnings(&literal, &plan(&[]))[0]);
     }
 }

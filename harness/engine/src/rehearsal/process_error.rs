@@ -16,7 +16,7 @@ pub enum ProcessError {
     #[error(transparent)]
     NotReady(Box<NotReady>),
     #[error("cannot open a proxy between {incarnation} and `{dependency}`: {source}")]
-    Tap {
+    Proxy {
         incarnation: Incarnation,
         dependency: DependencyName,
         source: std::io::Error,
@@ -57,7 +57,7 @@ pub enum ProcessError {
     },
     /// The supervisor gave up on the process because of this earlier error.
     #[error("{0}")]
-    Broken(Arc<ProcessError>),
+    Failed(Arc<ProcessError>),
 }
 
 impl From<NotReady> for ProcessError {

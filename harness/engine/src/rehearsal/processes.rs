@@ -19,29 +19,29 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use rehearsal_checker::history::{DeathCause, Event};
+use rehearsal_checker::history::{Event, ExitCause};
 use rehearsal_checker::model::Delivery;
-use rehearsal_core::ids::{Author, FaultId, Incarnation, RoleName};
+use rehearsal_core::ids::{Caller, FaultId, Incarnation, RoleName};
 use rehearsal_manifest::Address;
 use rehearsal_manifest::Process;
 use rehearsal_manifest::Ready;
 use rehearsal_manifest::Restart;
-use rehearsal_manifest::protocol::Receiving;
+use rehearsal_manifest::protocol::ReceiveMode;
 use rehearsal_process::Child;
 use rehearsal_process::ExitOutcome;
 use rehearsal_process::Logs;
-use rehearsal_process::Start;
+use rehearsal_process::ProcessSpec;
 use rehearsal_process::readiness;
 use rehearsal_process::readiness::Cause;
 use rehearsal_process::readiness::Condition;
 use rehearsal_process::sockets;
 use rehearsal_process::{Driver, Placement};
 use rehearsal_proxy::dependency::Expiry;
-use rehearsal_proxy::tap::Tap;
+use rehearsal_proxy::intercept::Proxy;
 use tokio::sync::watch;
 
 use self::slot::Running;
-use self::slot::{Current, Now, Slot};
+use self::slot::{ProcessHandle, Slot, SlotState};
 use super::coordinator::{Coordinator, Injector as _};
 use super::dependencies::Dependencies;
 use super::overrides::Overrides;
@@ -103,8 +103,8 @@ impl Processes {
                 let slot = Arc::new(Slot {
                     role: role.clone(),
                     instance,
-                    wanted: watch::Sender::new(true),
-                    now: watch::Sender::new(Now::Starting),
+                    should_run: watch::Sender::new(true),
+                    state: watch::Sender::new(SlotState::Starting),
                     current: watch::Sender::new(None),
                     placement: Mutex::default(),
                 });
@@ -113,7 +113,7 @@ impl Processes {
                 slot
             })
             .collect();
-        futures::future::try_join_all(slots.iter().map(|slot| slot.up()))
+        futures::future::try_join_all(slots.iter().map(|slot| slot.wait_until_up()))
             .await
             .map(drop)
     }
@@ -138,38 +138,38 @@ impl Processes {
 
     /// Returns a handle to an incarnation, or `None` if it has exited. A process can make a call
     /// before its driver reports that it started, so this may wait.
-    async fn current(&self, incarnation: &Incarnation) -> Option<Current> {
+    async fn current(&self, incarnation: &Incarnation) -> Option<ProcessHandle> {
         let slot = self.slot(&incarnation.role, incarnation.instance)?;
         let mut current = slot.current.subscribe();
-        let mut now = slot.now.subscribe();
+        let mut state = slot.state.subscribe();
         loop {
-            now.borrow_and_update();
-            let seen = current.borrow_and_update().clone();
-            if let Some(seen) = seen.filter(|current| current.incarnation == *incarnation) {
-                return Some(seen);
+            state.borrow_and_update();
+            let observed = current.borrow_and_update().clone();
+            if let Some(observed) = observed.filter(|current| current.incarnation == *incarnation) {
+                return Some(observed);
             }
             if !self.0.coordinator.processes().is_registered(incarnation) {
                 return None;
             }
             tokio::select! {
                 _ = current.changed() => {}
-                _ = now.changed() => {}
+                _ = state.changed() => {}
             }
         }
     }
 
     /// Ends a process with a signal and waits until its exit is in the history.
-    async fn end(
+    async fn terminate(
         &self,
-        current: &Current,
+        current: &ProcessHandle,
         signal: Signal,
-        cause: DeathCause,
+        cause: ExitCause,
     ) -> Result<String, String> {
         if signal == Signal::SIGKILL {
             self.0
                 .coordinator
                 .processes()
-                .set_lifecycle(&current.incarnation, Lifecycle::Ending);
+                .set_lifecycle(&current.incarnation, Lifecycle::Exiting);
             current.gate.close().await;
         }
         current.signal_for(signal, cause)?;
@@ -190,14 +190,14 @@ impl Processes {
     pub(super) async fn stop(&self, role: &RoleName) -> Result<(), ProcessError> {
         let grace = self.manifest_of(role).stop_within;
         for slot in self.slots_of(role) {
-            slot.wanted.send_replace(false);
+            slot.should_run.send_replace(false);
             if let Some(current) = slot.handle() {
-                self.note_signal(&current.incarnation, Signal::SIGTERM, None);
-                let stopping = self.end(&current, Signal::SIGTERM, DeathCause::Ordered);
+                self.record_signal(&current.incarnation, Signal::SIGTERM, None);
+                let stopping = self.terminate(&current, Signal::SIGTERM, ExitCause::Requested);
                 // A process that outlives its grace period is killed below.
                 let _ = tokio::time::timeout(grace, stopping).await;
             }
-            self.bring_down(&slot, DeathCause::Ordered).await;
+            self.bring_down(&slot, ExitCause::Requested).await;
         }
         Ok(())
     }
@@ -210,10 +210,10 @@ impl Processes {
                     process: slot.name(),
                 });
             };
-            self.note_signal(&current.incarnation, Signal::SIGKILL, None);
+            self.record_signal(&current.incarnation, Signal::SIGKILL, None);
             // Ignore a process that has already exited. The history records the real cause.
             let _ = self
-                .end(&current, Signal::SIGKILL, DeathCause::Ordered)
+                .terminate(&current, Signal::SIGKILL, ExitCause::Requested)
                 .await;
         }
         Ok(())
@@ -226,19 +226,19 @@ impl Processes {
             return self.start_all([(role.clone(), 1)]).await;
         }
         for slot in self.slots_of(role) {
-            slot.wanted.send_replace(true);
-            slot.up().await?;
+            slot.should_run.send_replace(true);
+            slot.wait_until_up().await?;
         }
         Ok(())
     }
 
     /// Returns the address of the client proxy for the first running instance of a role.
-    pub(super) async fn front(&self, role: &RoleName) -> Result<SocketAddr, ProcessError> {
+    pub(super) async fn client_address(&self, role: &RoleName) -> Result<SocketAddr, ProcessError> {
         for slot in self.slots_of(role) {
-            if *slot.wanted.borrow() {
-                self.settled_up(&slot).await?;
+            if *slot.should_run.borrow() {
+                self.wait_until_stable(&slot).await?;
             }
-            if let Some(front) = slot.handle().and_then(|current| current.front) {
+            if let Some(front) = slot.handle().and_then(|current| current.client_address) {
                 return Ok(front);
             }
         }
@@ -249,26 +249,26 @@ impl Processes {
 
     /// Returns the address that a role's first instance listens on, bypassing its proxy. Waits for
     /// the first start, and returns `None` if the instance is down.
-    pub(super) async fn behind(&self, role: &RoleName) -> Option<SocketAddr> {
+    pub(super) async fn direct_address(&self, role: &RoleName) -> Option<SocketAddr> {
         let slot = self.slots_of(role).into_iter().next()?;
         let first = slot
             .handle()
             .is_none_or(|current| current.incarnation.start == 1);
-        if first && *slot.wanted.borrow() {
-            slot.up().await.ok()?;
+        if first && *slot.should_run.borrow() {
+            slot.wait_until_up().await.ok()?;
         }
-        slot.handle().and_then(|current| current.reached)
+        slot.handle().and_then(|current| current.direct_address)
     }
 
     /// Waits until an instance is up. If it is being killed, waits for its next incarnation.
-    async fn settled_up(&self, slot: &Slot) -> Result<(), ProcessError> {
+    async fn wait_until_stable(&self, slot: &Slot) -> Result<(), ProcessError> {
         loop {
-            slot.up().await?;
+            slot.wait_until_up().await?;
             let mut current = slot.current.subscribe();
             let ending = current.borrow_and_update().as_ref().is_some_and(|current| {
                 self.0
                     .coordinator
-                    .is_ending(&Author::Process(current.incarnation.clone()))
+                    .is_exiting(&Caller::Process(current.incarnation.clone()))
             });
             if !ending {
                 return Ok(());
@@ -308,21 +308,21 @@ impl Processes {
     pub(super) fn starting(&self) -> Vec<String> {
         locked(&self.0.slots)
             .values()
-            .filter(|slot| match *slot.now.borrow() {
-                Now::Ending => true,
-                Now::Starting | Now::Down => *slot.wanted.borrow(),
-                Now::Up | Now::Broken(_) => false,
+            .filter(|slot| match *slot.state.borrow() {
+                SlotState::Exiting => true,
+                SlotState::Starting | SlotState::Down => *slot.should_run.borrow(),
+                SlotState::Up | SlotState::Failed(_) => false,
             })
             .map(|slot| slot.name())
             .collect()
     }
 
     /// Returns the error of an instance that its supervisor gave up on.
-    pub(super) fn broken(&self) -> Option<Arc<ProcessError>> {
+    pub(super) fn failure(&self) -> Option<Arc<ProcessError>> {
         locked(&self.0.slots)
             .values()
-            .find_map(|slot| match &*slot.now.borrow() {
-                Now::Broken(error) => Some(Arc::clone(error)),
+            .find_map(|slot| match &*slot.state.borrow() {
+                SlotState::Failed(error) => Some(Arc::clone(error)),
                 _ => None,
             })
     }
@@ -331,11 +331,11 @@ impl Processes {
     pub(super) async fn shut_down(&self) {
         let slots: Vec<Arc<Slot>> = locked(&self.0.slots).values().cloned().collect();
         for slot in &slots {
-            slot.wanted.send_replace(false);
+            slot.should_run.send_replace(false);
         }
         let ending = slots
             .iter()
-            .map(|slot| self.bring_down(slot, DeathCause::Shutdown));
+            .map(|slot| self.bring_down(slot, ExitCause::Shutdown));
         futures::future::join_all(ending).await;
         for slot in &slots {
             locked(&slot.placement).take();
@@ -343,90 +343,106 @@ impl Processes {
     }
 
     /// Partitions every instance of a role from the network.
-    pub(super) async fn cut_off(&self, role: &RoleName) -> Result<(), ProcessError> {
+    pub(super) async fn partition(&self, role: &RoleName) -> Result<(), ProcessError> {
         for slot in self.slots_of(role) {
             let placement = locked(&slot.placement).clone();
             let (Some(placement), Some(current)) = (placement, slot.handle()) else {
                 let process = slot.name();
                 return Err(ProcessError::NotRunning { process });
             };
-            self.cut_off_one(&*placement, &current.incarnation).await?;
+            self.partition_one(&*placement, &current.incarnation)
+                .await?;
         }
         Ok(())
     }
 
     /// Partitions one incarnation. Like any fault, a partition is armed and must be confirmed.
-    async fn cut_off_one(
+    async fn partition_one(
         &self,
         placement: &dyn Placement,
         incarnation: &Incarnation,
     ) -> Result<(), ProcessError> {
         if placement.is_host() {
-            placement.cut_off().await?;
+            placement.partition().await?;
         }
-        let fault = self.0.coordinator.faults().begin_cut(incarnation);
-        if let Err(error) = placement.cut_off().await {
-            self.0.coordinator.log().miss(fault, error.to_string());
+        let fault = self.0.coordinator.faults().begin_partition(incarnation);
+        if let Err(error) = placement.partition().await {
+            self.0
+                .coordinator
+                .log()
+                .record_unconfirmed(fault, error.to_string());
             return Err(error.into());
         }
-        if placement.is_cut_off().await? {
-            self.0.coordinator.faults().cut(fault, incarnation);
+        if placement.is_partitioned().await? {
+            self.0
+                .coordinator
+                .faults()
+                .confirm_partition(fault, incarnation);
         } else {
-            let reason = format!("the container engine reports that {incarnation} is still connected to a network");
-            self.0.coordinator.log().miss(fault, reason);
+            let reason = format!(
+                "the container engine reports that {incarnation} is still connected to a network"
+            );
+            self.0.coordinator.log().record_unconfirmed(fault, reason);
         }
         Ok(())
     }
 
     /// Heals a partition that [`Processes::cut_off`] created.
-    pub(super) async fn join(&self, role: &RoleName) -> Result<(), ProcessError> {
+    pub(super) async fn heal_partition(&self, role: &RoleName) -> Result<(), ProcessError> {
         for slot in self.slots_of(role) {
             let placement = locked(&slot.placement).clone();
             if let Some(placement) = placement {
-                placement.join().await?;
+                placement.heal().await?;
                 self.0
                     .coordinator
                     .faults()
-                    .reached(&slot.role, slot.instance);
+                    .heal_partition(&slot.role, slot.instance);
             }
         }
         Ok(())
     }
 
     /// Suspends an incarnation permanently and makes its in-flight messages visible.
-    pub(super) async fn leave_standing(
+    pub(super) async fn suspend_permanently(
         &self,
         incarnation: Incarnation,
     ) -> Result<(), ProcessError> {
         self.send(incarnation.clone(), Signal::SIGSTOP).await?;
-        let orphans = self.0.coordinator.processes().leave_standing(&incarnation);
+        let orphans = self
+            .0
+            .coordinator
+            .processes()
+            .record_left_suspended(&incarnation);
         self.expire_all(orphans).await;
         Ok(())
     }
 
     /// Kills an instance that should no longer run, even if it is still starting, and waits for the
     /// cleanup.
-    async fn bring_down(&self, slot: &Slot, cause: DeathCause) {
+    async fn bring_down(&self, slot: &Slot, cause: ExitCause) {
         let mut current = slot.current.subscribe();
-        let mut now = slot.now.subscribe();
+        let mut state = slot.state.subscribe();
         loop {
-            if matches!(*now.borrow_and_update(), Now::Down | Now::Broken(_)) {
+            if matches!(
+                *state.borrow_and_update(),
+                SlotState::Down | SlotState::Failed(_)
+            ) {
                 return;
             }
             let running = current.borrow_and_update().clone();
             if let Some(running) = running {
-                self.note_signal(&running.incarnation, Signal::SIGKILL, None);
-                let _ = self.end(&running, Signal::SIGKILL, cause).await;
+                self.record_signal(&running.incarnation, Signal::SIGKILL, None);
+                let _ = self.terminate(&running, Signal::SIGKILL, cause).await;
             }
             tokio::select! {
                 _ = current.changed() => {}
-                _ = now.changed() => {}
+                _ = state.changed() => {}
             }
         }
     }
 
-    fn note_signal(&self, incarnation: &Incarnation, signal: Signal, fault: Option<FaultId>) {
-        self.0.coordinator.history().append(Event::Signalled {
+    fn record_signal(&self, incarnation: &Incarnation, signal: Signal, fault: Option<FaultId>) {
+        self.0.coordinator.history().append(Event::Signaled {
             incarnation: incarnation.clone(),
             signal: signal.to_string(),
             fault,
@@ -445,73 +461,73 @@ impl Processes {
     async fn supervise(self, slot: Arc<Slot>) {
         let process = self.manifest_of(&slot.role);
         let mut starts = 0;
-        let mut false_starts = 0;
+        let mut failed_starts = 0;
         loop {
-            let mut wanted = slot.wanted.subscribe();
-            if wanted.wait_for(|wanted| *wanted).await.is_err() {
+            let mut should_run = slot.should_run.subscribe();
+            if should_run.wait_for(|should_run| *should_run).await.is_err() {
                 return;
             }
-            slot.now.send_replace(Now::Starting);
+            slot.state.send_replace(SlotState::Starting);
             starts += 1;
             let incarnation = Incarnation {
                 role: slot.role.clone(),
                 instance: slot.instance,
                 start: starts,
             };
-            let running = match self.incarnate(&slot, &process, incarnation).await {
+            let running = match self.spawn_incarnation(&slot, &process, incarnation).await {
                 Ok(running) => running,
                 Err(error) => return self.give_up(&slot, error),
             };
             slot.current.send_replace(Some(running.current.clone()));
             let child = running.current.child.clone();
             let incarnation = running.current.incarnation.clone();
-            let ordered = Arc::clone(&running.current.cause);
+            let requested_cause = Arc::clone(&running.current.cause);
             let was_ready = match self.await_ready(&slot, &process, &running).await {
                 Ok(was_ready) => was_ready,
                 Err(error) => {
-                    self.settle(&slot, running).await;
+                    self.clean_up(&slot, running).await;
                     return self.give_up(&slot, error);
                 }
             };
             child.exited().await;
-            let outcome = self.settle(&slot, running).await;
+            let outcome = self.clean_up(&slot, running).await;
             let expected = self
                 .0
                 .coordinator
                 .processes()
-                .is_expected_to_die(&incarnation);
+                .is_exit_expected(&incarnation);
             let worked = was_ready && self.0.coordinator.processes().has_called(&incarnation);
             if worked {
-                false_starts = 0;
-            } else if locked(&ordered).is_none() {
-                false_starts += 1;
+                failed_starts = 0;
+            } else if locked(&requested_cause).is_none() {
+                failed_starts += 1;
             }
             // If the scenario expects the exits, leave the process down instead of reporting a
             // crash loop.
-            let stays_down = expected && false_starts >= FALSE_STARTS;
+            let stays_down = expected && failed_starts >= MAX_FAILED_STARTS;
             if stays_down {
-                false_starts = 0;
+                failed_starts = 0;
             }
             if stays_down || process.restart == Restart::Never {
-                slot.wanted.send_replace(false);
+                slot.should_run.send_replace(false);
             }
-            slot.now.send_replace(Now::Down);
-            if false_starts >= FALSE_STARTS {
+            slot.state.send_replace(SlotState::Down);
+            if failed_starts >= MAX_FAILED_STARTS {
                 let process = slot.name();
-                let mut output = child.logs().last_lines(LAST_WORDS);
+                let mut output = child.logs().last_lines(OUTPUT_TAIL_LINES);
                 output.insert(0, String::new());
                 let crash_loop = ProcessError::CrashLoop {
                     process,
-                    times: false_starts,
+                    times: failed_starts,
                     outcome,
-                    log: log_of(&child),
+                    log: log_path(&child),
                     output: output.join("\n  "),
                 };
                 return self.give_up(&slot, crash_loop);
             }
             if let Restart::After(pause) = process.restart {
                 tokio::select! {
-                    _ = wanted.wait_for(|wanted| !*wanted) => {}
+                    _ = should_run.wait_for(|should_run| !*should_run) => {}
                     () = tokio::time::sleep(pause) => {}
                 }
             }
@@ -526,42 +542,38 @@ impl Processes {
         process: &Process,
         running: &Running,
     ) -> Result<bool, ProcessError> {
-        let Current {
+        let ProcessHandle {
             incarnation,
             child,
             cause,
             ..
         } = &running.current;
-        let within = process.ready_within;
+        let timeout = process.ready_within;
         // The first start happens within a step, so it must fit in the step timeout.
         let step = self.0.coordinator.manifest().limits.step.mul_f64(0.9);
-        let at_most = readiness::at_most(within).min(step).max(within);
-        let condition = self.condition(process, running);
-        match readiness::ready(child, within, at_most, condition).await {
+        let max_wait = readiness::max_timeout(timeout).min(step).max(timeout);
+        let condition = self.ready_condition(process, running);
+        match readiness::wait_until_ready(child, timeout, max_wait, condition).await {
             Ok(()) => {
-                self.0.coordinator.processes().ready(incarnation);
-                slot.now.send_replace(Now::Up);
+                self.0.coordinator.processes().record_ready(incarnation);
+                slot.state.send_replace(SlotState::Up);
                 Ok(true)
             }
-            Err(error) if matches!(error.cause, Cause::Died(_)) => {
-                let expected = self
-                    .0
-                    .coordinator
-                    .processes()
-                    .is_expected_to_die(incarnation);
+            Err(error) if matches!(error.cause, Cause::Exited(_)) => {
+                let expected = self.0.coordinator.processes().is_exit_expected(incarnation);
                 if incarnation.start == 1 && locked(cause).is_none() && !expected {
                     return Err(error.into());
                 }
                 Ok(false)
             }
             Err(mut error) => {
-                error.seen = self.instead(process, incarnation, error.seen);
+                error.observed = self.diagnose(process, incarnation, error.observed);
                 // Do not wait for the exit to be recorded. This task records it later, so that
                 // would deadlock.
-                locked(cause).get_or_insert(DeathCause::Shutdown);
-                let elsewhere = elsewhere(running);
+                locked(cause).get_or_insert(ExitCause::Shutdown);
+                let wrong_listen_address = wrong_listen_address(running);
                 let _ = child.signal(Signal::SIGKILL);
-                error.seen = elsewhere.or(error.seen);
+                error.observed = wrong_listen_address.or(error.observed);
                 Err(error.into())
             }
         }
@@ -570,24 +582,24 @@ impl Processes {
     /// Adds the unused dependencies to the diagnosis of a process that is not ready. They are left
     /// out if it answered its HTTP probe, because its configuration is then unlikely to be the
     /// cause.
-    fn instead(
+    fn diagnose(
         &self,
         process: &Process,
         incarnation: &Incarnation,
-        seen: Option<String>,
+        observed: Option<String>,
     ) -> Option<String> {
-        match (seen, self.untouched(process, incarnation)) {
-            (None, Some(untouched)) => Some(untouched),
-            (Some(seen), Some(untouched)) if !seen.starts_with(readiness::ANSWERED) => {
-                Some(format!("{seen}, and {untouched}"))
+        match (observed, self.unused_dependencies(process, incarnation)) {
+            (None, Some(unused)) => Some(unused),
+            (Some(observed), Some(unused)) if !observed.starts_with(readiness::STATUS_PREFIX) => {
+                Some(format!("{observed}, and {unused}"))
             }
-            (seen, _) => seen,
+            (observed, _) => observed,
         }
     }
 
     /// Describes the dependencies whose address a process was given but never connected to.
-    fn untouched(&self, process: &Process, incarnation: &Incarnation) -> Option<String> {
-        let mut given: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    fn unused_dependencies(&self, process: &Process, incarnation: &Incarnation) -> Option<String> {
+        let mut uses: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         let words = process
             .command
             .words
@@ -597,46 +609,46 @@ impl Processes {
         let environment = environment.map(|(name, value)| (name.as_str(), value));
         for (name, template) in words.chain(environment) {
             for placeholder in template.placeholders() {
-                let of = placeholder.split('.').next().unwrap_or_default();
-                given.entry(of).or_default().push(name);
+                let prefix = placeholder.split('.').next().unwrap_or_default();
+                uses.entry(prefix).or_default().push(name);
             }
         }
         let history = self.0.coordinator.history();
-        let touched: BTreeSet<String> = history.read(|entries| {
+        let used: BTreeSet<String> = history.read(|entries| {
             let connected = entries.iter().filter_map(|entry| match &entry.event {
                 Event::Connected {
-                    author, dependency, ..
-                } if author.incarnation() == Some(incarnation) => Some(dependency.to_string()),
+                    caller, dependency, ..
+                } if caller.incarnation() == Some(incarnation) => Some(dependency.to_string()),
                 _ => None,
             });
             connected.collect()
         });
         let dependencies = self.0.coordinator.manifest().dependencies.keys();
-        let untouched: Vec<String> = dependencies
-            .filter(|name| !touched.contains(name.as_str()))
+        let unused: Vec<String> = dependencies
+            .filter(|name| !used.contains(name.as_str()))
             .filter_map(|name| {
-                let names = given.get(name.as_str())?;
+                let names = uses.get(name.as_str())?;
                 Some(format!("`{name}` ({})", names.join(", ")))
             })
             .collect();
-        (!untouched.is_empty()).then(|| {
+        (!unused.is_empty()).then(|| {
             format!(
                 "no connection to {}; the process may ignore that address, or may not have \
                  tried to connect yet",
-                untouched.join(" and ")
+                unused.join(" and ")
             )
         })
     }
 
     fn give_up(&self, slot: &Slot, error: ProcessError) {
-        self.0.coordinator.history().append(Event::Trouble {
+        self.0.coordinator.history().append(Event::HarnessError {
             reason: error.to_string(),
         });
-        slot.now.send_replace(Now::Broken(Arc::new(error)));
+        slot.state.send_replace(SlotState::Failed(Arc::new(error)));
     }
 
     /// Opens the proxies of a new incarnation and starts it.
-    async fn incarnate(
+    async fn spawn_incarnation(
         &self,
         slot: &Slot,
         process: &Process,
@@ -644,29 +656,29 @@ impl Processes {
     ) -> Result<Running, ProcessError> {
         let coordinator = &self.0.coordinator;
         let driver = &self.0.driver;
-        let kept = locked(&slot.placement).take();
-        let placement = match kept.filter(|_| process.container.address == Address::Kept) {
+        let previous = locked(&slot.placement).take();
+        let placement = match previous.filter(|_| process.container.address == Address::Kept) {
             Some(placement) => placement,
             None => driver.placement().await?,
         };
         *locked(&slot.placement) = Some(placement.clone());
-        let (mut around, reached) = Wiring::of_process(
+        let (mut wiring, direct_address) = Wiring::for_process(
             coordinator,
             &self.0.dependencies,
             &incarnation,
             process.listens,
             &*placement,
-            driver.near_side(),
+            driver.host_address(),
         )
         .await?;
-        around.give(&self.0.overrides, &incarnation);
-        let logs = Logs::together(self.0.logs.join(format!("{incarnation}.log")));
-        let start = Start {
+        wiring.apply_overrides(&self.0.overrides, &incarnation);
+        let logs = Logs::combined(self.0.logs.join(format!("{incarnation}.log")));
+        let start = ProcessSpec {
             memory: process.memory,
-            ..around.start(coordinator.manifest(), &incarnation, &process.command, logs)?
+            ..wiring.render_command(coordinator.manifest(), &incarnation, &process.command, logs)?
         };
-        coordinator.processes().register(&incarnation, &around.gate);
-        let room = &process.container.room;
+        coordinator.processes().register(&incarnation, &wiring.gate);
+        let room = &process.container.settings;
         let child = match placement.start(start, room).await {
             Ok(child) => child,
             Err(error) => {
@@ -676,27 +688,27 @@ impl Processes {
         };
         coordinator
             .processes()
-            .started(&incarnation, child.pid().as_raw());
+            .record_started(&incarnation, child.pid().as_raw());
         let (ended, watch_ended) = watch::channel(false);
-        let current = Current {
+        let current = ProcessHandle {
             incarnation,
             child,
-            gate: Arc::clone(&around.gate),
-            front: around.front.as_ref().map(Tap::address),
-            reached,
+            gate: Arc::clone(&wiring.gate),
+            client_address: wiring.client_proxy.as_ref().map(Proxy::address),
+            direct_address,
             cause: Arc::default(),
             ended: watch_ended,
         };
         Ok(Running {
             current,
             ended,
-            around,
+            wiring,
             placement,
         })
     }
 
-    fn condition(&self, process: &Process, running: &Running) -> Condition {
-        match (&process.ready, running.current.reached) {
+    fn ready_condition(&self, process: &Process, running: &Running) -> Condition {
+        match (&process.ready, running.current.direct_address) {
             (Ready::Http(path), Some(address)) => readiness::http(address, path),
             (Ready::Listening, Some(address)) => readiness::listening(address),
             (Ready::Output(text), _) => readiness::output(&running.current.child, text),
@@ -710,20 +722,25 @@ impl Processes {
                 let coordinator = self.0.coordinator.clone();
                 let incarnation = running.current.incarnation.clone();
                 let known = coordinator.manifest().dependencies.get(dependency);
-                let receiving = known.and_then(|known| known.protocol.receiving());
-                let expected = match receiving { Some(Receiving::Claimed) if process.ready.is_first_receive(dependency) => {
+                let receiving = known.and_then(|known| known.protocol.receive_mode());
+                let expected = match receiving {
+                    Some(ReceiveMode::Claimed) if process.ready.is_first_receive(dependency) => {
                         "a poll of its queue (a statement that names the table or one of its \
                          `calls`, a LISTEN, or the same statement twice)"
                             .to_owned()
                     }
-                    Some(Receiving::Popped | Receiving::Pushed) if process.ready.is_first_receive(dependency) =>
+                    Some(ReceiveMode::Popped | ReceiveMode::Pushed)
+                        if process.ready.is_first_receive(dependency) =>
                     {
                         "a poll of its queue".to_owned()
                     }
                     _ => format!("a call that matches {}", pattern.describe()),
                 };
                 Condition::new(expected, |_| async move {
-                    coordinator.processes().first_call(&incarnation).await;
+                    coordinator
+                        .processes()
+                        .wait_for_ready_call(&incarnation)
+                        .await;
                 })
             }
             (Ready::Started, _) | (Ready::Http(_) | Ready::Listening, None) => Condition::started(),
@@ -732,18 +749,18 @@ impl Processes {
 
     /// Cleans up after an exit: closes the gate, waits for the connections to close on both sides,
     /// and makes the in-flight messages visible.
-    async fn settle(&self, slot: &Slot, running: Running) -> ExitOutcome {
+    async fn clean_up(&self, slot: &Slot, running: Running) -> ExitOutcome {
         let Running {
             current,
             ended,
-            around,
+            wiring,
             placement,
             ..
         } = running;
         let coordinator = &self.0.coordinator;
         let outcome = current.child.exited().await;
         // Do this first, or the system could appear idle between the exit and the restart.
-        slot.now.send_replace(Now::Ending);
+        slot.state.send_replace(SlotState::Exiting);
         current.gate.close().await;
         let (code, signal) = match outcome {
             ExitOutcome::Code(code) => (Some(code), None),
@@ -751,35 +768,39 @@ impl Processes {
             ExitOutcome::Unknown => (None, None),
         };
         let cause = *locked(&current.cause);
-        let cause = coordinator
-            .processes()
-            .exited(&current.incarnation, code, signal, cause);
-        if cause == DeathCause::Unexpected {
-            coordinator.history().append(Event::LastWords {
+        let cause =
+            coordinator
+                .processes()
+                .record_exited(&current.incarnation, code, signal, cause);
+        if cause == ExitCause::Unexpected {
+            coordinator.history().append(Event::OutputTail {
                 incarnation: current.incarnation.clone(),
-                lines: current.child.logs().last_lines(LAST_WORDS),
-                log: log_of(&current.child),
+                lines: current.child.logs().last_lines(OUTPUT_TAIL_LINES),
+                log: log_path(&current.child),
             });
         }
         ended.send_replace(true);
         slot.current.send_replace(None);
         // Heal any partition, or the dependencies would never see the connections close.
-        if let Err(reason) = placement.join().await {
+        if let Err(reason) = placement.heal().await {
             let reason = reason.to_string();
-            coordinator.history().append(Event::Trouble { reason });
+            coordinator.history().append(Event::HarnessError { reason });
         }
         coordinator.outages().detach(&current.incarnation);
         // A dependency that is down cannot close its connections until it recovers.
-        coordinator.outages().all_usable().await;
-        if tokio::time::timeout(DRAIN, around.drain()).await.is_err() {
-            coordinator.history().append(Event::Trouble {
+        coordinator.outages().wait_until_all_usable().await;
+        if tokio::time::timeout(DRAIN_TIMEOUT, wiring.drain())
+            .await
+            .is_err()
+        {
+            coordinator.history().append(Event::HarnessError {
                 reason: format!(
-                    "the connections of {} were still open {DRAIN:?} after it exited",
+                    "the connections of {} were still open {DRAIN_TIMEOUT:?} after it exited",
                     current.incarnation
                 ),
             });
         }
-        let orphans = coordinator.processes().drained(&current.incarnation);
+        let orphans = coordinator.processes().record_drained(&current.incarnation);
         self.expire_all(orphans).await;
         outcome
     }
@@ -788,18 +809,18 @@ impl Processes {
     /// are left to expire instead.
     async fn expire_all(&self, orphans: Vec<Delivery>) {
         if !self.0.real_time {
-            self.reveal_all(orphans).await;
+            self.force_visible(orphans).await;
         }
     }
 
     /// Ends the visibility timeouts of deliveries and returns how many became visible.
-    async fn reveal_all(&self, deliveries: Vec<Delivery>) -> usize {
+    async fn force_visible(&self, deliveries: Vec<Delivery>) -> usize {
         let mut visible = 0;
         for orphan in deliveries {
             self.0
                 .coordinator
                 .outages()
-                .usable(&orphan.dependency)
+                .wait_until_usable(&orphan.dependency)
                 .await;
             let Delivery {
                 dependency,
@@ -810,10 +831,11 @@ impl Processes {
                 owner,
                 ..
             } = orphan;
-            let allowed =
-                self.0
-                    .dependencies
-                    .hides(self.0.coordinator.manifest(), &dependency, &queue);
+            let allowed = self.0.dependencies.max_visibility_timeout(
+                self.0.coordinator.manifest(),
+                &dependency,
+                &queue,
+            );
             match self
                 .0
                 .dependencies
@@ -821,11 +843,11 @@ impl Processes {
                 .await
             {
                 // The system is responsible for reclaiming this delivery.
-                Ok(Expiry::Stays) => {}
+                Ok(Expiry::Unchanged) => {}
                 Ok(Expiry::Lost(call)) => {
                     self.0.coordinator.history().append(Event::Deleted {
                         call,
-                        author: Author::Process(owner),
+                        caller: Caller::Process(owner),
                         receipt: receipt.into(),
                         message_id: Some(message_id.into()),
                         message,
@@ -843,10 +865,8 @@ impl Processes {
                     });
                 }
                 Err(reason) => {
-                    self.0.coordinator.history().append(Event::Trouble {
-                        reason: format!(
-                            "cannot make a delivery of {owner} visible: {reason}"
-                        ),
+                    self.0.coordinator.history().append(Event::HarnessError {
+                        reason: format!("cannot make a delivery of {owner} visible: {reason}"),
                     });
                 }
             }
@@ -865,20 +885,20 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// How long an exited process's connections may take to close.
-const DRAIN: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A process is in a crash loop after exiting on its own this many times in a row before it was
 /// ready or had made a call.
-const FALSE_STARTS: u32 = 5;
+const MAX_FAILED_STARTS: u32 = 5;
 
 /// The number of output lines that are reported after an unexpected exit.
-const LAST_WORDS: usize = 10;
+const OUTPUT_TAIL_LINES: usize = 10;
 
 /// Describes the addresses that a process listens on, if none has its assigned port.
-fn elsewhere(running: &Running) -> Option<String> {
-    let told = running.current.reached?;
+fn wrong_listen_address(running: &Running) -> Option<String> {
+    let assigned = running.current.direct_address?;
     let found = sockets::listening(running.current.child.pid());
-    if found.is_empty() || found.iter().any(|it| it.port() == told.port()) {
+    if found.is_empty() || found.iter().any(|it| it.port() == assigned.port()) {
         return None;
     }
     let found: Vec<String> = found.iter().map(ToString::to_string).collect();
@@ -888,7 +908,7 @@ fn elsewhere(running: &Running) -> Option<String> {
     ))
 }
 
-fn log_of(child: &Child) -> String {
+fn log_path(child: &Child) -> String {
     let mut paths = child.logs().paths();
     paths
         .next()

@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 use rehearsal_checker::history::{Entry, Event};
 use rehearsal_core::ids::{Incarnation, MessageName, RoleName};
 use rehearsal_manifest::Manifest;
-use rehearsal_process::readiness::at_most;
+use rehearsal_process::readiness::max_timeout;
 
-use super::unrest::Pace;
+use super::not_idle::ProgressStatus;
 
 /// The system is never considered stuck within this time of making progress, however short the
 /// limit.
-const BREATH: Duration = Duration::from_secs(2);
+const MIN_STUCK_TIME: Duration = Duration::from_secs(2);
 
 /// Tracks progress by reading the history incrementally.
 #[derive(Debug)]
@@ -27,26 +27,26 @@ pub(super) struct Progress {
     seen: HashSet<u64>,
     backlogs: BTreeMap<RoleName, i64>,
     /// The time of the latest progress. `seq` is its history entry.
-    mark: Instant,
+    last_progress: Instant,
     seq: u64,
     /// The number of deliveries since the latest progress, by message or queue message ID.
-    round: BTreeMap<String, usize>,
+    redeliveries: BTreeMap<String, usize>,
     /// The processes that are not ready yet, with the history entry and time of their start.
     starts: BTreeMap<Incarnation, (u64, Instant)>,
 }
 
 /// After this many starts of one instance, another start no longer counts as progress.
-const STARTS: u32 = 5;
+const MAX_STARTS: u32 = 5;
 
 /// An event that counts as progress the first time it happens.
 #[derive(Hash)]
-enum New<'e> {
+enum ProgressKey<'e> {
     Accepted(&'e str),
-    Sent { queue: &'e str, whose: &'e str },
-    Delivered { queue: &'e str, whose: &'e str },
+    Sent { queue: &'e str, subject: &'e str },
+    Delivered { queue: &'e str, subject: &'e str },
     Deleted(&'e str),
     Performed(&'e str),
-    Passed { stage: &'e str, whose: &'e str },
+    StageHit { stage: &'e str, subject: &'e str },
 }
 
 impl Progress {
@@ -55,9 +55,9 @@ impl Progress {
             read: 0,
             seen: HashSet::new(),
             backlogs: BTreeMap::new(),
-            mark: Instant::now(),
+            last_progress: Instant::now(),
             seq: 0,
-            round: BTreeMap::new(),
+            redeliveries: BTreeMap::new(),
             starts: BTreeMap::new(),
         }
     }
@@ -72,8 +72,8 @@ impl Progress {
                 ..
             } = &entry.event
             {
-                let whose = message.as_ref().map_or(message_id.as_str(), |m| m.as_str());
-                *self.round.entry(whose.to_owned()).or_default() += 1;
+                let subject = message.as_ref().map_or(message_id.as_str(), |m| m.as_str());
+                *self.redeliveries.entry(subject.to_owned()).or_default() += 1;
             }
             match &entry.event {
                 Event::Started { incarnation, .. } => {
@@ -87,96 +87,96 @@ impl Progress {
             }
             let hash = progress_key(&entry.event).map(|key| self.seen.hasher().hash_one(key));
             if hash.is_some_and(|hash| self.seen.insert(hash)) {
-                self.note(entry.seq);
+                self.mark_progress(entry.seq);
             }
         }
         self.read = entries.last().map_or(self.read, |last| last.seq);
     }
 
     /// Records the size of a backlog. A shrinking backlog counts as progress.
-    pub(super) fn waits(&mut self, role: &RoleName, waiting: i64) {
+    pub(super) fn record_backlog(&mut self, role: &RoleName, waiting: i64) {
         let before = self.backlogs.insert(role.clone(), waiting);
         if before.is_some_and(|before| waiting < before) {
-            self.note(self.seq);
+            self.mark_progress(self.seq);
         }
     }
 
     /// Returns the history entry of the latest start that is still within its readiness timeout.
-    pub(super) fn start_under_way(&self, manifest: &Manifest) -> Option<u64> {
-        let under_way = |(by, (_, since)): &(&Incarnation, &(u64, Instant))| {
-            let process = manifest.processes.get(&by.role);
-            by.start <= STARTS
-                && process.is_some_and(|it| since.elapsed() < at_most(it.ready_within))
+    pub(super) fn pending_start(&self, manifest: &Manifest) -> Option<u64> {
+        let is_pending = |(incarnation, (_, since)): &(&Incarnation, &(u64, Instant))| {
+            let process = manifest.processes.get(&incarnation.role);
+            incarnation.start <= MAX_STARTS
+                && process.is_some_and(|it| since.elapsed() < max_timeout(it.ready_within))
         };
-        let latest = self.starts.iter().filter(under_way);
+        let latest = self.starts.iter().filter(is_pending);
         latest.map(|(_, (seq, _))| *seq).max()
     }
 
-    fn note(&mut self, seq: u64) {
-        self.mark = Instant::now();
+    fn mark_progress(&mut self, seq: u64) {
+        self.last_progress = Instant::now();
         self.seq = seq;
-        self.round.clear();
+        self.redeliveries.clear();
     }
 
     /// Returns whether the system made progress in the second half of the time limit.
-    pub(super) fn pace(&self, within: Duration) -> Pace {
-        let since = self.mark.elapsed();
-        if since < BREATH.max(within / 2) {
-            return Pace::GetsOn { seq: self.seq };
+    pub(super) fn status(&self, timeout: Duration) -> ProgressStatus {
+        let since = self.last_progress.elapsed();
+        if since < MIN_STUCK_TIME.max(timeout / 2) {
+            return ProgressStatus::Progressing { seq: self.seq };
         }
-        let most = self.round.iter().max_by_key(|(_, times)| **times);
-        let round = most.filter(|(_, times)| **times > 1);
-        Pace::Stands {
+        let most_delivered = self.redeliveries.iter().max_by_key(|(_, times)| **times);
+        let looping = most_delivered.filter(|(_, times)| **times > 1);
+        ProgressStatus::Stuck {
             since,
             seq: self.seq,
-            round: round.map(|(whose, times)| (whose.clone(), *times)),
+            looping: looping.map(|(subject, times)| (subject.clone(), *times)),
         }
     }
 }
 
 /// Returns the key that identifies an event for tracking progress. Queue messages are keyed by
 /// their message, so re-enqueuing a message is not progress.
-fn progress_key(event: &Event) -> Option<New<'_>> {
-    fn whose<'e>(message: Option<&'e MessageName>, copy: &'e str) -> &'e str {
-        message.map_or(copy, MessageName::as_str)
+fn progress_key(event: &Event) -> Option<ProgressKey<'_>> {
+    fn subject<'e>(message: Option<&'e MessageName>, id: &'e str) -> &'e str {
+        message.map_or(id, MessageName::as_str)
     }
     Some(match event {
-        Event::Accepted { message, .. } => New::Accepted(message.as_str()),
+        Event::Accepted { message, .. } => ProgressKey::Accepted(message.as_str()),
         Event::Sent {
             message,
             message_id,
             queue,
             ..
-        } => New::Sent {
+        } => ProgressKey::Sent {
             queue,
-            whose: whose(message.as_ref(), message_id),
+            subject: subject(message.as_ref(), message_id),
         },
         Event::Delivered {
             message,
             message_id,
             queue,
             ..
-        } => New::Delivered {
+        } => ProgressKey::Delivered {
             queue,
-            whose: whose(message.as_ref(), message_id),
+            subject: subject(message.as_ref(), message_id),
         },
         Event::Deleted {
             message,
-            message_id: Some(copy),
+            message_id: Some(id),
             ..
-        } => New::Deleted(whose(message.as_ref(), copy)),
+        } => ProgressKey::Deleted(subject(message.as_ref(), id)),
         Event::Performed {
             message: Some(message),
             write: true,
             ..
-        } => New::Performed(message.as_str()),
+        } => ProgressKey::Performed(message.as_str()),
         Event::Stage {
             stage,
             message: Some(message),
             ..
-        } => New::Passed {
+        } => ProgressKey::StageHit {
             stage: stage.as_str(),
-            whose: message.as_str(),
+            subject: message.as_str(),
         },
         _ => return None,
     })
@@ -185,7 +185,7 @@ fn progress_key(event: &Event) -> Option<New<'_>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_checker::judge::story::Story;
+    use rehearsal_checker::check::story::Story;
 
     fn read(story: &Story) -> Progress {
         let mut progress = Progress::new();
@@ -194,87 +194,91 @@ mod tests {
     }
 
     #[test]
-    fn what_was_never_seen_before_is_progress_and_its_repetition_is_not() {
+    fn repeated_events_are_not_progress() {
         let story = Story::new().accepted("M1").sent("M1", "copy");
-        let once = story.clone().delivered("M1", "copy").passed("tried", "M1");
+        let once = story.clone().delivered("M1", "copy").reached("tried", "M1");
         let at = once.entries().len() as u64;
         assert_eq!(read(&once).seq, at);
-        let again = once.delivered("M1", "copy").passed("tried", "M1");
+        let again = once.delivered("M1", "copy").reached("tried", "M1");
         assert_eq!(read(&again).seq, at);
-        let copied = again.sent("M1", "second").delivered("M1", "second");
+        let duplicated = again.sent("M1", "second").delivered("M1", "second");
         assert_eq!(
-            read(&copied).seq,
+            read(&duplicated).seq,
             at,
             "another queue message for the same job is not progress"
         );
-        let shipped = copied.passed("shipped", "M1");
+        let shipped = duplicated.reached("shipped", "M1");
         assert_eq!(read(&shipped).seq, shipped.entries().len() as u64);
     }
 
     #[test]
-    fn a_message_that_goes_round_is_named() {
+    fn reports_looping_message() {
         let mut story = Story::new().accepted("M1").sent("M1", "copy");
         for _ in 0..5 {
-            story = story.delivered("M1", "copy").passed("tried", "M1");
+            story = story.delivered("M1", "copy").reached("tried", "M1");
         }
         let mut progress = read(&story);
-        progress.mark = Instant::now()
+        progress.last_progress = Instant::now()
             .checked_sub(Duration::from_secs(40))
             .expect("the machine has been up long enough");
-        let Pace::Stands { round, .. } = progress.pace(Duration::from_secs(30)) else {
+        let ProgressStatus::Stuck {
+            looping: redeliveries,
+            ..
+        } = progress.status(Duration::from_secs(30))
+        else {
             panic!("expected the system to be stuck");
         };
-        assert_eq!(round, Some(("M1".to_owned(), 4)));
+        assert_eq!(redeliveries, Some(("M1".to_owned(), 4)));
     }
 
     #[test]
-    fn a_limit_that_is_too_short_to_tell_convicts_nobody() {
+    fn short_limit_is_never_stuck() {
         let progress = read(&Story::new());
-        let pace = progress.pace(Duration::from_millis(200));
-        assert!(matches!(pace, Pace::GetsOn { .. }));
+        let status = progress.status(Duration::from_millis(200));
+        assert!(matches!(status, ProgressStatus::Progressing { .. }));
     }
 
     #[test]
-    fn a_backlog_is_progress_only_while_it_shrinks() {
+    fn only_shrinking_backlog_is_progress() {
         let mut progress = Progress::new();
         let publisher = RoleName::from("publisher");
-        progress.waits(&publisher, 3);
-        let mark = progress.mark;
-        progress.waits(&publisher, 3);
-        progress.waits(&publisher, 4);
-        assert_eq!(progress.mark, mark);
-        progress.waits(&publisher, 2);
-        assert_ne!(progress.mark, mark);
+        progress.record_backlog(&publisher, 3);
+        let last_progress = progress.last_progress;
+        progress.record_backlog(&publisher, 3);
+        progress.record_backlog(&publisher, 4);
+        assert_eq!(progress.last_progress, last_progress);
+        progress.record_backlog(&publisher, 2);
+        assert_ne!(progress.last_progress, last_progress);
     }
 
     #[test]
-    fn whoever_is_starting_is_given_its_time_and_not_for_ever() {
-        use rehearsal_checker::judge::story::{MANIFEST, packer};
+    fn start_is_pending_until_ready_or_timeout() {
+        use rehearsal_checker::check::story::{MANIFEST, packer};
         let started = |start| {
             Story::new().then(Event::Started {
                 incarnation: packer(start),
                 pid: 1,
             })
         };
-        let under_way = |story: &Story| read(story).start_under_way(&MANIFEST);
-        assert_eq!(under_way(&started(2)), Some(2));
+        let is_pending = |story: &Story| read(story).pending_start(&MANIFEST);
+        assert_eq!(is_pending(&started(2)), Some(2));
         let ready = started(2).then(Event::Ready {
             incarnation: packer(2),
         });
-        assert_eq!(under_way(&ready), None);
-        let died = started(2).exited(rehearsal_checker::history::DeathCause::Ordered, &[]);
+        assert_eq!(is_pending(&ready), None);
+        let other_exited = started(2).exited(rehearsal_checker::history::ExitCause::Requested, &[]);
         assert_eq!(
-            under_way(&died.then(Event::Quiet)),
+            is_pending(&other_exited.then(Event::Idle)),
             Some(2),
             "a different process exited"
         );
-        assert_eq!(under_way(&started(STARTS + 1)), None);
+        assert_eq!(is_pending(&started(MAX_STARTS + 1)), None);
         let mut late = read(&started(2));
-        let within = at_most(MANIFEST.processes[&RoleName::from("packer")].ready_within);
-        let long_ago = Instant::now().checked_sub(within);
+        let timeout = max_timeout(MANIFEST.processes[&RoleName::from("packer")].ready_within);
+        let long_ago = Instant::now().checked_sub(timeout);
         for (_, since) in late.starts.values_mut() {
             *since = long_ago.expect("the machine has been up long enough");
         }
-        assert_eq!(late.start_under_way(&MANIFEST), None);
+        assert_eq!(late.pending_start(&MANIFEST), None);
     }
 }

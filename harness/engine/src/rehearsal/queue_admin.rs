@@ -9,7 +9,7 @@ use std::sync::Arc;
 use rehearsal_checker::history::{Entry, Event};
 use rehearsal_core::ids::{DependencyName, MessageName};
 use rehearsal_manifest::Manifest;
-use rehearsal_proxy::dependency::{CopyTimer, RedriveStep};
+use rehearsal_proxy::dependency::{MessageTimer, RedriveStep};
 
 use super::coordinator::Coordinator;
 use super::dependencies::{Dependencies, DependencyError};
@@ -23,11 +23,11 @@ struct Sends {
     /// The sequence number of the last entry that was read.
     read: u64,
     /// The queue message ID and queue of each send, by sequence number.
-    possible: BTreeMap<u64, (String, String)>,
+    candidates: BTreeMap<u64, (String, String)>,
 }
 
 impl Sends {
-    fn catch_up(&mut self, entries: &[Entry], of: &MessageName) {
+    fn catch_up(&mut self, entries: &[Entry], target: &MessageName) {
         for entry in &entries[entries.partition_point(|entry| entry.seq <= self.read)..] {
             match &entry.event {
                 Event::Sent {
@@ -35,12 +35,12 @@ impl Sends {
                     queue,
                     message,
                     ..
-                } if message.as_ref().is_none_or(|message| message == of) => {
-                    self.possible
+                } if message.as_ref().is_none_or(|message| message == target) => {
+                    self.candidates
                         .insert(entry.seq, (message_id.to_string(), queue.to_string()));
                 }
-                Event::Named { entry, message } if message != of => {
-                    self.possible.remove(entry);
+                Event::Attributed { entry, message } if message != target => {
+                    self.candidates.remove(entry);
                 }
                 _ => {}
             }
@@ -68,65 +68,71 @@ impl QueueAdmin {
     }
 
     pub(super) async fn redrive(&self, queue: &str) -> Result<usize, RehearsalError> {
-        let dependency = self.service_of(queue);
+        let dependency = self.dependency_of(queue);
         let messages = self.coordinator.messages();
         let moved = self
             .dependencies
             .redrive(&dependency, queue, |step| match step {
-                RedriveStep::Sent { queue, from, to } => messages.redriving(queue, from, to),
-                RedriveStep::Deleted { from, to, receipt } => messages.redriven(from, to, receipt),
+                RedriveStep::Sent { queue, from, to } => {
+                    messages.record_redrive_sent(queue, from, to)
+                }
+                RedriveStep::Deleted { from, to, receipt } => {
+                    messages.record_redrive_deleted(from, to, receipt)
+                }
             });
         Ok(moved.await?)
     }
 
-    pub(super) async fn visible(&self, queue: &str) -> Result<i64, RehearsalError> {
-        let dependency = self.service_of(queue);
+    pub(super) async fn visible_count(&self, queue: &str) -> Result<i64, RehearsalError> {
+        let dependency = self.dependency_of(queue);
         Ok(self.dependencies.counts(&dependency, queue).await?.visible)
     }
 
-    pub(super) async fn put_copy(
+    pub(super) async fn put_duplicate(
         &self,
         message: &MessageName,
         queue: &str,
     ) -> Result<(), RehearsalError> {
         let delivered = || self.coordinator.messages().delivered_message(message);
-        let delivered = self.coordinator.until(delivered).await;
-        let dependency = self.service_of(queue);
+        let delivered = self.coordinator.wait_until(delivered).await;
+        let dependency = self.dependency_of(queue);
         self.coordinator
             .messages()
-            .putting_copy(message, &delivered.body);
+            .begin_put_duplicate(message, &delivered.body);
         let (body, attributes) = (&delivered.body, Some(&delivered.attributes));
         let sent = self.dependencies.put(&dependency, queue, body, attributes);
         let message_id = sent.await?;
-        let copies = self
-            .dependencies
-            .copies_put(&dependency, queue, &message_id);
-        self.coordinator.messages().put(message, &copies);
+        let queue_messages =
+            self.dependencies
+                .created_queue_messages(&dependency, queue, &message_id);
+        self.coordinator
+            .messages()
+            .record_put(message, &queue_messages);
         Ok(())
     }
 
-    fn service_of(&self, queue: &str) -> DependencyName {
+    fn dependency_of(&self, queue: &str) -> DependencyName {
         let found = self.manifest.queues().find(|(_, name)| *name == queue);
         let dependency = found.map(|(dependency, _)| dependency.clone());
         dependency.expect("steps only accept queues that are in the manifest")
     }
 
     pub(super) async fn end_delay(&self, message: &MessageName) -> Result<(), RehearsalError> {
-        self.end_timer(message, CopyTimer::Delay).await
+        self.end_timer(message, MessageTimer::Delay).await
     }
 
     pub(super) async fn end_deduplication(
         &self,
         message: &MessageName,
     ) -> Result<(), RehearsalError> {
-        let mut forgotten = 0;
+        let mut expired = 0;
         for stub in &self.dependencies.stubs {
-            forgotten += stub.forget_keys(|job| self.coordinator.messages().means(job, message));
+            expired += stub.forget_keys(|job| self.coordinator.messages().identifies(job, message));
         }
-        if forgotten > 0 {
+        if expired > 0 {
             return Ok(());
         }
-        self.end_timer(message, CopyTimer::Deduplication).await
+        self.end_timer(message, MessageTimer::Deduplication).await
     }
 
     /// Ends a timer on the queue messages of a message. Waits for more sends until one has that
@@ -134,20 +140,23 @@ impl QueueAdmin {
     async fn end_timer(
         &self,
         message: &MessageName,
-        timer: CopyTimer,
+        timer: MessageTimer,
     ) -> Result<(), RehearsalError> {
-        let mut asked = 0;
+        let mut checked = 0;
         let mut sends = Sends::default();
         loop {
-            let copies = self.coordinator.until(|| {
-                let copies = self.copies(&mut sends, message);
-                (copies.len() > asked).then_some(copies)
+            let queue_messages = self.coordinator.wait_until(|| {
+                let queue_messages = self.queue_messages(&mut sends, message);
+                (queue_messages.len() > checked).then_some(queue_messages)
             });
-            let copies = copies.await;
-            asked = copies.len();
+            let queue_messages = queue_messages.await;
+            checked = queue_messages.len();
             let mut done = false;
-            for (copy, queue) in copies {
-                done |= self.dependencies.end_timer(&queue, &copy, timer).await?;
+            for (message_id, queue) in queue_messages {
+                done |= self
+                    .dependencies
+                    .end_timer(&queue, &message_id, timer)
+                    .await?;
             }
             if done {
                 return Ok(());
@@ -156,13 +165,19 @@ impl QueueAdmin {
     }
 
     /// Returns the queue messages of a message, as a map from ID to server-side queue name.
-    fn copies(&self, sends: &mut Sends, message: &MessageName) -> BTreeMap<String, String> {
+    fn queue_messages(&self, sends: &mut Sends, message: &MessageName) -> BTreeMap<String, String> {
         self.coordinator
             .history()
             .read(|entries| sends.catch_up(entries, message));
-        let is_its =
-            |(copy, _): &&(String, String)| self.coordinator.messages().means(copy, message);
-        sends.possible.values().filter(is_its).cloned().collect()
+        let is_match = |(message_id, _): &&(String, String)| {
+            self.coordinator.messages().identifies(message_id, message)
+        };
+        sends
+            .candidates
+            .values()
+            .filter(is_match)
+            .cloned()
+            .collect()
     }
 
     /// Ends the long polls on a queue as if they had timed out. Does nothing in real-time mode or
@@ -184,27 +199,29 @@ impl QueueAdmin {
         queue: &str,
         body: &str,
     ) -> Result<(), RehearsalError> {
-        let dependency = self.service_of(queue);
-        self.coordinator.messages().putting(message, body);
+        let dependency = self.dependency_of(queue);
+        self.coordinator.messages().begin_put(message, body);
         let sent = self.dependencies.put(&dependency, queue, body, None);
         let message_id = sent.await?;
-        let copies = self
-            .dependencies
-            .copies_put(&dependency, queue, &message_id);
-        self.coordinator.messages().put(message, &copies);
+        let queue_messages =
+            self.dependencies
+                .created_queue_messages(&dependency, queue, &message_id);
+        self.coordinator
+            .messages()
+            .record_put(message, &queue_messages);
         Ok(())
     }
 
     /// Returns the number of messages in source queues and in dead-letter queues.
-    pub(super) async fn held_by_queues(&self) -> Result<(i64, i64), RehearsalError> {
+    pub(super) async fn count_messages(&self) -> Result<(i64, i64), RehearsalError> {
         let (mut left, mut dead) = (0, 0);
         for (name, dependency) in &self.manifest.dependencies {
             for queue in dependency.config.queues() {
                 let counts = self.dependencies.counts(name, queue).await?;
                 if dependency.config.is_dead_letter(queue) {
-                    dead += counts.all();
+                    dead += counts.total();
                 } else {
-                    left += counts.all();
+                    left += counts.total();
                 }
             }
         }

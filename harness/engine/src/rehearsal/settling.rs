@@ -4,33 +4,33 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::unrest::Reason;
+use super::not_idle::Reason;
 
 /// Tracks the time since the last effect.
-pub(super) struct Settling {
-    within: Option<Duration>,
+pub(super) struct SettleTimer {
+    duration: Option<Duration>,
     effect: u64,
     since: Instant,
 }
 
-impl Settling {
+impl SettleTimer {
     /// Starts the wait at `now`, because the time of `effect` is unknown.
-    pub(super) fn new(within: Option<Duration>, effect: u64, now: Instant) -> Self {
+    pub(super) fn new(duration: Option<Duration>, effect: u64, now: Instant) -> Self {
         Self {
-            within,
+            duration,
             effect,
             since: now,
         }
     }
 
     /// Returns a reason to keep waiting if the settle time has not passed since the latest effect.
-    pub(super) fn remains(&mut self, effect: u64, now: Instant) -> Option<Reason> {
-        let within = self.within?;
+    pub(super) fn check(&mut self, effect: u64, now: Instant) -> Option<Reason> {
+        let duration = self.duration?;
         if effect > self.effect {
             self.effect = effect;
             self.since = now;
         }
-        (now - self.since < within).then_some(Reason::Settling { within })
+        (now - self.since < duration).then_some(Reason::Settling { duration })
     }
 }
 
@@ -39,18 +39,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_begins_anew_with_every_effect() {
-        let within = Duration::from_secs(3);
-        let begun = Instant::now();
-        let at = |seconds| begun + Duration::from_secs(seconds);
-        let mut settling = Settling::new(Some(within), 7, begun);
-        assert_eq!(
-            settling.remains(7, begun),
-            Some(Reason::Settling { within })
-        );
-        assert!(settling.remains(8, at(2)).is_some());
-        assert!(settling.remains(8, at(4)).is_some());
-        assert_eq!(settling.remains(8, at(5)), None);
-        assert_eq!(Settling::new(None, 0, begun).remains(9, begun), None);
+    fn restarts_on_each_effect() {
+        let duration = Duration::from_secs(3);
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut timer = SettleTimer::new(Some(duration), 7, start);
+        assert_eq!(timer.check(7, start), Some(Reason::Settling { duration }));
+        assert!(timer.check(8, at(2)).is_some());
+        assert!(timer.check(8, at(4)).is_some());
+        assert_eq!(timer.check(8, at(5)), None);
+        assert_eq!(SettleTimer::new(None, 0, start).check(9, start), None);
     }
 }

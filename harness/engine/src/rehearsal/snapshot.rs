@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use rehearsal_checker::check;
+use rehearsal_checker::check::{
+    Ledger, QUEUE_MESSAGES, TotalValues, count, performed_writes, repeated_writes,
+};
 use rehearsal_checker::history::{CountSource, Event};
-use rehearsal_checker::judge;
-use rehearsal_checker::judge::{COPIES, Figure, Ledger, count, performed_writes, repeated_writes};
 use rehearsal_core::ids::MessageName;
 use rehearsal_manifest::built_in_totals::{
-    DEAD_LETTERS, LEFT_IN_QUEUE, OUTSIDE_REPETITIONS, OUTSIDE_REQUESTS,
+    DEAD_LETTERS, EXTERNAL_REPETITIONS, EXTERNAL_REQUESTS, LEFT_IN_QUEUE,
 };
 use rehearsal_manifest::{Manifest, Total};
 
@@ -24,18 +26,18 @@ use super::resources::Resources;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
     /// The counts of each total by label. A total without labels uses the empty label.
-    pub totals: BTreeMap<String, Figure>,
+    pub totals: BTreeMap<String, TotalValues>,
 }
 
 impl Snapshot {
     /// Returns the count for one label of a total, or the sum of all its labels.
     pub fn total(&self, name: &str, label: Option<&str>) -> i64 {
-        let Some(figure) = self.totals.get(name) else {
+        let Some(counts) = self.totals.get(name) else {
             return 0;
         };
         match label {
-            Some(label) => figure.get(label).copied().unwrap_or_default(),
-            None => figure.values().sum(),
+            Some(label) => counts.get(label).copied().unwrap_or_default(),
+            None => counts.values().sum(),
         }
     }
 }
@@ -71,33 +73,33 @@ impl Accounting {
         let mut snapshot = Snapshot::default();
         let manifest = Arc::clone(&self.manifest);
         for (name, total) in &manifest.totals {
-            let figure = self.count_total(name, total).await?;
-            snapshot.totals.insert(name.clone(), figure);
+            let counts = self.count_total(name, total).await?;
+            snapshot.totals.insert(name.clone(), counts);
         }
         let (left, dead) = self.count_queues().await?;
-        let outside = self.observer.evidence(performed_writes);
+        let external_writes = self.observer.evidence(performed_writes);
         for (name, value) in [
             (LEFT_IN_QUEUE, left),
             (DEAD_LETTERS, dead),
-            (OUTSIDE_REQUESTS, outside),
+            (EXTERNAL_REQUESTS, external_writes),
         ] {
             snapshot
                 .totals
-                .insert(name.to_owned(), Figure::from([(String::new(), value)]));
+                .insert(name.to_owned(), TotalValues::from([(String::new(), value)]));
         }
-        self.note_exhausted().await?;
-        self.note_observed().await?;
-        if self.honours_keys() {
+        self.record_exhausted().await?;
+        self.record_observations().await?;
+        if self.supports_idempotency_keys() {
             let repetitions =
-                Figure::from([(String::new(), self.observer.evidence(repeated_writes))]);
-            let name = OUTSIDE_REPETITIONS.to_owned();
+                TotalValues::from([(String::new(), self.observer.evidence(repeated_writes))]);
+            let name = EXTERNAL_REPETITIONS.to_owned();
             snapshot.totals.insert(name, repetitions);
         }
         Ok(snapshot)
     }
 
     /// Returns whether any route of a service supports idempotency keys.
-    fn honours_keys(&self) -> bool {
+    fn supports_idempotency_keys(&self) -> bool {
         let mut dependencies = self.manifest.dependencies.values();
         dependencies.any(|dependency| {
             let mut routes = dependency.routes().iter();
@@ -105,27 +107,33 @@ impl Accounting {
         })
     }
 
-    async fn count_total(&self, name: &str, total: &Total) -> Result<Figure, RehearsalError> {
-        let witnessed = total
-            .witness
+    async fn count_total(&self, name: &str, total: &Total) -> Result<TotalValues, RehearsalError> {
+        let observed_counts = total
+            .observed
             .as_ref()
-            .map(|witness| self.observer.evidence(|evidence| count(evidence, witness)));
-        self.note_figure(name, total, CountSource::Witness, witnessed.as_ref());
-        let claimed = match &total.claim {
-            Some(claim) => Some(
+            .map(|observed| self.observer.evidence(|evidence| count(evidence, observed)));
+        self.record_counts(name, total, CountSource::Observed, observed_counts.as_ref());
+        let reported_counts = match &total.reported {
+            Some(reported) => Some(
                 self.dependencies
-                    .figure(&claim.dependency, &claim.query, None)
+                    .query_counts(&reported.dependency, &reported.query, None)
                     .await?,
             ),
             None => None,
         };
-        self.note_figure(name, total, CountSource::Claim, claimed.as_ref());
-        Ok(witnessed.or(claimed).unwrap_or_default())
+        self.record_counts(name, total, CountSource::Reported, reported_counts.as_ref());
+        Ok(observed_counts.or(reported_counts).unwrap_or_default())
     }
 
-    fn note_figure(&self, name: &str, total: &Total, source: CountSource, figure: Option<&Figure>) {
-        for (label, value) in figure.into_iter().flatten() {
-            self.note(name, label, source, *value);
+    fn record_counts(
+        &self,
+        name: &str,
+        total: &Total,
+        source: CountSource,
+        counts: Option<&TotalValues>,
+    ) {
+        for (label, value) in counts.into_iter().flatten() {
+            self.record_count(name, label, source, *value);
             self.check_label(name, total, label);
         }
     }
@@ -135,13 +143,13 @@ impl Accounting {
         if label.is_empty() || total.labels.iter().any(|known| known == label) {
             return;
         }
-        self.coordinator.doubt_once(&format!(
+        self.coordinator.record_ambiguous_once(&format!(
             "the total `{name}` has a count for the unknown label `{label}`; add it to the \
              total's `labels` in the manifest"
         ));
     }
 
-    fn note(&self, total: &str, label: &str, source: CountSource, value: i64) {
+    fn record_count(&self, total: &str, label: &str, source: CountSource, value: i64) {
         self.coordinator.history().append(Event::Counted {
             total: total.to_owned(),
             label: (!label.is_empty()).then(|| label.to_owned()),
@@ -153,37 +161,47 @@ impl Accounting {
     /// Counts the messages in source and dead-letter queues, and records the counts next to the
     /// number that the history predicts.
     async fn count_queues(&self) -> Result<(i64, i64), RehearsalError> {
-        let (left, dead) = self.queues.held_by_queues().await?;
+        let (left, dead) = self.queues.count_messages().await?;
         // If some deletions are uncertain, accept any count within the possible range.
-        let (least, most) = self.observer.ledger(Ledger::copies_left);
+        let (min, max) = self.observer.ledger(Ledger::remaining_queue_messages);
         let held = left + dead;
-        self.note(COPIES, "", CountSource::Witness, held.clamp(least, most));
-        self.note(COPIES, "", CountSource::Claim, held);
-        self.note(LEFT_IN_QUEUE, "", CountSource::Claim, left);
-        self.note(DEAD_LETTERS, "", CountSource::Claim, dead);
+        self.record_count(
+            QUEUE_MESSAGES,
+            "",
+            CountSource::Observed,
+            held.clamp(min, max),
+        );
+        self.record_count(QUEUE_MESSAGES, "", CountSource::Reported, held);
+        self.record_count(LEFT_IN_QUEUE, "", CountSource::Reported, left);
+        self.record_count(DEAD_LETTERS, "", CountSource::Reported, dead);
         Ok((left, dead))
     }
 
     /// Records the system's data about each message that used up its attempts, for the checker. A
     /// value that cannot be read is an ambiguous observation.
-    async fn note_exhausted(&self) -> Result<(), RehearsalError> {
+    async fn record_exhausted(&self) -> Result<(), RehearsalError> {
         let attempts = self.manifest.attempts.clone();
         let Some(exhausted) = attempts.and_then(|attempts| attempts.exhausted) else {
             return Ok(());
         };
-        let messages = self.observer.evidence(judge::exhausted);
+        let messages = self.observer.evidence(check::exhausted);
         let lookup = |name: &str| self.dependencies.settings().get(name).cloned();
-        let written = exhausted.limit.render(&lookup).unwrap_or_default();
+        let raw_limit = exhausted.limit.render(&lookup).unwrap_or_default();
         for message in messages.into_keys() {
-            let Ok(limit) = written.trim().parse() else {
-                self.coordinator
-                    .doubt(format!("invalid attempt limit `{written}`: expected a number"));
+            let Ok(limit) = raw_limit.trim().parse() else {
+                self.coordinator.record_ambiguous(format!(
+                    "invalid attempt limit `{raw_limit}`: expected a number"
+                ));
                 return Ok(());
             };
-            let counted = self.on_record(exhausted.counted.as_ref(), &message).await?;
-            let content = self.on_record(exhausted.content.as_ref(), &message).await?;
+            let counted = self
+                .read_observation(exhausted.counted.as_ref(), &message)
+                .await?;
+            let content = self
+                .read_observation(exhausted.content.as_ref(), &message)
+                .await?;
             let last_stage = self
-                .on_record(exhausted.last_stage.as_ref(), &message)
+                .read_observation(exhausted.last_stage.as_ref(), &message)
                 .await?;
             let (Some(counted), Some(content), Some(last_stage)) = (counted, content, last_stage)
             else {
@@ -192,10 +210,10 @@ impl Accounting {
             let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
             let counted = match counted.map(text) {
                 None => None,
-                Some(figure) => {
-                    let Ok(number) = figure.trim().parse() else {
-                        self.coordinator.doubt(format!(
-                            "invalid attempt count {figure:?} for {message}: expected a number"
+                Some(raw) => {
+                    let Ok(number) = raw.trim().parse() else {
+                        self.coordinator.record_ambiguous(format!(
+                            "invalid attempt count {raw:?} for {message}: expected a number"
                         ));
                         continue;
                     };
@@ -216,43 +234,43 @@ impl Accounting {
 
     /// Records the observation of each finished message, for the checker. Also checks whether the
     /// system reports an unfinished message as finished.
-    async fn note_observed(&self) -> Result<(), RehearsalError> {
-        let ends = self.manifest.terminal.clone();
-        for (end, observed) in ends
+    async fn record_observations(&self) -> Result<(), RehearsalError> {
+        let terminal_states = self.manifest.terminal.clone();
+        for (state, observed) in terminal_states
             .iter()
-            .filter_map(|(end, it)| Some((end, it.observed.as_ref()?)))
+            .filter_map(|(state, it)| Some((state, it.expectation.as_ref()?)))
         {
-            let subscriber = ends[end].subscriber;
-            let subscriber = subscriber.map(|place| self.manifest.subscribers[place].name.as_str());
-            let (ended, unsettled) = self.observer.ledger(|ledger| {
-                let ended = ledger.ended(end);
+            let subscriber = terminal_states[state].subscriber;
+            let subscriber = subscriber.map(|index| self.manifest.subscribers[index].name.as_str());
+            let (finished, unsettled) = self.observer.ledger(|ledger| {
+                let finished = ledger.finished_as(state);
                 let mut unsettled = ledger.unsettled(subscriber);
-                unsettled.retain(|message| !ended.contains(message));
-                let ended: Vec<MessageName> = ended.into_iter().cloned().collect();
-                (ended, unsettled.into_iter().cloned().collect::<Vec<_>>())
+                unsettled.retain(|message| !finished.contains(message));
+                let finished: Vec<MessageName> = finished.into_iter().cloned().collect();
+                (finished, unsettled.into_iter().cloned().collect::<Vec<_>>())
             });
             let observation = &observed.observation;
             let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-            for message in ended {
-                if let Some(value) = self.on_record(Some(observation), &message).await? {
+            for message in finished {
+                if let Some(value) = self.read_observation(Some(observation), &message).await? {
                     self.coordinator.history().append(Event::Observed {
                         message,
-                        end: end.clone(),
+                        terminal: state.clone(),
                         observation: observation.clone(),
                         value: value.map(text),
                     });
                 }
             }
             for message in unsettled {
-                let value = self.on_record(Some(observation), &message).await?;
+                let value = self.read_observation(Some(observation), &message).await?;
                 let value = value.flatten().map(text);
-                if observed.reads.is_some() && observed.is_met_by(value.as_deref()) {
-                    self.coordinator.doubt_once(&format!(
+                if observed.expected.is_some() && observed.is_met_by(value.as_deref()) {
+                    self.coordinator.record_ambiguous_once(&format!(
                         "the system reports that {message} finished (`{observation}` is {:?}), \
                          but the message never reached the stage `{}`; check the pattern of \
                          that stage",
                         value.unwrap_or_default(),
-                        ends[end].stage
+                        terminal_states[state].stage
                     ));
                 }
             }
@@ -261,7 +279,7 @@ impl Accounting {
     }
 
     /// Reads one observation. The outer `None` means that reading it failed.
-    async fn on_record(
+    async fn read_observation(
         &self,
         observation: Option<&String>,
         message: &MessageName,
@@ -272,7 +290,7 @@ impl Accounting {
         match self.operator.observe(observation, message).await? {
             Ok(value) => Ok(Some(value)),
             Err(error) => {
-                self.coordinator.doubt(format!(
+                self.coordinator.record_ambiguous(format!(
                     "cannot read the observation `{observation}` of {message}: {error}"
                 ));
                 Ok(None)

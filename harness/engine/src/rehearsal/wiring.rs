@@ -9,12 +9,12 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rehearsal_core::ids::{Author, DependencyName, Incarnation};
+use rehearsal_core::ids::{Caller, DependencyName, Incarnation};
 use rehearsal_manifest::{Command, Manifest};
-use rehearsal_process::{Logs, Placement, Start, Variables};
+use rehearsal_process::{Logs, Placement, ProcessSpec, Variables};
 use rehearsal_proxy::checkpoint;
 use rehearsal_proxy::checkpoint::Checkpoint;
-use rehearsal_proxy::tap::{Director, Gate, Tap, TapContext};
+use rehearsal_proxy::intercept::{Gate, Interceptor, Proxy, ProxyContext};
 use rehearsal_proxy::tls::Tls;
 
 use super::coordinator::Coordinator;
@@ -25,55 +25,55 @@ use super::process_error::ProcessError;
 /// The proxies and configuration of one incarnation.
 pub(super) struct Wiring {
     pub(super) gate: Arc<Gate>,
-    taps: Vec<Tap>,
+    proxies: Vec<Proxy>,
     checkpoint: Checkpoint,
     /// The proxy between the client and the process.
-    pub(super) front: Option<Tap>,
+    pub(super) client_proxy: Option<Proxy>,
     values: BTreeMap<String, String>,
     /// The environment variables that make the process trust its proxies' certificates.
-    trust: Variables,
+    tls_variables: Variables,
     /// The environment variables that the scenario sets for this process only.
     variables: BTreeMap<String, String>,
 }
 
 impl Wiring {
     /// Opens all proxies for an incarnation. Also returns the process's own address if it listens.
-    pub(super) async fn of_process(
+    pub(super) async fn for_process(
         coordinator: &Coordinator,
         dependencies: &Dependencies,
         incarnation: &Incarnation,
         listens: bool,
         placement: &dyn Placement,
-        near_side: IpAddr,
+        listen_ip: IpAddr,
     ) -> Result<(Self, Option<SocketAddr>), ProcessError> {
-        let mut around = Self::open(coordinator, dependencies, incarnation, near_side).await?;
+        let mut wiring = Self::open(coordinator, dependencies, incarnation, listen_ip).await?;
         if !listens {
-            return Ok((around, None));
+            return Ok((wiring, None));
         }
         let own = DependencyName::new(incarnation.role.as_str());
-        let failed = |source| ProcessError::Tap {
+        let failed = |source| ProcessError::Proxy {
             incarnation: incarnation.clone(),
             dependency: own.clone(),
             source,
         };
         let port = placement.port().map_err(failed)?;
-        let context = TapContext {
-            author: Author::Client,
+        let context = ProxyContext {
+            caller: Caller::Client,
             dependency: own.clone(),
-            upstream: port.reached,
-            near_side: Ipv4Addr::LOCALHOST.into(),
-            director: Arc::new(coordinator.clone()) as Arc<dyn Director>,
+            upstream: port.connect,
+            listen_ip: Ipv4Addr::LOCALHOST.into(),
+            interceptor: Arc::new(coordinator.clone()) as Arc<dyn Interceptor>,
             gate: Arc::new(Gate::new()),
             tls: Tls::default(),
         };
-        around.front = Some(rehearsal_proxy::http::open(context).await.map_err(failed)?);
+        wiring.client_proxy = Some(rehearsal_proxy::http::open(context).await.map_err(failed)?);
         let values = [
             ("listen", port.listen.to_string()),
             ("port", port.listen.port().to_string()),
         ];
         let values = values.map(|(name, value)| (name.to_owned(), value));
-        around.values.extend(values);
-        Ok((around, Some(port.reached)))
+        wiring.values.extend(values);
+        Ok((wiring, Some(port.connect)))
     }
 
     /// Opens the dependency proxies and the checkpoint server of an incarnation.
@@ -81,44 +81,47 @@ impl Wiring {
         coordinator: &Coordinator,
         dependencies: &Dependencies,
         incarnation: &Incarnation,
-        near_side: IpAddr,
+        listen_ip: IpAddr,
     ) -> Result<Self, ProcessError> {
         let gate = Arc::new(Gate::new());
-        let author = Author::Process(incarnation.clone());
-        let director: Arc<dyn Director> = Arc::new(coordinator.clone());
+        let caller = Caller::Process(incarnation.clone());
+        let interceptor: Arc<dyn Interceptor> = Arc::new(coordinator.clone());
         let manifest = coordinator.manifest();
-        let mut taps = Vec::new();
+        let mut proxies = Vec::new();
         let mut values = dependencies.settings().clone();
         values.insert("root".to_owned(), manifest.root_for_commands());
         let encryption = &dependencies.encryption;
         for (name, dependency) in &manifest.dependencies {
-            let context = TapContext {
-                author: author.clone(),
+            let context = ProxyContext {
+                caller: caller.clone(),
                 dependency: name.clone(),
-                upstream: encryption.relays().behind(dependencies.address(name)),
-                near_side,
-                director: Arc::clone(&director),
+                upstream: encryption
+                    .relays()
+                    .server_address(dependencies.address(name)),
+                listen_ip,
+                interceptor: Arc::clone(&interceptor),
                 gate: Arc::clone(&gate),
-                tls: encryption.of(name),
+                tls: encryption.config_for(name),
             };
             let lease = &dependencies.provided[name].lease;
             let opened = lease
-                .open_tap(crate::protocols::runtime(dependency.protocol), context)
+                .open_proxy(crate::protocols::runtime(dependency.protocol), context)
                 .await;
-            let tap = opened.map_err(|source| ProcessError::Tap {
+            let proxy = opened.map_err(|source| ProcessError::Proxy {
                 incarnation: incarnation.clone(),
                 dependency: name.clone(),
                 source,
             })?;
-            values.extend(dependencies.values(name, tap.address()));
+            values.extend(dependencies.values(name, proxy.address()));
             coordinator
                 .outages()
-                .attach(incarnation, name, tap.address(), tap.line())
+                .attach(incarnation, name, proxy.address(), proxy.control())
                 .await;
-            taps.push(tap);
+            proxies.push(proxy);
         }
-        let checkpoint = Checkpoint::open_at(near_side, author, director, Arc::clone(&gate)).await;
-        let checkpoint = checkpoint.map_err(|source| ProcessError::Tap {
+        let checkpoint =
+            Checkpoint::open_at(listen_ip, caller, interceptor, Arc::clone(&gate)).await;
+        let checkpoint = checkpoint.map_err(|source| ProcessError::Proxy {
             incarnation: incarnation.clone(),
             dependency: DependencyName::new(checkpoint::DEPENDENCY),
             source,
@@ -126,17 +129,17 @@ impl Wiring {
         values.insert("checkpoint.url".to_owned(), checkpoint.url());
         Ok(Self {
             gate,
-            taps,
+            proxies,
             checkpoint,
-            front: None,
+            client_proxy: None,
             values,
-            trust: encryption.variables(),
+            tls_variables: encryption.variables(),
             variables: BTreeMap::new(),
         })
     }
 
     /// Applies the scenario's overrides for an incarnation.
-    pub(super) fn give(&mut self, overrides: &Overrides, incarnation: &Incarnation) {
+    pub(super) fn apply_overrides(&mut self, overrides: &Overrides, incarnation: &Incarnation) {
         let owned = |(name, value): (&String, &String)| (name.clone(), value.clone());
         self.values
             .extend(overrides.settings_of(incarnation).map(owned));
@@ -150,13 +153,13 @@ impl Wiring {
     }
 
     /// Renders a command into the options for starting it.
-    pub(super) fn start(
+    pub(super) fn render_command(
         &self,
         manifest: &Manifest,
         incarnation: &Incarnation,
         command: &Command,
         logs: Logs,
-    ) -> Result<Start, ProcessError> {
+    ) -> Result<ProcessSpec, ProcessError> {
         let value = |name: &str| self.values.get(name).cloned();
         let failed = |source| ProcessError::Placeholder {
             role: incarnation.role.clone(),
@@ -168,8 +171,8 @@ impl Wiring {
             .map(|word| word.render(&value))
             .collect::<Result<_, _>>()
             .map_err(failed)?;
-        let mut environment = defaults(&self.values);
-        environment.extend(self.trust.clone());
+        let mut environment = default_environment(&self.values);
+        environment.extend(self.tls_variables.clone());
         for (name, template) in &command.environment {
             environment.insert(name.into(), template.render(&value).map_err(failed)?.into());
         }
@@ -177,7 +180,7 @@ impl Wiring {
             environment.insert(name.into(), value.into());
         }
         let (program, arguments) = words.split_first().expect("a command has a program");
-        Ok(Start {
+        Ok(ProcessSpec {
             name: incarnation.to_string(),
             program: PathBuf::from(program),
             arguments: arguments.iter().map(OsString::from).collect(),
@@ -192,20 +195,20 @@ impl Wiring {
 
     /// Waits until every connection has closed on both sides. Call this after the process exits.
     pub(super) async fn drain(&self) {
-        futures::future::join_all(self.taps.iter().map(Tap::drain)).await;
+        futures::future::join_all(self.proxies.iter().map(Proxy::drain)).await;
         self.checkpoint.drain().await;
-        if let Some(front) = &self.front {
-            front.close().await;
+        if let Some(client_proxy) = &self.client_proxy {
+            client_proxy.close().await;
         }
     }
 }
 
 /// Returns the environment variables that every process gets: the checkpoint URL and dummy AWS
 /// credentials.
-fn defaults(values: &BTreeMap<String, String>) -> BTreeMap<OsString, OsString> {
+fn default_environment(values: &BTreeMap<String, String>) -> BTreeMap<OsString, OsString> {
     let checkpoint = values.get("checkpoint.url").cloned().unwrap_or_default();
     [
-        (checkpoint::VARIABLE, checkpoint.as_str()),
+        (checkpoint::URL_VARIABLE, checkpoint.as_str()),
         ("AWS_ACCESS_KEY_ID", "rehearsal"),
         ("AWS_SECRET_ACCESS_KEY", "rehearsal"),
         ("AWS_REGION", "us-east-1"),

@@ -6,110 +6,115 @@
 use cucumber::gherkin::{Feature, GherkinEnv, ParseError, Scenario, Span};
 
 /// Files smaller than this many bytes are parsed in one pass.
-const LARGE: usize = 32 * 1024;
-const SCENARIOS: usize = 100;
+const MIN_CHUNKED_SIZE: usize = 32 * 1024;
+const SCENARIOS_PER_CHUNK: usize = 100;
 /// Prepended to each chunk after the first to make it a valid feature.
-const HEAD: &str = "Feature: chunk\n";
+const CHUNK_HEADER: &str = "Feature: chunk\n";
 
 pub(crate) fn parse(text: &str) -> Result<Feature, ParseError> {
     // If a chunk is invalid, parse the whole file so that the error has the right position.
-    match in_pieces(text) {
+    match parse_chunked(text) {
         Some(feature) => Ok(feature),
         None => Feature::parse(text, GherkinEnv::default()),
     }
 }
 
 /// Returns `None` if the file is small, cannot be split safely, or has an invalid chunk.
-fn in_pieces(text: &str) -> Option<Feature> {
-    if text.len() < LARGE {
+fn parse_chunked(text: &str) -> Option<Feature> {
+    if text.len() < MIN_CHUNKED_SIZE {
         return None;
     }
-    let begins = beginnings(text)?;
-    let cuts: Vec<usize> = begins.iter().copied().step_by(SCENARIOS).skip(1).collect();
+    let starts = scenario_starts(text)?;
+    let cuts: Vec<usize> = starts
+        .iter()
+        .copied()
+        .step_by(SCENARIOS_PER_CHUNK)
+        .skip(1)
+        .collect();
     let first = cuts.first()?;
     let mut whole = Feature::parse(&text[..*first], GherkinEnv::default()).ok()?;
     let ends = cuts.iter().skip(1).copied().chain([text.len()]);
     for (start, end) in cuts.iter().copied().zip(ends) {
-        let piece = format!("{HEAD}{}", &text[start..end]);
-        let mut piece = Feature::parse(&piece, GherkinEnv::default()).ok()?;
-        let plain = piece.background.is_none() && piece.rules.is_empty();
-        if !plain || piece.description.is_some() {
+        let chunk = format!("{CHUNK_HEADER}{}", &text[start..end]);
+        let mut chunk = Feature::parse(&chunk, GherkinEnv::default()).ok()?;
+        let plain = chunk.background.is_none() && chunk.rules.is_empty();
+        if !plain || chunk.description.is_some() {
             return None;
         }
-        for scenario in &mut piece.scenarios {
-            moved(scenario, start);
+        for scenario in &mut chunk.scenarios {
+            shift_spans(scenario, start);
         }
-        whole.scenarios.append(&mut piece.scenarios);
+        whole.scenarios.append(&mut chunk.scenarios);
     }
-    (whole.scenarios.len() == begins.len()).then_some(whole)
+    (whole.scenarios.len() == starts.len()).then_some(whole)
 }
 
 /// Finds the first invalid scenario, or an invalid preamble, in a large file.
 ///
 /// Returns it as a standalone feature, with the offset that maps its line numbers back to the file.
-pub(crate) fn faulty(text: &str) -> Option<(String, usize)> {
-    if text.len() < LARGE {
+pub(crate) fn find_invalid_chunk(text: &str) -> Option<(String, usize)> {
+    if text.len() < MIN_CHUNKED_SIZE {
         return None;
     }
-    let begins = beginnings(text)?;
+    let starts = scenario_starts(text)?;
     let line = |at: usize| text[..at].matches('\n').count();
-    let ends = begins.iter().skip(1).copied().chain([text.len()]);
-    let pieces = begins.iter().copied().zip(ends);
-    let first = *begins.first()?;
+    let ends = starts.iter().skip(1).copied().chain([text.len()]);
+    let chunks = starts.iter().copied().zip(ends);
+    let first = *starts.first()?;
     let head = text[..first].to_owned();
     if Feature::parse(&head, GherkinEnv::default()).is_err() {
         return Some((head, 0));
     }
-    pieces
-        .map(|(start, end)| (format!("{HEAD}{}", &text[start..end]), start))
-        .find(|(piece, _)| Feature::parse(piece, GherkinEnv::default()).is_err())
-        .map(|(piece, start)| (piece, line(start).saturating_sub(1)))
+    chunks
+        .map(|(start, end)| (format!("{CHUNK_HEADER}{}", &text[start..end]), start))
+        .find(|(chunk, _)| Feature::parse(chunk, GherkinEnv::default()).is_err())
+        .map(|(chunk, start)| (chunk, line(start).saturating_sub(1)))
 }
 
 /// Returns the byte offset of each scenario, including the tags and comments directly above it.
 ///
 /// Returns `None` if the file has rules or a `language` directive.
-fn beginnings(text: &str) -> Option<Vec<usize>> {
-    let mut begins = Vec::new();
-    let mut quoted: Option<&str> = None;
-    let (mut offset, mut lead) = (0, None);
+fn scenario_starts(text: &str) -> Option<Vec<usize>> {
+    let mut starts = Vec::new();
+    let mut open_fence: Option<&str> = None;
+    let (mut offset, mut tags_start) = (0, None);
     for line in text.split_inclusive('\n') {
         let trimmed = line.trim_start();
-        let marks = ["\"\"\"", "```"]
+        let fence = ["\"\"\"", "```"]
             .into_iter()
-            .find(|marks| trimmed.starts_with(marks));
-        match (quoted, marks) {
-            (None, Some(marks)) => quoted = Some(marks),
-            (Some(open), Some(marks)) if open == marks => quoted = None,
+            .find(|fence| trimmed.starts_with(fence));
+        match (open_fence, fence) {
+            (None, Some(fence)) => open_fence = Some(fence),
+            (Some(open), Some(fence)) if open == fence => open_fence = None,
             (Some(_), _) => {}
             (None, None) => {
                 let keyword = trimmed.split(':').next().unwrap_or_default();
-                let begins_one = trimmed.contains(':')
+                let starts_scenario = trimmed.contains(':')
                     && matches!(
                         keyword,
                         "Scenario" | "Example" | "Scenario Outline" | "Scenario Template"
                     );
                 if keyword == "Rule" || trimmed.starts_with('#') && trimmed.contains("language") {
                     return None;
-                } else if begins_one {
-                    begins.push(lead.take().unwrap_or(offset));
+                } else if starts_scenario {
+                    starts.push(tags_start.take().unwrap_or(offset));
                 } else if trimmed.starts_with(['@', '#']) {
-                    lead = lead.or(Some(offset));
+                    tags_start = tags_start.or(Some(offset));
                 } else {
-                    lead = None;
+                    tags_start = None;
                 }
             }
         }
         offset += line.len();
     }
-    Some(begins)
+    Some(starts)
 }
 
 /// Converts a scenario's spans from chunk offsets to file offsets.
-fn moved(scenario: &mut Scenario, by: usize) {
+fn shift_spans(scenario: &mut Scenario, offset: usize) {
     let shift = |span: &mut Span| {
-        span.start = span.start + by - HEAD.len();
-        span.end = span.end + by - HEAD.len();
+        span.start = span.start + offset - CHUNK_HEADER.len();
+        span.end = span.end + offset - CHUNK_HEADER.len();
     };
     shift(&mut scenario.span);
     for step in &mut scenario.steps {
@@ -151,14 +156,14 @@ mod tests {
     }
 
     #[test]
-    fn a_file_in_pieces_reads_as_the_whole() {
+    fn chunked_parse_matches_full_parse() {
         let text = large(700);
-        let pieces = in_pieces(&text).unwrap();
+        let chunks = parse_chunked(&text).unwrap();
         let whole = Feature::parse(&text, GherkinEnv::default()).unwrap();
-        assert_eq!(pieces.scenarios.len(), whole.scenarios.len());
-        for (piece, whole) in pieces.scenarios.iter().zip(&whole.scenarios) {
+        assert_eq!(chunks.scenarios.len(), whole.scenarios.len());
+        for (chunk, whole) in chunks.scenarios.iter().zip(&whole.scenarios) {
             assert_eq!(
-                (&piece.name, &piece.tags, piece.span.start),
+                (&chunk.name, &chunk.tags, chunk.span.start),
                 (&whole.name, &whole.tags, whole.span.start)
             );
             let spans = |scenario: &Scenario| -> Vec<_> {
@@ -167,15 +172,15 @@ mod tests {
                     .map(|step| (step.span, step.table.as_ref().map(|table| table.span)))
                     .collect()
             };
-            assert_eq!(spans(piece), spans(whole));
+            assert_eq!(spans(chunk), spans(whole));
         }
         let outline = large(1).replace("Scenario Outline", "Rule: R\n  Scenario Outline");
-        assert!(in_pieces(&outline.repeat(400)).is_none());
-        assert!(in_pieces(&large(700).replacen("Then", "Thn", 1)).is_none());
+        assert!(parse_chunked(&outline.repeat(400)).is_none());
+        assert!(parse_chunked(&large(700).replacen("Then", "Thn", 1)).is_none());
     }
 
     #[test]
-    fn the_fault_of_a_large_file_is_found_at_once() {
+    fn locates_syntax_error_in_large_file() {
         for (keyword, nth) in [("    When it runs", 3), ("    When it runs", 698)] {
             let text = large(700);
             let at = text.match_indices(keyword).nth(nth).unwrap().0;
@@ -187,22 +192,22 @@ mod tests {
             let text = FeatureText::new("a.feature", &broken);
             let problems = read(&text).unwrap_err();
             let line = broken[..at].matches('\n').count() + 1;
-            assert_eq!(problems[0].place(), format!("a.feature:{line}"));
+            assert_eq!(problems[0].location(), format!("a.feature:{line}"));
         }
     }
 
     #[test]
-    fn reading_takes_time_by_the_length_of_the_file() {
-        let took = |scenarios: usize| {
+    fn parse_time_is_linear() {
+        let measure = |scenarios: usize| {
             let text = FeatureText::new("a.feature", &large(scenarios));
             let reads = (0..3).map(|_| {
-                let begun = Instant::now();
+                let started = Instant::now();
                 read(&text).unwrap();
-                begun.elapsed()
+                started.elapsed()
             });
             reads.min().unwrap_or(Duration::MAX)
         };
-        let (small, large) = (took(500), took(4000));
+        let (small, large) = (measure(500), measure(4000));
         // Quadratic parsing would take 64 times as long.
         assert!(large < small * 24, "{small:?} and {large:?}");
     }

@@ -17,7 +17,7 @@ const HEADINGS: [&str; 8] = [
 const STEPS: [&str; 5] = ["Given", "When", "Then", "And", "But"];
 
 /// Returns the heading that `line` is probably a typo of, or `None` if it is already valid.
-fn meant(line: &str) -> Option<&'static str> {
+fn suggest_heading(line: &str) -> Option<&'static str> {
     let line = line.trim();
     let head = match line.split_once(':') {
         Some((head, _)) => head.trim_end(),
@@ -45,36 +45,36 @@ fn meant(line: &str) -> Option<&'static str> {
 ///
 /// The parser treats these lines as free-form description. A line is only reported if a step or a
 /// table row follows it.
-pub(crate) fn misspelt(text: &FeatureText) -> Vec<(usize, &'static str)> {
-    let english = |line: &str| {
+pub(crate) fn find_misspelled(text: &FeatureText) -> Vec<(usize, &'static str)> {
+    let is_english = |line: &str| {
         let language = line.trim_start().strip_prefix('#').map(str::trim_start);
         let language = language.and_then(|rest| rest.strip_prefix("language"));
         language.is_none_or(|rest| rest.trim_start_matches([':', ' ']).trim().starts_with("en"))
     };
     let mut found = Vec::new();
-    let mut quoted: Option<&str> = None;
-    let mut before: Option<(usize, &'static str)> = None;
+    let mut open_fence: Option<&str> = None;
+    let mut candidate: Option<(usize, &'static str)> = None;
     for (number, line) in (1..).zip(text.lines_from(1)) {
         let line = line.trim();
-        if !english(line) {
+        if !is_english(line) {
             return Vec::new();
         }
-        if let Some(fence) = quoted {
-            quoted = Some(fence).filter(|fence| !line.starts_with(fence));
+        if let Some(fence) = open_fence {
+            open_fence = Some(fence).filter(|fence| !line.starts_with(fence));
             continue;
         }
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
         let fences = ["\"\"\"", "```"].into_iter();
-        quoted = fences.into_iter().find(|fence| line.starts_with(fence));
+        open_fence = fences.into_iter().find(|fence| line.starts_with(fence));
         let word = line.split_whitespace().next().unwrap_or_default();
-        let begins = STEPS.contains(&word) || line.starts_with(['|', '*']);
-        if let Some(heading) = before.take().filter(|_| begins) {
+        let is_step_or_row = STEPS.contains(&word) || line.starts_with(['|', '*']);
+        if let Some(heading) = candidate.take().filter(|_| is_step_or_row) {
             found.push(heading);
         }
-        if !begins && quoted.is_none() {
-            before = meant(line).map(|heading| (number, heading));
+        if !is_step_or_row && open_fence.is_none() {
+            candidate = suggest_heading(line).map(|heading| (number, heading));
         }
     }
     found
@@ -95,9 +95,11 @@ pub(crate) fn help(line: &str) -> Option<String> {
         ));
     }
     if line.starts_with("Feature:") {
-        return Some("a file can contain only one feature; move this one to its own file".to_owned());
+        return Some(
+            "a file can contain only one feature; move this one to its own file".to_owned(),
+        );
     }
-    if let Some(heading) = meant(line) {
+    if let Some(heading) = suggest_heading(line) {
         return Some(format!("did you mean `{heading}: …`?"));
     }
     let word = line.split_whitespace().next()?;
@@ -109,8 +111,8 @@ pub(crate) fn help(line: &str) -> Option<String> {
         strsim::damerau_levenshtein(&step, word.trim_end_matches(':'))
     };
     let step = STEPS.into_iter().min_by_key(distance)?;
-    let slips = 1 + usize::from(step.len() > 4);
-    (distance(&step) <= slips).then_some(())?;
+    let max_distance = 1 + usize::from(step.len() > 4);
+    (distance(&step) <= max_distance).then_some(())?;
     Some(format!("did you mean `{step} …`?"))
 }
 
@@ -119,11 +121,11 @@ mod tests {
     use super::*;
 
     fn headings(text: &str) -> Vec<(usize, &'static str)> {
-        misspelt(&FeatureText::new("a.feature", text))
+        find_misspelled(&FeatureText::new("a.feature", text))
     }
 
     #[test]
-    fn a_misspelt_heading_is_no_description() {
+    fn detects_misspelled_headings() {
         let text = "Feature: F\n  Scenaro: S\n    Given it\n\n  Scenario outlin: S\n\n    # so\n    Given <it>\n    Exampels:\n      | it |\n  Scenario T\n    When it\n  scenario: U\n    * it\n";
         assert_eq!(
             headings(text),
@@ -138,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn prose_and_texts_and_other_languages_are_left_alone() {
+    fn ignores_prose_doc_strings_and_other_languages() {
         let prose = "Feature: F\n  Scenarios that matter: all\n  Scenario planning is hard.\n  Sample: one\n\n  Rule: R\n  Scenario: S\n    Given it\n      \"\"\"\n      Scenaro: S\n      Given it\n      \"\"\"\n";
         assert_eq!(headings(prose), []);
         let german = "# language: de\nFunktionalität: F\n  Szenario: S\n    * it\n";
@@ -146,8 +148,8 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_no_gherkin_says_how_it_is_mended() {
-        for (line, told) in [
+    fn suggests_fixes_for_invalid_lines() {
+        for (line, expected) in [
             ("  | a | 3 ", "end each row of a table with `|`"),
             ("\"\"\"", "add a closing `\"\"\"` line"),
             ("Feature: G", "only one feature"),
@@ -158,7 +160,7 @@ mod tests {
             ("Then it", "a step must be inside"),
         ] {
             let help = help(line).unwrap_or_default();
-            assert!(help.contains(told), "{line}: {help}");
+            assert!(help.contains(expected), "{line}: {help}");
         }
         assert_eq!(help("it runs"), None);
     }

@@ -6,8 +6,8 @@ use cucumber::gherkin::{self, EnvError, GherkinEnv};
 
 use super::problem::{Problem, ProblemKind};
 use super::{chunk, heading};
+use crate::library::parameter::nearest;
 use crate::scenario::FeatureText;
-use crate::vocabulary::parameter::nearest;
 
 /// Returns the line number of each row of the table at byte offset `start`. Blank lines and
 /// comments between rows are skipped.
@@ -27,7 +27,7 @@ pub(crate) fn problems(text: &Arc<FeatureText>, feature: &gherkin::Feature) -> V
         text,
         problems: Vec::new(),
     };
-    let ruled = feature.rules.iter().flat_map(|rule| &rule.scenarios);
+    let rule_scenarios = feature.rules.iter().flat_map(|rule| &rule.scenarios);
     let backgrounds = feature.background.iter();
     let backgrounds = backgrounds.chain(
         feature
@@ -36,18 +36,18 @@ pub(crate) fn problems(text: &Arc<FeatureText>, feature: &gherkin::Feature) -> V
             .filter_map(|rule| rule.background.as_ref()),
     );
     for background in backgrounds {
-        lint.description(background.span.start, background.description.as_deref());
+        lint.check_description(background.span.start, background.description.as_deref());
         background
             .steps
             .iter()
             .filter_map(|step| step.table.as_ref())
-            .for_each(|table| lint.table(table));
+            .for_each(|table| lint.check_table(table));
     }
-    for scenario in feature.scenarios.iter().chain(ruled) {
-        lint.scenario(scenario);
+    for scenario in feature.scenarios.iter().chain(rule_scenarios) {
+        lint.check_scenario(scenario);
     }
-    for (line, keyword) in heading::misspelt(text) {
-        lint.add(line, ProblemKind::Heading { keyword });
+    for (line, keyword) in heading::find_misspelled(text) {
+        lint.add(line, ProblemKind::MisspelledHeading { keyword });
     }
     lint.problems.sort_by_key(|problem| problem.span.start);
     lint.problems
@@ -63,15 +63,15 @@ impl Lint<'_> {
         self.problems.push(Problem::at_line(self.text, line, kind));
     }
 
-    fn scenario(&mut self, scenario: &gherkin::Scenario) {
+    fn check_scenario(&mut self, scenario: &gherkin::Scenario) {
         let line = self.text.line(scenario.span.start);
         let before = self.problems.len();
-        self.description(scenario.span.start, scenario.description.as_deref());
+        self.check_description(scenario.span.start, scenario.description.as_deref());
         if scenario.steps.is_empty() && before == self.problems.len() {
             self.add(line, ProblemKind::NoSteps);
         }
         for table in scenario.steps.iter().filter_map(|step| step.table.as_ref()) {
-            self.table(table);
+            self.check_table(table);
         }
         let keyword = scenario.keyword.to_lowercase();
         if scenario.examples.is_empty()
@@ -82,8 +82,8 @@ impl Lint<'_> {
         for examples in &scenario.examples {
             match &examples.table {
                 Some(table) if table.rows.len() > 1 => {
-                    self.table(table);
-                    self.placeholders(scenario, &table.rows[0]);
+                    self.check_table(table);
+                    self.check_placeholders(scenario, &table.rows[0]);
                 }
                 _ => self.add(self.text.line(examples.span.start), ProblemKind::NoRows),
             }
@@ -91,18 +91,18 @@ impl Lint<'_> {
     }
 
     /// Checks row widths, because the parser silently truncates rows that are wider than the first.
-    fn table(&mut self, table: &gherkin::Table) {
+    fn check_table(&mut self, table: &gherkin::Table) {
         let expected = table.row_width();
         for line in row_lines(self.text, table.span.start, table.rows.len()) {
-            let written = self.text.lines_from(line).next();
-            let cells = cells(written.unwrap_or_default());
+            let source_line = self.text.lines_from(line).next();
+            let cells = cells(source_line.unwrap_or_default());
             if cells != expected {
                 self.add(line, ProblemKind::UnevenRow { cells, expected });
             }
         }
     }
 
-    fn placeholders(&mut self, scenario: &gherkin::Scenario, heading: &[String]) {
+    fn check_placeholders(&mut self, scenario: &gherkin::Scenario, heading: &[String]) {
         for step in &scenario.steps {
             let line = self.text.line(step.span.start);
             let cells = step
@@ -131,7 +131,7 @@ impl Lint<'_> {
     }
 
     /// Checks for a first step with a misspelled keyword, which the parser treats as description.
-    fn description(&mut self, start: usize, description: Option<&str>) {
+    fn check_description(&mut self, start: usize, description: Option<&str>) {
         const KEYWORDS: [&str; 5] = ["Given", "When", "Then", "And", "But"];
         if description.is_none() {
             return;
@@ -152,7 +152,7 @@ impl Lint<'_> {
             if let Some(keyword) = keyword {
                 self.add(
                     number,
-                    ProblemKind::Keyword {
+                    ProblemKind::MisspelledKeyword {
                         keyword: (*keyword).to_owned(),
                     },
                 );
@@ -187,24 +187,24 @@ fn cells(row: &str) -> usize {
 /// Locates a syntax error at the first line after the longest prefix that parses.
 ///
 /// The parser's own position is not useful, because it points to the last alternative it tried.
-pub(crate) fn locate_fault(text: &Arc<FeatureText>) -> Vec<Problem> {
-    let Some((piece, before)) = chunk::faulty(&text.text) else {
+pub(crate) fn locate_syntax_error(text: &Arc<FeatureText>) -> Vec<Problem> {
+    let Some((chunk, before)) = chunk::find_invalid_chunk(&text.text) else {
         return locate(text);
     };
-    let found = locate(&FeatureText::new(text.path.as_str(), &piece));
-    let at_place = |problem: Problem| {
+    let found = locate(&FeatureText::new(text.path.as_str(), &chunk));
+    let relocate = |problem: Problem| {
         let line = problem.text.line(problem.span.start) + before;
         Problem::at_line(text, line, problem.kind)
     };
-    found.into_iter().map(at_place).collect()
+    found.into_iter().map(relocate).collect()
 }
 
 fn locate(text: &Arc<FeatureText>) -> Vec<Problem> {
     let lines: Vec<&str> = text.text.split_inclusive('\n').collect();
-    let meaningful = |line: &&str| !line.trim().is_empty() && !line.trim_start().starts_with('#');
-    let written: Vec<usize> = (1..)
+    let has_content = |line: &&str| !line.trim().is_empty() && !line.trim_start().starts_with('#');
+    let content_lines: Vec<usize> = (1..)
         .zip(&lines)
-        .filter(|(_, line)| meaningful(line))
+        .filter(|(_, line)| has_content(line))
         .map(|(number, _)| number)
         .collect();
     let unsupported = || {
@@ -222,51 +222,55 @@ fn locate(text: &Arc<FeatureText>) -> Vec<Problem> {
         })
     };
     if let Some(line) = unsupported() {
-        return vec![Problem::at_line(text, line + 1, ProblemKind::Language)];
+        return vec![Problem::at_line(
+            text,
+            line + 1,
+            ProblemKind::UnsupportedLanguage,
+        )];
     }
-    let readable = written.iter().rev().skip(1).copied().find(|number| {
+    let last_valid = content_lines.iter().rev().skip(1).copied().find(|number| {
         let prefix = lines[..*number].concat();
         gherkin::Feature::parse(prefix, GherkinEnv::default()).is_ok()
     });
-    let fault = match readable {
+    let error_line = match last_valid {
         None => {
-            let line = written.first().copied().unwrap_or(1);
+            let line = content_lines.first().copied().unwrap_or(1);
             return vec![Problem::at_line(text, line, ProblemKind::NoFeature)];
         }
-        Some(last) => written
+        Some(last) => content_lines
             .iter()
             .copied()
             .find(|number| *number > last)
             .unwrap_or(last),
     };
     let row = |line: usize| lines[line - 1].trim_start().starts_with('|');
-    if row(fault) {
-        let mut first = fault;
-        for number in written
+    if row(error_line) {
+        let mut first = error_line;
+        for number in content_lines
             .iter()
             .rev()
             .copied()
-            .filter(|number| *number < fault)
+            .filter(|number| *number < error_line)
         {
             if !row(number) {
                 break;
             }
             first = number;
         }
-        let (expected, cells) = (cells(lines[first - 1]), cells(lines[fault - 1]));
+        let (expected, cells) = (cells(lines[first - 1]), cells(lines[error_line - 1]));
         if expected != cells {
             return vec![Problem::at_line(
                 text,
-                fault,
+                error_line,
                 ProblemKind::UnevenRow { cells, expected },
             )];
         }
     }
-    let help = heading::help(lines[fault - 1]);
+    let help = heading::help(lines[error_line - 1]);
     vec![Problem::at_line(
         text,
-        fault,
-        ProblemKind::Unreadable { help },
+        error_line,
+        ProblemKind::Syntax { help },
     )]
 }
 
@@ -277,38 +281,32 @@ mod tests {
 
     fn found(text: &str) -> Vec<(usize, String)> {
         let problems = read(&FeatureText::new("a.feature", text)).unwrap_err();
-        let told = |problem: Problem| {
+        let summarize = |problem: Problem| {
             (
                 problem.text.line(problem.span.start),
                 problem.kind.to_string(),
             )
         };
-        problems.into_iter().map(told).collect()
+        problems.into_iter().map(summarize).collect()
     }
 
     #[test]
-    fn rows_of_another_width_are_found_with_their_line() {
+    fn reports_uneven_rows() {
         let wide =
             "Feature: F\n  Scenario: S\n    Given it\n      | a | b |\n      | 1 | 2 | 3 |\n";
         assert_eq!(
             found(wide),
-            [(
-                5,
-                "expected 2 cells in this row, found 3".to_owned()
-            )]
+            [(5, "expected 2 cells in this row, found 3".to_owned())]
         );
         let narrow = "Feature: F\n  Scenario: S\n    Given it\n      | a | b |\n      | 1 |\n    Then it is\n";
         assert_eq!(
             found(narrow),
-            [(
-                5,
-                "expected 2 cells in this row, found 1".to_owned()
-            )]
+            [(5, "expected 2 cells in this row, found 1".to_owned())]
         );
     }
 
     #[test]
-    fn examples_without_rows_or_columns_are_found() {
+    fn reports_missing_example_rows_and_columns() {
         let text = "Feature: F\n  Scenario Outline: S\n    Given <limit>\n    Examples:\n      | limit |\n\n  Scenario Outline: T\n    Given <limits>\n    Examples:\n      | limit |\n      | 1 |\n  Scenario Outline: U\n    Given it\n";
         let found = found(text);
         assert_eq!(
@@ -319,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scenario_that_does_nothing_is_found() {
+    fn reports_scenario_without_steps() {
         let text = "Feature: F\n  Scenario: S\n    it describes\n\n  Scenario: T\n    Givn five messages\n    When it runs\n";
         let found = found(text);
         assert_eq!(found[0].0, 2);
@@ -327,12 +325,9 @@ mod tests {
     }
 
     #[test]
-    fn the_fault_of_an_unreadable_file_has_a_line() {
+    fn syntax_error_has_line_number() {
         let text = "Feature: F\n  Scenario: S\n    Given it\n    Whan it runs\n    Then it is\n";
-        assert_eq!(
-            found(text),
-            [(4, "invalid Gherkin syntax".to_owned())]
-        );
+        assert_eq!(found(text), [(4, "invalid Gherkin syntax".to_owned())]);
         assert_eq!(found("")[0].1, "no feature found in this file");
         assert_eq!(found("\n# language: xx\nFeature: F\n")[0].0, 2);
     }

@@ -21,25 +21,25 @@ use crate::scenario::{DocString, Extent, Feature, FeatureText, Scenario, StepTex
 /// # Errors
 /// Returns every problem found in the file.
 pub fn read(text: &Arc<FeatureText>) -> Result<Feature, Vec<Problem>> {
-    let parsed = chunk::parse(&text.text).map_err(|_| lint::locate_fault(text))?;
+    let parsed = chunk::parse(&text.text).map_err(|_| lint::locate_syntax_error(text))?;
     let problems = lint::problems(text, &parsed);
     if !problems.is_empty() {
         return Err(problems);
     }
-    let reading = Reading {
+    let expander = Expander {
         text,
         feature: &parsed,
     };
     let mut scenarios = Vec::new();
     for scenario in &parsed.scenarios {
-        scenarios.extend(reading.scenario(scenario, None));
+        scenarios.extend(expander.scenario(scenario, None));
     }
     for rule in &parsed.rules {
         for scenario in &rule.scenarios {
-            scenarios.extend(reading.scenario(scenario, Some(rule)));
+            scenarios.extend(expander.scenario(scenario, Some(rule)));
         }
     }
-    tell_apart(&mut scenarios);
+    disambiguate_names(&mut scenarios);
     Ok(Feature {
         text: Arc::clone(text),
         name: parsed.name.clone(),
@@ -48,7 +48,7 @@ pub fn read(text: &Arc<FeatureText>) -> Result<Feature, Vec<Problem>> {
 }
 
 /// Appends the line number to duplicate names, because reports identify scenarios by name.
-fn tell_apart(scenarios: &mut [Scenario]) {
+fn disambiguate_names(scenarios: &mut [Scenario]) {
     let mut known: HashSet<String> = HashSet::with_capacity(scenarios.len());
     for scenario in scenarios {
         if known.contains(&scenario.name) {
@@ -58,12 +58,12 @@ fn tell_apart(scenarios: &mut [Scenario]) {
     }
 }
 
-struct Reading<'a> {
+struct Expander<'a> {
     text: &'a Arc<FeatureText>,
     feature: &'a gherkin::Feature,
 }
 
-impl Reading<'_> {
+impl Expander<'_> {
     fn scenario(
         &self,
         scenario: &gherkin::Scenario,
@@ -83,8 +83,8 @@ impl Reading<'_> {
             scenario: self.lines(scenario.span),
             rule: rule.map(|rule| self.lines(rule.span)),
         };
-        let unfold = |row: &ExampleRow<'_>, tags: Tags, line: usize, extent: Extent| {
-            let own = self.steps(&scenario.steps, row);
+        let expand = |row: &ExampleRow<'_>, tags: Tags, line: usize, extent: Extent| {
+            let own_steps = self.steps(&scenario.steps, row);
             Scenario {
                 text: Arc::clone(self.text),
                 feature: self.feature.name.clone(),
@@ -92,13 +92,13 @@ impl Reading<'_> {
                 name: row.name(&scenario.name),
                 line,
                 tags: tags.0,
-                steps: background.iter().cloned().chain(own).collect(),
+                steps: background.iter().cloned().chain(own_steps).collect(),
                 extent,
             }
         };
         if scenario.examples.is_empty() {
             let line = self.text.line(scenario.span.start);
-            return vec![unfold(&ExampleRow::NONE, tags, line, extent)];
+            return vec![expand(&ExampleRow::NONE, tags, line, extent)];
         }
         let mut scenarios = Vec::new();
         for examples in &scenario.examples {
@@ -118,7 +118,7 @@ impl Reading<'_> {
                     examples: Some(block.clone()),
                     ..extent.clone()
                 };
-                scenarios.push(unfold(
+                scenarios.push(expand(
                     &ExampleRow {
                         heading,
                         cells: row,
@@ -137,16 +137,16 @@ impl Reading<'_> {
     /// The parser classifies `*`, and any `And` or `But` after it, as `Given`. These steps take the
     /// kind of the previous step instead.
     fn steps(&self, steps: &[gherkin::Step], row: &ExampleRow<'_>) -> Vec<StepText> {
-        let mut before = StepKind::Given;
+        let mut previous_kind = StepKind::Given;
         let mut starred = false;
         let read = steps.iter().map(|step| {
             let mut read = self.step(step, row);
             let star = read.keyword == "*";
-            if star || starred && self.continues(step) {
-                read.kind = before;
+            if star || starred && self.is_conjunction(step) {
+                read.kind = previous_kind;
             }
-            starred = star || starred && self.continues(step);
-            before = read.kind;
+            starred = star || starred && self.is_conjunction(step);
+            previous_kind = read.kind;
             read
         });
         read.collect()
@@ -155,7 +155,7 @@ impl Reading<'_> {
     /// Returns whether the step's keyword means `And` or `But`, in any language.
     ///
     /// A keyword qualifies if the file also uses it for a step that is not a `Given`.
-    fn continues(&self, step: &gherkin::Step) -> bool {
+    fn is_conjunction(&self, step: &gherkin::Step) -> bool {
         let keyword = step.keyword.trim();
         let scenarios = self.feature.rules.iter().flat_map(|rule| &rule.scenarios);
         let scenarios = self.feature.scenarios.iter().chain(scenarios);
@@ -184,7 +184,7 @@ impl Reading<'_> {
                 ..doc_string
             });
         let filled = row.fill(&step.value);
-        let written = &self.text.text[step.span.start..self.end(step.span)];
+        let source = &self.text.text[step.span.start..self.end(step.span)];
         StepText {
             keyword: step.keyword.trim().to_owned(),
             kind: match step.ty {
@@ -197,8 +197,8 @@ impl Reading<'_> {
             table,
             doc_string,
             line: self.text.line(step.span.start),
-            phrase: step.span.start + written.find(step.value.as_str()).unwrap_or(0),
-            span: step.span.start..step.span.start + written.trim_end().len(),
+            text_start: step.span.start + source.find(step.value.as_str()).unwrap_or(0),
+            span: step.span.start..step.span.start + source.trim_end().len(),
         }
     }
 
@@ -211,11 +211,11 @@ impl Reading<'_> {
     /// Returns the lines of a block, including the tags and comments directly above it.
     fn lines(&self, span: gherkin::Span) -> Range<usize> {
         let mut first = self.text.line(span.start);
-        let leads = |line: usize| {
-            let written = self.text.lines_from(line).next().unwrap_or_default();
-            written.trim_start().starts_with(['@', '#'])
+        let is_tag_or_comment = |line: usize| {
+            let source = self.text.lines_from(line).next().unwrap_or_default();
+            source.trim_start().starts_with(['@', '#'])
         };
-        while first > 1 && leads(first - 1) {
+        while first > 1 && is_tag_or_comment(first - 1) {
             first -= 1;
         }
         let content = self.text.text[..self.end(span)].trim_end().len();
@@ -255,8 +255,8 @@ impl ExampleRow<'_> {
         let mut filled = String::with_capacity(text.len());
         let mut rest = text;
         while let Some(start) = rest.find('<') {
-            let (before, from) = rest.split_at(start);
-            filled.push_str(before);
+            let (previous_kind, from) = rest.split_at(start);
+            filled.push_str(previous_kind);
             let value = from.find('>').and_then(|end| {
                 let column = self.heading.iter().position(|name| *name == from[1..end])?;
                 Some((end, self.cells.get(column)?))
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn each_row_of_the_examples_is_a_scenario() {
+    fn expands_each_example_row() {
         let feature = features(
             "\u{feff}@all\r\nFeature: Limits\r\n  Background:\r\n    Given a deployment\r\n\r\n  @outline\r\n  Scenario Outline: gives up\r\n    Given the limit is <limit>\r\n      | a | <limit> |\r\n\r\n    @some\r\n    Examples:\r\n      | limit | left |\r\n      # the default\r\n      | 3     | <limit> |\r\n      | 5     | 0 |\r\n",
         );
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_star_continues_the_step_before_it() {
+    fn star_inherits_previous_step_kind() {
         use StepKind::{Given, Then, When};
         let feature = features(
             "Feature: F\n  Background:\n    * one\n  Scenario: S\n    * two\n    When three\n    * four\n    And five\n    Then six\n    * seven\n    But eight\n    Given nine\n    * ten\n",
@@ -332,18 +332,25 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_adds_its_background_after_the_features() {
+    fn rule_background_follows_feature_background() {
         let feature = features(
             "Feature: F\n  Background:\n    Given one\n  Scenario: plain\n    When it runs\n  @slow\n  Rule: R\n    Background:\n      Given two\n    Scenario: ruled\n      When it runs\n        \"\"\"\n        text\n        \"\"\"\n",
         );
-        let [plain, ruled] = feature.scenarios.as_slice() else {
+        let [plain, in_rule] = feature.scenarios.as_slice() else {
             panic!("expected two scenarios")
         };
         assert_eq!(plain.steps.len(), 2);
-        let texts: Vec<&str> = ruled.steps.iter().map(|step| step.text.as_str()).collect();
+        let texts: Vec<&str> = in_rule
+            .steps
+            .iter()
+            .map(|step| step.text.as_str())
+            .collect();
         assert_eq!(texts, ["one", "two", "it runs"]);
-        assert_eq!(ruled.rule.as_deref(), Some("R"));
-        assert_eq!(ruled.tags, ["slow"]);
-        assert_eq!(ruled.steps[2].doc_string.as_ref().unwrap().content, "text");
+        assert_eq!(in_rule.rule.as_deref(), Some("R"));
+        assert_eq!(in_rule.tags, ["slow"]);
+        assert_eq!(
+            in_rule.steps[2].doc_string.as_ref().unwrap().content,
+            "text"
+        );
     }
 }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use miette::{Diagnostic, LabeledSpan, SourceCode};
 
 use crate::StepKind;
+use crate::library::parameter::ValueError;
 use crate::scenario::FeatureText;
-use crate::vocabulary::parameter::NotAValue;
 
 /// An error in a feature file.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ impl Problem {
     }
 
     /// Returns the location in command-line form, such as `features/a.feature:12`.
-    pub fn place(&self) -> String {
+    pub fn location(&self) -> String {
         format!("{}:{}", self.text.path, self.text.line(self.span.start))
     }
 }
@@ -38,12 +38,12 @@ impl Problem {
 #[derive(Debug, thiserror::Error)]
 pub enum ProblemKind {
     #[error("invalid Gherkin syntax")]
-    Unreadable {
+    Syntax {
         /// A hint derived from the contents of the line.
         help: Option<String>,
     },
     #[error("unsupported Gherkin language")]
-    Language,
+    UnsupportedLanguage,
     #[error("no feature found in this file")]
     NoFeature,
     #[error("expected {expected} cells in this row, found {cells}")]
@@ -67,13 +67,13 @@ pub enum ProblemKind {
     NoSteps,
     /// A step with a misspelled keyword, which the parser treats as description.
     #[error("this line would be ignored because it does not start with `{keyword}`")]
-    Keyword {
+    MisspelledKeyword {
         /// The suggested keyword.
         keyword: String,
     },
     /// A misspelled heading, which the parser treats as description.
     #[error("this line would be ignored because it does not start with `{keyword}:`")]
-    Heading {
+    MisspelledHeading {
         /// The suggested heading.
         keyword: &'static str,
     },
@@ -87,13 +87,13 @@ pub enum ProblemKind {
     #[error("ambiguous step `{text}`")]
     Ambiguous {
         text: String,
-        phrases: Vec<String>,
+        expressions: Vec<String>,
     },
-    #[error("`{text}` is a {is} step, but is used as a {stands} step")]
-    OtherKind {
+    #[error("`{text}` is a {expected} step, but is used as a {actual} step")]
+    WrongKind {
         text: String,
-        is: StepKind,
-        stands: StepKind,
+        expected: StepKind,
+        actual: StepKind,
     },
     #[error("unknown {kind} `{text}`")]
     UnknownName {
@@ -105,7 +105,7 @@ pub enum ProblemKind {
         known: Vec<String>,
     },
     #[error("`{text}` is not a valid {kind}")]
-    BadValue {
+    InvalidValue {
         kind: String,
         text: String,
         /// A description of the expected format.
@@ -113,33 +113,35 @@ pub enum ProblemKind {
     },
     /// An error from a step check or a scenario check.
     #[error("{message}")]
-    Complaint {
+    Check {
         message: String,
         help: Option<String>,
     },
 }
 
 impl ProblemKind {
-    pub(crate) fn wrong_value(kind: String, text: String, reason: NotAValue) -> Self {
+    pub(crate) fn from_value_error(kind: String, text: String, reason: ValueError) -> Self {
         match reason {
-            NotAValue::Unknown { nearest, known } => Self::UnknownName {
+            ValueError::Unknown { nearest, known } => Self::UnknownName {
                 kind,
                 text,
                 nearest,
                 known,
             },
-            NotAValue::Form(form) => Self::BadValue { kind, text, form },
+            ValueError::Format(form) => Self::InvalidValue { kind, text, form },
         }
     }
 
     fn help(&self) -> Option<String> {
         Some(match self {
-            Self::Unreadable { help } => help.clone().unwrap_or_else(|| {
+            Self::Syntax { help } => help.clone().unwrap_or_else(|| {
                 "a step must start with Given, When, Then, And or But, and only tags and \
                  comments can precede `Feature:`"
                     .to_owned()
             }),
-            Self::Language => "use `# language: en` or another language that Gherkin supports".to_owned(),
+            Self::UnsupportedLanguage => {
+                "use `# language: en` or another language that Gherkin supports".to_owned()
+            }
             Self::NoFeature => "start the file with `Feature: …`".to_owned(),
             Self::UnevenRow { .. } => {
                 "every row must have the same number of cells as the first row".to_owned()
@@ -148,13 +150,13 @@ impl ProblemKind {
             Self::NoExamples => {
                 "add an `Examples:` table, or change the keyword to `Scenario`".to_owned()
             }
-            Self::NoColumn { nearest, .. } => meant(nearest.as_deref())
+            Self::NoColumn { nearest, .. } => suggestion(nearest.as_deref())
                 .unwrap_or_else(|| "add the column to the `Examples` table".to_owned()),
             Self::NoSteps => "add a step, or remove the scenario".to_owned(),
-            Self::Keyword { keyword } => format!("did you mean `{keyword} …`?"),
-            Self::Heading { keyword } => format!("did you mean `{keyword}: …`?"),
+            Self::MisspelledKeyword { keyword } => format!("did you mean `{keyword} …`?"),
+            Self::MisspelledHeading { keyword } => format!("did you mean `{keyword}: …`?"),
             Self::Undefined { nearest, .. } => {
-                let meant = match nearest.as_slice() {
+                let suggestion = match nearest.as_slice() {
                     [] => String::new(),
                     [nearest] => format!("did you mean `{nearest}`?\n"),
                     [first, others @ ..] => {
@@ -164,16 +166,24 @@ impl ProblemKind {
                     }
                 };
                 format!(
-                    "{meant}run `rehearse steps` to list all steps, or `rehearse steps \
+                    "{suggestion}run `rehearse steps` to list all steps, or `rehearse steps \
                      WORD` to search"
                 )
             }
-            Self::Ambiguous { phrases, .. } => {
-                let mut lines = vec!["reword the step so that it matches only one of these definitions:".to_owned()];
-                lines.extend(phrases.iter().map(|phrase| format!("- `{phrase}`")));
+            Self::Ambiguous { expressions, .. } => {
+                let mut lines = vec![
+                    "reword the step so that it matches only one of these definitions:".to_owned(),
+                ];
+                lines.extend(
+                    expressions
+                        .iter()
+                        .map(|expression| format!("- `{expression}`")),
+                );
                 lines.join("\n")
             }
-            Self::OtherKind { is, .. } => format!("move it to the {is} section of the scenario"),
+            Self::WrongKind { expected, .. } => {
+                format!("move it to the {expected} section of the scenario")
+            }
             Self::UnknownName {
                 kind,
                 nearest,
@@ -183,49 +193,49 @@ impl ProblemKind {
                 let all = if known.is_empty() {
                     format!("no {kind} is defined")
                 } else {
-                    format!("expected one of {}", quoted(known))
+                    format!("expected one of {}", quote_names(known))
                 };
-                match meant(nearest.as_deref()) {
-                    Some(meant) => format!("{meant} ({all})"),
+                match suggestion(nearest.as_deref()) {
+                    Some(suggestion) => format!("{suggestion} ({all})"),
                     None => all,
                 }
             }
-            Self::BadValue { form, .. } => format!("expected {form}"),
-            Self::Complaint { help, .. } => help.clone()?,
+            Self::InvalidValue { form, .. } => format!("expected {form}"),
+            Self::Check { help, .. } => help.clone()?,
         })
     }
 
     fn label(&self) -> &'static str {
         match self {
-            Self::Unreadable { .. }
-            | Self::Keyword { .. }
-            | Self::Heading { .. }
+            Self::Syntax { .. }
+            | Self::MisspelledKeyword { .. }
+            | Self::MisspelledHeading { .. }
             | Self::NoFeature => "this line",
-            Self::Language | Self::Complaint { .. } => "here",
+            Self::UnsupportedLanguage | Self::Check { .. } => "here",
             Self::UnevenRow { .. } => "this row",
             Self::NoRows => "these examples",
             Self::NoExamples | Self::NoSteps => "this scenario",
             Self::NoColumn { .. } => "this placeholder",
-            Self::Undefined { .. } | Self::Ambiguous { .. } | Self::OtherKind { .. } => "this step",
+            Self::Undefined { .. } | Self::Ambiguous { .. } | Self::WrongKind { .. } => "this step",
             Self::UnknownName { .. } => "this name",
-            Self::BadValue { .. } => "this value",
+            Self::InvalidValue { .. } => "this value",
         }
     }
 }
 
-fn meant(nearest: Option<&str>) -> Option<String> {
+fn suggestion(nearest: Option<&str>) -> Option<String> {
     nearest.map(|nearest| format!("did you mean `{nearest}`?"))
 }
 
-fn quoted(names: &[String]) -> String {
-    const SHOWN: usize = 12;
+fn quote_names(names: &[String]) -> String {
+    const MAX_NAMES: usize = 12;
     let mut shown: Vec<String> = names
         .iter()
-        .take(SHOWN)
+        .take(MAX_NAMES)
         .map(|name| format!("`{name}`"))
         .collect();
-    if names.len() > SHOWN {
-        shown.push(format!("and {} more", names.len() - SHOWN));
+    if names.len() > MAX_NAMES {
+        shown.push(format!("and {} more", names.len() - MAX_NAMES));
     }
     shown.join(", ")
 }
@@ -258,16 +268,16 @@ impl Diagnostic for Problem {
 
 /// All problems of the selected features.
 #[derive(Debug, thiserror::Error, Diagnostic)]
-#[error("{}", count(.problems.len()))]
+#[error("{}", summary(.problems.len()))]
 pub struct Problems {
     /// Each of them.
     #[related]
     pub problems: Vec<Problem>,
 }
 
-fn count(problems: usize) -> String {
+fn summary(problems: usize) -> String {
     match problems {
         1 => "found 1 error in the feature files; no scenarios were run".to_owned(),
-        more => format!("found {more} errors in the feature files; no scenarios were run"),
+        total => format!("found {total} errors in the feature files; no scenarios were run"),
     }
 }

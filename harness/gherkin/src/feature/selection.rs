@@ -27,7 +27,7 @@ pub use self::error::SelectionError;
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
     /// The paths to search. An empty list selects nothing.
-    pub places: Vec<Selector>,
+    pub selectors: Vec<Selector>,
     /// Tag expressions, all of which must match.
     pub tags: Vec<TagExpression>,
     /// Name patterns, at least one of which must match.
@@ -54,24 +54,24 @@ impl FromStr for Selector {
         if let Some(list) = text.strip_prefix('@') {
             return Ok(Self::List(list.into()));
         }
-        let tidy = |path: &str| PathBuf::from(path.strip_prefix("./").unwrap_or(path));
+        let normalize = |path: &str| PathBuf::from(path.strip_prefix("./").unwrap_or(path));
         // Ignore a trailing column, so that locations can be pasted from error messages.
-        let numbered = |text: &str| {
+        let ends_with_number = |text: &str| {
             text.rsplit_once(':')
                 .is_some_and(|(_, number)| number.parse::<usize>().is_ok())
         };
         let text = match text.rsplit_once(':') {
-            Some((place, _)) if numbered(text) && numbered(place) => place,
+            Some((prefix, _)) if ends_with_number(text) && ends_with_number(prefix) => prefix,
             _ => text,
         };
         match text.rsplit_once(':') {
             Some((path, line)) if !path.is_empty() => match line.parse() {
-                Ok(line) if line > 0 => Ok(Self::Line(tidy(path), line)),
+                Ok(line) if line > 0 => Ok(Self::Line(normalize(path), line)),
                 _ => Err(SelectionError::Line {
                     text: text.to_owned(),
                 }),
             },
-            _ => Ok(Self::Path(tidy(text))),
+            _ => Ok(Self::Path(normalize(text))),
         }
     }
 }
@@ -153,33 +153,34 @@ impl Selection {
     ///
     /// # Errors
     /// Fails if a selector or a feature file is invalid, or if no scenario matches.
-    pub fn pick(&self) -> Result<Vec<Arc<Scenario>>, SelectionError> {
-        let mut places = Vec::new();
-        for place in &self.places {
-            match place {
-                Selector::List(path) => places.extend(read_list(path)?),
-                other => places.push(other.clone()),
+    pub fn select(&self) -> Result<Vec<Arc<Scenario>>, SelectionError> {
+        let mut selectors = Vec::new();
+        for selector in &self.selectors {
+            match selector {
+                Selector::List(path) => selectors.extend(read_list(path)?),
+                other => selectors.push(other.clone()),
             }
         }
-        if let ([], [Selector::List(path), ..]) = (places.as_slice(), self.places.as_slice()) {
-            return Err(SelectionError::NothingAgain { path: path.clone() });
+        if let ([], [Selector::List(path), ..]) = (selectors.as_slice(), self.selectors.as_slice())
+        {
+            return Err(SelectionError::EmptyRerunList { path: path.clone() });
         }
-        let mut library = Library::default();
-        let mut picked: Vec<Arc<Scenario>> = Vec::new();
+        let mut cache = FeatureCache::default();
+        let mut selected: Vec<Arc<Scenario>> = Vec::new();
         let mut known: HashSet<*const Scenario> = HashSet::new();
-        for place in &places {
-            let (path, line) = match place {
+        for selector in &selectors {
+            let (path, line) = match selector {
                 Selector::Line(path, line) => (path, Some(*line)),
                 Selector::Path(path) | Selector::List(path) => (path, None),
             };
             for file in feature_files(path)? {
-                let Some(feature) = library.feature(&file)? else {
+                let Some(feature) = cache.feature(&file)? else {
                     continue;
                 };
                 let found = match line {
                     None => feature.scenarios.clone(),
-                    Some(line) => {
-                        on_line(&feature, line).ok_or_else(|| SelectionError::NoScenario {
+                    Some(line) => scenarios_at_line(&feature, line).ok_or_else(|| {
+                        SelectionError::NoScenario {
                             path: path.clone(),
                             line,
                             lines: feature
@@ -187,49 +188,49 @@ impl Selection {
                                 .iter()
                                 .map(|scenario| scenario.line)
                                 .collect(),
-                        })?
-                    }
+                        }
+                    })?,
                 };
                 for scenario in found {
                     if known.insert(Arc::as_ptr(&scenario)) {
-                        picked.push(scenario);
+                        selected.push(scenario);
                     }
                 }
             }
         }
-        if !library.problems.is_empty() {
+        if !cache.problems.is_empty() {
             return Err(Problems {
-                problems: library.problems,
+                problems: cache.problems,
             }
             .into());
         }
-        let (features, scenarios) = (library.features.len(), picked.len());
-        picked.retain(|scenario| self.keeps(scenario));
+        let (features, scenarios) = (cache.features.len(), selected.len());
+        selected.retain(|scenario| self.matches(scenario));
         if let Some(Shard { number, of }) = self.shard {
             let mut position = 0;
-            picked.retain(|_| {
+            selected.retain(|_| {
                 position += 1;
                 (position - 1) % of == number - 1
             });
         }
         if let Order::Random(seed) = self.order {
-            picked.shuffle(&mut StdRng::seed_from_u64(seed));
+            selected.shuffle(&mut StdRng::seed_from_u64(seed));
         }
-        if picked.is_empty() {
-            return Err(SelectionError::Nothing {
+        if selected.is_empty() {
+            return Err(SelectionError::NoMatch {
                 features,
                 scenarios,
             });
         }
-        Ok(picked)
+        Ok(selected)
     }
 
     /// Returns whether a tag, name or shard filter is set.
-    pub fn narrows(&self) -> bool {
+    pub fn has_filters(&self) -> bool {
         !self.tags.is_empty() || !self.names.is_empty() || self.shard.is_some()
     }
 
-    fn keeps(&self, scenario: &Scenario) -> bool {
+    fn matches(&self, scenario: &Scenario) -> bool {
         self.tags
             .iter()
             .all(|TagExpression(tags)| tags.eval(&scenario.tags))
@@ -240,12 +241,12 @@ impl Selection {
 
 /// The features parsed so far, so that each file is parsed once.
 #[derive(Default)]
-struct Library {
+struct FeatureCache {
     features: Vec<(PathBuf, Option<Feature>)>,
     problems: Vec<Problem>,
 }
 
-impl Library {
+impl FeatureCache {
     fn feature(&mut self, path: &Path) -> Result<Option<Feature>, SelectionError> {
         if let Some((_, feature)) = self.features.iter().find(|(known, _)| known == path) {
             return Ok(feature.clone());
@@ -324,12 +325,12 @@ fn feature_files(path: &Path) -> Result<Vec<PathBuf>, SelectionError> {
 
 /// Returns the scenarios of the innermost element at `line`: an example row, an `Examples` table, a
 /// scenario, a rule or the feature.
-fn on_line(feature: &Feature, line: usize) -> Option<Vec<Arc<Scenario>>> {
-    let some = |fits: &dyn Fn(&Scenario) -> bool| {
+fn scenarios_at_line(feature: &Feature, line: usize) -> Option<Vec<Arc<Scenario>>> {
+    let matching = |predicate: &dyn Fn(&Scenario) -> bool| {
         let found: Vec<_> = feature
             .scenarios
             .iter()
-            .filter(|scenario| fits(scenario))
+            .filter(|scenario| predicate(scenario))
             .cloned()
             .collect();
         (!found.is_empty()).then_some(found)
@@ -339,9 +340,9 @@ fn on_line(feature: &Feature, line: usize) -> Option<Vec<Arc<Scenario>>> {
         .iter()
         .map(|scenario| scenario.extent.scenario.start)
         .min()?;
-    some(&|scenario| scenario.line == line)
+    matching(&|scenario| scenario.line == line)
         .or_else(|| {
-            some(&|scenario| {
+            matching(&|scenario| {
                 scenario
                     .extent
                     .examples
@@ -349,9 +350,9 @@ fn on_line(feature: &Feature, line: usize) -> Option<Vec<Arc<Scenario>>> {
                     .is_some_and(|lines| lines.contains(&line))
             })
         })
-        .or_else(|| some(&|scenario| scenario.extent.scenario.contains(&line)))
+        .or_else(|| matching(&|scenario| scenario.extent.scenario.contains(&line)))
         .or_else(|| {
-            some(&|scenario| {
+            matching(&|scenario| {
                 scenario
                     .extent
                     .rule

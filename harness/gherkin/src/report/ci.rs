@@ -14,11 +14,11 @@ pub struct Ci {
 
 impl Ci {
     /// Reads `GITHUB_ACTIONS` and `GITHUB_STEP_SUMMARY`.
-    pub fn of_process() -> Self {
-        let set = |name: &str| env::var_os(name).filter(|value| !value.is_empty());
+    pub fn from_env() -> Self {
+        let variable = |name: &str| env::var_os(name).filter(|value| !value.is_empty());
         Self {
-            annotations: set("GITHUB_ACTIONS").is_some_and(|value| value == "true"),
-            summary: set("GITHUB_STEP_SUMMARY").map(PathBuf::from),
+            annotations: variable("GITHUB_ACTIONS").is_some_and(|value| value == "true"),
+            summary: variable("GITHUB_STEP_SUMMARY").map(PathBuf::from),
         }
     }
 }

@@ -12,19 +12,19 @@ use rehearsal_core::redact::printable;
 const UNWRAPPED: usize = 1 << 20;
 
 /// Renders an error with its source snippets and hints, masking any secrets.
-pub fn diagnostic(report: &Report, colour: bool, width: Option<usize>) -> String {
+pub fn diagnostic(report: &Report, color: bool, width: Option<usize>) -> String {
     // Check without wrapping, which could split a secret across lines.
-    let unwrapped = rendered(report, false, Some(UNWRAPPED)).replace("\r\n", "\n");
+    let unwrapped = render_to_string(report, false, Some(UNWRAPPED)).replace("\r\n", "\n");
     let safe = printable(&unwrapped);
     if safe == unwrapped {
-        rendered(report, colour, width)
+        render_to_string(report, color, width)
     } else {
         safe
     }
 }
 
-fn rendered(report: &Report, colour: bool, width: Option<usize>) -> String {
-    let theme = if colour {
+fn render_to_string(report: &Report, color: bool, width: Option<usize>) -> String {
+    let theme = if color {
         GraphicalTheme::unicode()
     } else {
         GraphicalTheme::unicode_nocolor()
@@ -47,7 +47,7 @@ fn render(
     text: &mut String,
 ) -> fmt::Result {
     let source = error.source_code().or(inherited);
-    handler.render_report(text, &Alone { error, source })?;
+    handler.render_report(text, &Standalone { error, source })?;
     for related in error.related().into_iter().flatten() {
         text.push('\n');
         render(handler, related, source, text)?;
@@ -57,32 +57,32 @@ fn render(
 
 /// A view of an error that hides its related errors, and its source if the message already has it.
 #[derive(Clone, Copy)]
-struct Alone<'e> {
+struct Standalone<'e> {
     error: &'e dyn Diagnostic,
     source: Option<&'e dyn SourceCode>,
 }
 
-impl fmt::Debug for Alone<'_> {
+impl fmt::Debug for Standalone<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self.error, f)
     }
 }
 
-impl fmt::Display for Alone<'_> {
+impl fmt::Display for Standalone<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self.error, f)
     }
 }
 
-impl Error for Alone<'_> {
+impl Error for Standalone<'_> {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
         let cause = self.error.source()?;
-        let told = self.error.to_string().ends_with(&cause.to_string());
-        (!told).then_some(cause)
+        let is_included = self.error.to_string().ends_with(&cause.to_string());
+        (!is_included).then_some(cause)
     }
 }
 
-impl Diagnostic for Alone<'_> {
+impl Diagnostic for Standalone<'_> {
     fn code<'a>(&'a self) -> Option<Box<dyn fmt::Display + 'a>> {
         self.error.code()
     }
@@ -118,17 +118,17 @@ mod tests {
 
     #[derive(Debug, thiserror::Error, Diagnostic)]
     #[error("the file has 2 errors")]
-    struct Whole {
+    struct FileError {
         #[source_code]
         text: String,
         #[related]
-        mistakes: Vec<Mistake>,
+        errors: Vec<SpanError>,
     }
 
     #[derive(Debug, thiserror::Error, Diagnostic)]
     #[error("this is wrong: {cause}")]
     #[diagnostic(help("fix it"))]
-    struct Mistake {
+    struct SpanError {
         #[label("here")]
         at: (usize, usize),
         #[source]
@@ -136,17 +136,17 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_together_is_told_once_each_with_its_place() {
-        let mistake = |at| Mistake {
+    fn renders_each_related_error_once() {
+        let error_at = |at| SpanError {
             at: (at, 2),
             cause: std::fmt::Error,
         };
-        let report = Report::new(Whole {
+        let report = Report::new(FileError {
             text: "one two".to_owned(),
-            mistakes: vec![mistake(0), mistake(4)],
+            errors: vec![error_at(0), error_at(4)],
         });
         let text = diagnostic(&report, false, None);
-        let count = |what: &str| text.matches(what).count();
+        let count = |needle: &str| text.matches(needle).count();
         assert_eq!(count("the file has 2 errors"), 1, "{text}");
         assert_eq!(count("this is wrong"), 2, "{text}");
         assert_eq!(count("one two"), 2, "{text}");

@@ -13,15 +13,9 @@ use nix::unistd::Uid;
 pub enum ReportError {
     #[error("cannot write report `{}`: {source}", .path.display())]
     #[diagnostic(help("use `--reports DIR` or `--report KIND=PATH` to choose another location"))]
-    File {
-        path: PathBuf,
-        source: io::Error,
-    },
+    File { path: PathBuf, source: io::Error },
     #[error("cannot serialize report `{}`: {reason}", .path.display())]
-    Content {
-        path: PathBuf,
-        reason: String,
-    },
+    Content { path: PathBuf, reason: String },
     #[error("cannot write to the terminal: {0}")]
     Output(#[from] io::Error),
 }
@@ -44,13 +38,15 @@ pub(super) fn write(path: &Path, content: &str) -> Result<(), ReportError> {
     {
         return write_through(path, &existing, content).map_err(failed);
     }
-    let mut draft = tempfile::Builder::new()
+    let mut temporary = tempfile::Builder::new()
         .prefix(".report-")
         .permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))
         .tempfile_in(directory)
         .map_err(failed)?;
-    draft.write_all(content.as_bytes()).map_err(failed)?;
-    draft.persist(path).map_err(|error| failed(error.error))?;
+    temporary.write_all(content.as_bytes()).map_err(failed)?;
+    temporary
+        .persist(path)
+        .map_err(|error| failed(error.error))?;
     Ok(())
 }
 
@@ -76,14 +72,14 @@ fn write_through(path: &Path, existing: &fs::Metadata, content: &str) -> io::Res
     if !existing.is_symlink() {
         flags |= OFlag::O_NOFOLLOW;
     }
-    let mut standing = fs::OpenOptions::new()
+    let mut file = fs::OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(true)
         .custom_flags(flags.bits())
         .open(path)?;
-    fcntl(&standing, FcntlArg::F_SETFL(OFlag::empty()))?;
-    standing.write_all(content.as_bytes())
+    fcntl(&file, FcntlArg::F_SETFL(OFlag::empty()))?;
+    file.write_all(content.as_bytes())
 }
 
 #[cfg(test)]
@@ -93,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_of_another_user_is_not_followed() {
+    fn rejects_symlink_of_other_user() {
         // Only root can change the owner of a link.
         if !Uid::effective().is_root() {
             return;
@@ -110,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_file_is_written_to_and_stays() {
+    fn does_not_replace_symlinks_or_pipes() {
         let directory = tempfile::tempdir().unwrap();
         let (file, link) = (directory.path().join("file"), directory.path().join("link"));
         symlink(&file, &link).unwrap();

@@ -7,32 +7,32 @@ use crate::{Exit, RunEvent, RunResult};
 
 /// Writes workflow commands, which the Actions runner reads from a step's output.
 pub struct Annotations<W> {
-    to: W,
+    writer: W,
 }
 
 impl<W: Write + Send> Annotations<W> {
-    pub fn new(to: W) -> Self {
-        Self { to }
+    pub fn new(writer: W) -> Self {
+        Self { writer }
     }
 
-    fn tell(&mut self, result: &RunResult) -> std::io::Result<()> {
+    fn write_annotations(&mut self, result: &RunResult) -> std::io::Result<()> {
         for evidence in &result.evidence {
             writeln!(
-                self.to,
+                self.writer,
                 "::error title={}::{}",
-                property("rehearsal"),
-                data(&evidence.message)
+                escape_property("rehearsal"),
+                escape_data(&evidence.message)
             )?;
         }
         for (scenario, outcome) in &result.scenarios {
             for warning in &outcome.warnings {
                 writeln!(
-                    self.to,
+                    self.writer,
                     "::warning file={},line={},title={}::{}",
-                    property(&scenario.path),
+                    escape_property(&scenario.path),
                     scenario.line,
-                    property(&scenario.name),
-                    data(&warning.message)
+                    escape_property(&scenario.name),
+                    escape_data(&warning.message)
                 )?;
             }
             if !outcome.ran || outcome.verdict == Exit::Passed {
@@ -45,24 +45,24 @@ impl<W: Write + Send> Annotations<W> {
             let line = step.map_or(scenario.line, |step| step.line);
             let message = cause.map_or("", |cause| cause.message.as_str());
             writeln!(
-                self.to,
+                self.writer,
                 "::error file={},line={line},title={}::{}",
-                property(&scenario.path),
-                property(&format!("{}: {}", outcome.verdict, scenario.name)),
-                data(message)
+                escape_property(&scenario.path),
+                escape_property(&format!("{}: {}", outcome.verdict, scenario.name)),
+                escape_data(message)
             )?;
         }
-        self.to.flush()
+        self.writer.flush()
     }
 }
 
 /// Escapes a property value of a workflow command.
-fn property(text: &str) -> String {
-    data(text).replace(':', "%3A").replace(',', "%2C")
+fn escape_property(text: &str) -> String {
+    escape_data(text).replace(':', "%3A").replace(',', "%2C")
 }
 
 /// Escapes the message of a workflow command.
-fn data(text: &str) -> String {
+fn escape_data(text: &str) -> String {
     text.replace('%', "%25")
         .replace('\r', "%0D")
         .replace('\n', "%0A")
@@ -71,7 +71,7 @@ fn data(text: &str) -> String {
 impl<W: Write + Send> Report for Annotations<W> {
     fn event(&mut self, event: &RunEvent) -> Result<(), ReportError> {
         match event {
-            RunEvent::RunEnded { result } => Ok(self.tell(result)?),
+            RunEvent::RunEnded { result } => Ok(self.write_annotations(result)?),
             _ => Ok(()),
         }
     }
@@ -82,8 +82,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_would_end_a_command_is_escaped() {
-        assert_eq!(property("a,b: 5 %"), "a%2Cb%3A 5 %25");
-        assert_eq!(data("two\nlines: kept"), "two%0Alines: kept");
+    fn escapes_command_delimiters() {
+        assert_eq!(escape_property("a,b: 5 %"), "a%2Cb%3A 5 %25");
+        assert_eq!(escape_data("two\nlines: kept"), "two%0Alines: kept");
     }
 }

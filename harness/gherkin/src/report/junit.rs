@@ -4,27 +4,27 @@ use std::fmt::Write as _;
 
 use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 
-use super::repeat::Repeat;
+use super::rerun_command::RerunCommand;
 use super::terminal::table;
 use super::{Destination, Report, ReportError};
 use crate::{Evidence, Exit, RunEvent, RunResult, ScenarioInfo, ScenarioOutcome};
 
 /// The JUnit report.
 pub struct Junit {
-    to: Destination,
-    repeat: Repeat,
+    destination: Destination,
+    rerun: RerunCommand,
 }
 
 impl Junit {
-    pub fn new(to: impl Into<Destination>, repeat: Repeat) -> Self {
+    pub fn new(destination: impl Into<Destination>, rerun: RerunCommand) -> Self {
         Self {
-            to: to.into(),
-            repeat,
+            destination: destination.into(),
+            rerun,
         }
     }
 
     fn case(&self, scenario: &ScenarioInfo, outcome: &ScenarioOutcome) -> TestCase {
-        let worst = outcome.cause();
+        let cause = outcome.cause();
         let status = match outcome.verdict {
             _ if !outcome.ran => {
                 let mut status = TestCaseStatus::skipped();
@@ -32,17 +32,17 @@ impl Junit {
                 status
             }
             Exit::Passed => TestCaseStatus::success(),
-            Exit::Failed => self.status(NonSuccessKind::Failure, scenario, outcome, worst),
-            Exit::Unproven | Exit::Broken | Exit::Invalid | Exit::Interrupted => {
-                self.status(NonSuccessKind::Error, scenario, outcome, worst)
+            Exit::Failed => self.status(NonSuccessKind::Failure, scenario, outcome, cause),
+            Exit::Inconclusive | Exit::HarnessError | Exit::Invalid | Exit::Interrupted => {
+                self.status(NonSuccessKind::Error, scenario, outcome, cause)
             }
         };
         let mut case = TestCase::new(scenario.name.as_str(), status);
         case.set_classname(scenario.path.as_str());
-        case.set_time(outcome.took);
+        case.set_time(outcome.duration);
         case.add_property(("location", scenario.selector().as_str()));
-        for figure in &outcome.figures {
-            case.add_property((figure.name.as_str(), figure.value.as_str()));
+        for total in &outcome.totals {
+            case.add_property((total.name.as_str(), total.value.as_str()));
         }
         for warning in &outcome.warnings {
             case.add_property(("warning", warning.message.as_str()));
@@ -85,7 +85,7 @@ impl Junit {
         if let Some(history) = &outcome.history {
             let _ = writeln!(body, "history: {}", history.display());
         }
-        let _ = writeln!(body, "rerun: {}", self.repeat.of(scenario));
+        let _ = writeln!(body, "rerun: {}", self.rerun.for_scenario(scenario));
         status.set_description(body);
         status
     }
@@ -116,7 +116,7 @@ impl Junit {
             suites.push(("run", suite));
         }
         let mut report = quick_junit::Report::new("rehearsal");
-        report.set_time(result.took);
+        report.set_time(result.duration);
         report.add_test_suites(suites.into_iter().map(|(_, suite)| suite));
         report
     }
@@ -128,10 +128,10 @@ impl Report for Junit {
             return Ok(());
         };
         let content = |error: quick_junit::SerializeError| ReportError::Content {
-            path: self.to.name(),
+            path: self.destination.name(),
             reason: error.to_string(),
         };
         let text = self.report(result).to_string().map_err(content)?;
-        self.to.write(&text)
+        self.destination.write(&text)
     }
 }

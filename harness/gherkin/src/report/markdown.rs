@@ -6,33 +6,33 @@ use std::sync::Arc;
 
 use rehearsal_core::escape::{html, markdown_block, markdown_line};
 
-use super::{Destination, Repeat, Report, ReportError, counts};
+use super::{Destination, Report, ReportError, RerunCommand, counts};
 use crate::{Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
 
 /// The Markdown report.
 pub struct Markdown {
-    to: Destination,
-    repeat: Repeat,
+    destination: Destination,
+    rerun: RerunCommand,
     run: Option<Arc<RunInfo>>,
 }
 
 /// The maximum number of failures, and of warnings, to list. CI systems truncate long summaries.
-const TOLD: usize = 50;
+const MAX_LISTED: usize = 50;
 /// The maximum number of lines to show from each failure message.
-const LINES: usize = 12;
+const MAX_MESSAGE_LINES: usize = 12;
 
 impl Markdown {
-    pub fn new(to: impl Into<Destination>, repeat: Repeat) -> Self {
+    pub fn new(destination: impl Into<Destination>, rerun: RerunCommand) -> Self {
         Self {
-            to: to.into(),
-            repeat,
+            destination: destination.into(),
+            rerun,
             run: None,
         }
     }
 
     /// Creates a report that appends to a CI job summary, which other tools may also write to.
-    pub fn appended(path: impl Into<PathBuf>, repeat: Repeat) -> Self {
-        Self::new(Destination::Appended(path.into()), repeat)
+    pub fn appended(path: impl Into<PathBuf>, rerun: RerunCommand) -> Self {
+        Self::new(Destination::Appended(path.into()), rerun)
     }
 
     fn page(&self, run: &RunInfo, result: &RunResult) -> String {
@@ -44,10 +44,10 @@ impl Markdown {
         let _ = writeln!(
             page,
             "{}. {} scenarios: {}. Finished in {:.2} s (run `{}`, seed {}).\n",
-            capital(result.exit.meaning()),
+            capitalize(result.exit.description()),
             result.scenarios.len(),
             counts.join(", "),
-            result.took.as_secs_f64(),
+            result.duration.as_secs_f64(),
             run.id,
             run.seed
         );
@@ -64,17 +64,22 @@ impl Markdown {
             .iter()
             .filter(|(_, outcome)| outcome.ran && outcome.verdict != Exit::Passed)
             .collect();
-        for (scenario, outcome) in failed.iter().take(TOLD) {
-            self.scenario(&mut page, scenario, outcome);
+        for (scenario, outcome) in failed.iter().take(MAX_LISTED) {
+            self.write_scenario(&mut page, scenario, outcome);
         }
-        if failed.len() > TOLD {
-            let _ = writeln!(page, "And {} more.\n", failed.len() - TOLD);
+        if failed.len() > MAX_LISTED {
+            let _ = writeln!(page, "And {} more.\n", failed.len() - MAX_LISTED);
         }
         warnings(&mut page, result);
         page
     }
 
-    fn scenario(&self, page: &mut String, scenario: &ScenarioInfo, outcome: &ScenarioOutcome) {
+    fn write_scenario(
+        &self,
+        page: &mut String,
+        scenario: &ScenarioInfo,
+        outcome: &ScenarioOutcome,
+    ) {
         let _ = writeln!(
             page,
             "<details><summary><b>{}</b> {} <code>{}</code></summary>\n",
@@ -86,18 +91,18 @@ impl Markdown {
             if let Some(step) = evidence.step.and_then(|step| outcome.steps.get(step)) {
                 let _ = writeln!(page, "In *{}*:\n", markdown_line(&step.text));
             }
-            let lines: Vec<&str> = evidence.message.lines().take(LINES).collect();
+            let lines: Vec<&str> = evidence.message.lines().take(MAX_MESSAGE_LINES).collect();
             let _ = writeln!(page, "{}\n", markdown_block(&lines.join("\n")));
             if !evidence.rows.is_empty() {
                 page.push_str("| total | expected | actual | |\n|---|--:|--:|---|\n");
                 for row in &evidence.rows {
-                    let mark = if row.agrees() { "" } else { "✗" };
+                    let mark = if row.is_match() { "" } else { "✗" };
                     let _ = writeln!(
                         page,
                         "| {} | {} | {} | {mark} |",
                         cell(&row.name),
                         cell(&row.expected),
-                        cell(&row.seen)
+                        cell(&row.actual)
                     );
                 }
                 page.push('\n');
@@ -109,7 +114,7 @@ impl Markdown {
         let _ = writeln!(
             page,
             "Rerun with: {}\n\n</details>\n",
-            markdown_block(&self.repeat.of(scenario)).replacen("```", "\n\n```", 1)
+            markdown_block(&self.rerun.for_scenario(scenario)).replacen("```", "\n\n```", 1)
         );
     }
 }
@@ -121,7 +126,7 @@ fn warnings(page: &mut String, result: &RunResult) {
         warnings.map(move |warning| (scenario, warning))
     });
     let count = all.clone().count();
-    for (scenario, warning) in all.take(TOLD) {
+    for (scenario, warning) in all.take(MAX_LISTED) {
         let _ = writeln!(
             page,
             "> **warning**: {} (<code>{}</code>)\n",
@@ -129,12 +134,12 @@ fn warnings(page: &mut String, result: &RunResult) {
             html(&scenario.selector())
         );
     }
-    if count > TOLD {
-        let _ = writeln!(page, "And {} more warnings.\n", count - TOLD);
+    if count > MAX_LISTED {
+        let _ = writeln!(page, "And {} more warnings.\n", count - MAX_LISTED);
     }
 }
 
-fn capital(text: &str) -> String {
+fn capitalize(text: &str) -> String {
     let mut letters = text.chars();
     let first = letters.next().map(|first| first.to_ascii_uppercase());
     first.into_iter().chain(letters).collect()
@@ -150,7 +155,7 @@ impl Report for Markdown {
             RunEvent::RunStarted { run, .. } => self.run = Some(Arc::clone(run)),
             RunEvent::RunEnded { result } => {
                 if let Some(run) = &self.run {
-                    self.to.write(&self.page(run, result))?;
+                    self.destination.write(&self.page(run, result))?;
                 }
             }
             _ => {}
@@ -164,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sentence_is_capitalized() {
-        assert_eq!(capital("the system"), "The system");
+    fn capitalizes_first_letter() {
+        assert_eq!(capitalize("the system"), "The system");
     }
 }

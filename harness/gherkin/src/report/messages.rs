@@ -21,20 +21,20 @@ const HOOK: &str = "check";
 
 /// The Cucumber Messages report.
 pub struct Messages {
-    to: Destination,
+    destination: Destination,
     run: Option<Arc<RunInfo>>,
-    began: OffsetDateTime,
+    run_started_at: OffsetDateTime,
     /// The start time of each scenario, by index.
-    begun: BTreeMap<usize, OffsetDateTime>,
+    scenario_starts: BTreeMap<usize, OffsetDateTime>,
 }
 
 impl Messages {
-    pub fn new(to: impl Into<Destination>) -> Self {
+    pub fn new(destination: impl Into<Destination>) -> Self {
         Self {
-            to: to.into(),
+            destination: destination.into(),
             run: None,
-            began: OffsetDateTime::now_utc(),
-            begun: BTreeMap::new(),
+            run_started_at: OffsetDateTime::now_utc(),
+            scenario_starts: BTreeMap::new(),
         }
     }
 
@@ -56,24 +56,28 @@ impl Messages {
         for (index, (scenario, _)) in result.scenarios.iter().enumerate() {
             features.entry(&scenario.path).or_default().push(index);
         }
-        for (path, members) in &features {
-            messages.push(source(path, members, result));
-            messages.push(parsed(path, members, result));
+        for (path, indices) in &features {
+            messages.push(source(path, indices, result));
+            messages.push(feature_ast(path, indices, result));
         }
         for (index, (scenario, outcome)) in result.scenarios.iter().enumerate() {
             messages.push(pickle(index, scenario, outcome));
         }
         let run_id = run.id.as_str();
         messages.push(
-            json!({ "testRunStarted": { "id": run_id, "timestamp": timestamp(self.began) } }),
+            json!({ "testRunStarted": { "id": run_id, "timestamp": timestamp(self.run_started_at) } }),
         );
         for (index, (_, outcome)) in result.scenarios.iter().enumerate() {
             messages.push(case(index, run_id, outcome));
         }
         for (index, (_, outcome)) in result.scenarios.iter().enumerate() {
             if outcome.ran {
-                let begun = self.begun.get(&index).copied().unwrap_or(self.began);
-                course(&mut messages, index, begun, outcome);
+                let started_at = self
+                    .scenario_starts
+                    .get(&index)
+                    .copied()
+                    .unwrap_or(self.run_started_at);
+                append_execution(&mut messages, index, started_at, outcome);
             }
         }
         let reasons: Vec<&str> = result
@@ -83,7 +87,7 @@ impl Messages {
             .collect();
         let mut finished = json!({
             "success": result.exit == Exit::Passed,
-            "timestamp": timestamp(self.began + result.took),
+            "timestamp": timestamp(self.run_started_at + result.duration),
             "testRunStartedId": run_id,
         });
         if !reasons.is_empty() {
@@ -96,9 +100,9 @@ impl Messages {
 
 /// Rebuilds the feature from the masked events. The file itself can hold secrets that this process
 /// does not know, for example in `rehearse report`.
-fn source(path: &str, members: &[usize], result: &RunResult) -> Value {
+fn source(path: &str, indices: &[usize], result: &RunResult) -> Value {
     let mut lines = BTreeMap::new();
-    for (scenario, outcome) in members.iter().map(|index| &result.scenarios[*index]) {
+    for (scenario, outcome) in indices.iter().map(|index| &result.scenarios[*index]) {
         lines.insert(1, format!("Feature: {}", scenario.feature));
         lines.insert(scenario.line, format!("  Scenario: {}", scenario.name));
         for step in &outcome.steps {
@@ -112,11 +116,11 @@ fn source(path: &str, members: &[usize], result: &RunResult) -> Value {
     json!({ "source": { "uri": path, "data": data, "mediaType": "text/x.cucumber.gherkin+plain" } })
 }
 
-fn parsed(path: &str, members: &[usize], result: &RunResult) -> Value {
-    let name = members
+fn feature_ast(path: &str, indices: &[usize], result: &RunResult) -> Value {
+    let name = indices
         .first()
         .map_or("", |index| result.scenarios[*index].0.feature.as_str());
-    let children: Vec<Value> = members
+    let children: Vec<Value> = indices
         .iter()
         .map(|index| {
             let (scenario, outcome) = &result.scenarios[*index];
@@ -124,10 +128,10 @@ fn parsed(path: &str, members: &[usize], result: &RunResult) -> Value {
                 .steps
                 .iter()
                 .enumerate()
-                .map(|(at, step)| {
+                .map(|(position, step)| {
                     let (keyword, text) = split(&step.text);
                     json!({
-                        "id": format!("step-{index}-{at}"),
+                        "id": format!("step-{index}-{position}"),
                         "location": { "line": step.line },
                         "keyword": format!("{keyword} "),
                         "text": text,
@@ -170,10 +174,10 @@ fn tags(
 ) -> Vec<Value> {
     let named = scenario.tags.iter().enumerate();
     named
-        .map(|(at, name)| {
+        .map(|(position, name)| {
             tag(
                 format!("@{name}"),
-                format!("tag-{index}-{at}"),
+                format!("tag-{index}-{position}"),
                 scenario.line,
             )
         })
@@ -185,10 +189,10 @@ fn pickle(index: usize, scenario: &ScenarioInfo, outcome: &ScenarioOutcome) -> V
         .steps
         .iter()
         .enumerate()
-        .map(|(at, step)| {
+        .map(|(position, step)| {
             json!({
-                "id": format!("pickle-step-{index}-{at}"),
-                "astNodeIds": [format!("step-{index}-{at}")],
+                "id": format!("pickle-step-{index}-{position}"),
+                "astNodeIds": [format!("step-{index}-{position}")],
                 "text": split(&step.text).1,
             })
         })
@@ -206,22 +210,22 @@ fn pickle(index: usize, scenario: &ScenarioInfo, outcome: &ScenarioOutcome) -> V
 }
 
 /// Returns the ID of the test step that runs the after-hook.
-fn judging(index: usize) -> String {
+fn hook_step_id(index: usize) -> String {
     format!("check-{index}")
 }
 
 fn case(index: usize, run: &str, outcome: &ScenarioOutcome) -> Value {
     let mut steps: Vec<Value> = (0..outcome.steps.len())
-        .map(|at| {
+        .map(|position| {
             json!({
-                "id": format!("test-step-{index}-{at}"),
-                "pickleStepId": format!("pickle-step-{index}-{at}"),
+                "id": format!("test-step-{index}-{position}"),
+                "pickleStepId": format!("pickle-step-{index}-{position}"),
                 "stepDefinitionIds": [],
                 "stepMatchArgumentsLists": [],
             })
         })
         .collect();
-    steps.push(json!({ "id": judging(index), "hookId": HOOK }));
+    steps.push(json!({ "id": hook_step_id(index), "hookId": HOOK }));
     json!({ "testCase": {
         "id": format!("case-{index}"),
         "pickleId": format!("pickle-{index}"),
@@ -231,10 +235,10 @@ fn case(index: usize, run: &str, outcome: &ScenarioOutcome) -> Value {
 }
 
 /// Appends the execution messages of one scenario, in order.
-fn course(
+fn append_execution(
     messages: &mut Vec<Value>,
     index: usize,
-    begun: OffsetDateTime,
+    started_at: OffsetDateTime,
     outcome: &ScenarioOutcome,
 ) {
     let started = format!("started-{index}");
@@ -242,60 +246,65 @@ fn course(
         "id": started,
         "attempt": 0,
         "testCaseId": format!("case-{index}"),
-        "timestamp": timestamp(begun),
+        "timestamp": timestamp(started_at),
     } }));
-    let mut now = begun;
-    let mut step = |id: String, status: &str, took: Duration, message: Option<String>| {
-        let mut result = json!({ "status": status, "duration": duration(took) });
+    let mut now = started_at;
+    let mut step = |id: String, status: &str, elapsed: Duration, message: Option<String>| {
+        let mut result = json!({ "status": status, "duration": duration(elapsed) });
         if let Some(message) = message {
             result["message"] = message.into();
         }
         messages.push(json!({ "testStepStarted": {
             "testCaseStartedId": started, "testStepId": id, "timestamp": timestamp(now),
         } }));
-        now += took;
+        now += elapsed;
         messages.push(json!({ "testStepFinished": {
             "testCaseStartedId": started, "testStepId": id, "timestamp": timestamp(now),
             "testStepResult": result,
         } }));
     };
-    for (at, record) in outcome.steps.iter().enumerate() {
-        let message = told(outcome, Some(at));
+    for (position, record) in outcome.steps.iter().enumerate() {
+        let message = failure_text(outcome, Some(position));
         let status = record.exit.map_or("SKIPPED", status);
         step(
-            format!("test-step-{index}-{at}"),
+            format!("test-step-{index}-{position}"),
             status,
-            record.took,
+            record.duration,
             message,
         );
     }
-    let apart = outcome.evidence.iter().filter(|one| one.step.is_none());
-    let worst = apart.map(|one| one.verdict).max();
+    let without_step = outcome.evidence.iter().filter(|item| item.step.is_none());
+    let worst = without_step.map(|item| item.verdict).max();
     let verdict = status(worst.unwrap_or(Exit::Passed));
-    step(judging(index), verdict, Duration::ZERO, told(outcome, None));
+    step(
+        hook_step_id(index),
+        verdict,
+        Duration::ZERO,
+        failure_text(outcome, None),
+    );
     messages.push(json!({ "testCaseFinished": {
         "testCaseStartedId": started,
-        "timestamp": timestamp(begun + outcome.took),
+        "timestamp": timestamp(started_at + outcome.duration),
         "willBeRetried": false,
     } }));
 }
 
 /// Returns the failure text for a step, or for the after-hook if `step` is `None`.
-fn told(outcome: &ScenarioOutcome, step: Option<usize>) -> Option<String> {
-    let evidence = outcome.evidence.iter().filter(|one| one.step == step);
+fn failure_text(outcome: &ScenarioOutcome, step: Option<usize>) -> Option<String> {
+    let evidence = outcome.evidence.iter().filter(|item| item.step == step);
     let warnings = outcome.warnings.iter().filter(|_| step.is_none());
-    let told: Vec<String> = evidence
-        .map(|one| format!("{}: {}", one.verdict, one.message))
-        .chain(warnings.map(|one| format!("warning: {}", one.message)))
+    let failure_text: Vec<String> = evidence
+        .map(|item| format!("{}: {}", item.verdict, item.message))
+        .chain(warnings.map(|item| format!("warning: {}", item.message)))
         .collect();
-    (!told.is_empty()).then(|| told.join("\n"))
+    (!failure_text.is_empty()).then(|| failure_text.join("\n"))
 }
 
 /// Maps a verdict to the closest Cucumber status.
 fn status(exit: Exit) -> &'static str {
     match exit {
         Exit::Passed => "PASSED",
-        Exit::Failed | Exit::Broken | Exit::Unproven => "FAILED",
+        Exit::Failed | Exit::HarnessError | Exit::Inconclusive => "FAILED",
         Exit::Invalid => "UNDEFINED",
         Exit::Interrupted => "SKIPPED",
     }
@@ -305,12 +314,12 @@ fn split(step: &str) -> (&str, &str) {
     step.split_once(' ').unwrap_or(("*", step))
 }
 
-fn timestamp(at: OffsetDateTime) -> Value {
-    json!({ "seconds": at.unix_timestamp(), "nanos": at.nanosecond() })
+fn timestamp(time: OffsetDateTime) -> Value {
+    json!({ "seconds": time.unix_timestamp(), "nanos": time.nanosecond() })
 }
 
-fn duration(took: Duration) -> Value {
-    json!({ "seconds": took.as_secs(), "nanos": took.subsec_nanos() })
+fn duration(elapsed: Duration) -> Value {
+    json!({ "seconds": elapsed.as_secs(), "nanos": elapsed.subsec_nanos() })
 }
 
 impl Report for Messages {
@@ -318,10 +327,11 @@ impl Report for Messages {
         match event {
             RunEvent::RunStarted { run, .. } => {
                 self.run = Some(Arc::clone(run));
-                self.began = OffsetDateTime::now_utc();
+                self.run_started_at = OffsetDateTime::now_utc();
             }
             RunEvent::ScenarioStarted { scenario } => {
-                self.begun.insert(scenario.0, OffsetDateTime::now_utc());
+                self.scenario_starts
+                    .insert(scenario.0, OffsetDateTime::now_utc());
             }
             RunEvent::RunEnded { result } => {
                 let Some(run) = &self.run else { return Ok(()) };
@@ -330,7 +340,7 @@ impl Report for Messages {
                     text.push_str(&message.to_string());
                     text.push('\n');
                 }
-                self.to.write(&text)?;
+                self.destination.write(&text)?;
             }
             _ => {}
         }

@@ -11,23 +11,23 @@
 //! | `rerun.txt` | scenarios that did not pass, for `rehearse @reports/rerun.txt` |
 
 mod ci;
+mod destination;
 pub mod diagnostic;
 mod file;
 mod github;
 mod html;
 mod junit;
-mod keep;
 mod markdown;
 mod messages;
 pub(crate) mod recorded;
-mod repeat;
 mod request;
 mod rerun;
+mod rerun_command;
+mod retention;
 mod set;
 mod summary;
-mod target;
 pub mod terminal;
-mod unwritten;
+mod write_errors;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -35,24 +35,24 @@ use std::io;
 use crate::{Exit, Listener, RunEvent, RunResult, ScenarioOutcome};
 
 pub use ci::Ci;
+pub use destination::{Destination, Stream};
 pub use file::ReportError;
 pub use github::Annotations;
 pub use html::Html;
 pub use junit::Junit;
-pub use keep::{Keep, KeepError, Keeper};
 pub use markdown::Markdown;
 pub use messages::Messages;
-pub use recorded::{Recorded, UnreadableRun};
-pub use repeat::Repeat;
-pub use repeat::command_line;
-pub use repeat::test_name;
+pub use recorded::{LoadRunError, Recorded};
 pub use request::{ReportKind, ReportRequest, ReportRequestError};
 pub use rerun::Rerun;
-pub use set::{Wanted, add, files};
+pub use rerun_command::RerunCommand;
+pub use rerun_command::command_line;
+pub use rerun_command::test_name;
+pub use retention::{Keep, KeepError, Pruner};
+pub use set::{ReportOptions, add, files};
 pub use summary::Summary;
-pub use target::{Destination, Stream};
 pub use terminal::{Terminal, TerminalOptions};
-pub use unwritten::unwritten;
+pub use write_errors::describe_errors;
 
 /// A consumer of run events that writes one report.
 pub trait Report: Send {
@@ -72,7 +72,7 @@ pub trait Report: Send {
 }
 
 /// Returns a scenario's verdict as displayed, or `not run`.
-fn state(outcome: &ScenarioOutcome) -> String {
+fn status_label(outcome: &ScenarioOutcome) -> String {
     match outcome.verdict {
         _ if !outcome.ran => "not run".to_owned(),
         verdict => verdict.to_string(),
@@ -83,7 +83,7 @@ fn state(outcome: &ScenarioOutcome) -> String {
 fn counts(result: &RunResult) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
     for (_, outcome) in &result.scenarios {
-        *counts.entry(state(outcome)).or_default() += 1;
+        *counts.entry(status_label(outcome)).or_default() += 1;
     }
     counts
 }
@@ -120,14 +120,14 @@ impl Reports {
         &self.errors
     }
 
-    fn each(&mut self, mut tell: impl FnMut(&mut dyn Report) -> Result<(), ReportError>) {
+    fn for_each(&mut self, mut notify: impl FnMut(&mut dyn Report) -> Result<(), ReportError>) {
         for slot in &mut self.reports {
             let Some(report) = slot else { continue };
-            if let Err(error) = tell(report.as_mut()) {
+            if let Err(error) = notify(report.as_mut()) {
                 // Disable the report, because it would be misleading with an event missing.
                 *slot = None;
-                let unread = matches!(&error, ReportError::Output(error) if error.kind() == io::ErrorKind::BrokenPipe);
-                if !unread {
+                let is_broken_pipe = matches!(&error, ReportError::Output(error) if error.kind() == io::ErrorKind::BrokenPipe);
+                if !is_broken_pipe {
                     self.errors.push(error);
                 }
             }
@@ -137,10 +137,10 @@ impl Reports {
 
 impl Listener for Reports {
     fn event(&mut self, event: &RunEvent) {
-        self.each(|report| report.event(event));
+        self.for_each(|report| report.event(event));
     }
 
     fn tick(&mut self) {
-        self.each(|report| report.tick());
+        self.for_each(|report| report.tick());
     }
 }

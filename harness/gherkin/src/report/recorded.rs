@@ -16,7 +16,7 @@ use crate::{
 
 /// An error from loading a run.
 #[derive(Debug, thiserror::Error, miette::Diagnostic)]
-pub enum UnreadableRun {
+pub enum LoadRunError {
     #[error("cannot read {path}: {source}", path = .path.display())]
     #[diagnostic(help(
         "pass a run directory that contains `summary.json`, such as `reports/latest`"
@@ -33,10 +33,7 @@ pub enum UnreadableRun {
     },
     #[error("{path} has format version {found}, but this rehearse supports only version {known}", path = .path.display(), known = super::summary::VERSION)]
     #[diagnostic(help("use the version of rehearse that wrote this file"))]
-    Version {
-        path: PathBuf,
-        found: u32,
-    },
+    Version { path: PathBuf, found: u32 },
 }
 
 /// A run loaded from its directory.
@@ -46,7 +43,7 @@ pub struct Recorded {
     /// The result. If the run did not finish, its remaining scenarios are marked as not run.
     pub result: Arc<RunResult>,
     /// The rerun command of each scenario, in order.
-    pub repeat: Vec<String>,
+    pub rerun: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -62,10 +59,10 @@ struct RecordedRun {
     seed: u64,
     exit: Option<Exit>,
     #[serde(deserialize_with = "from_seconds")]
-    took: Duration,
+    duration: Duration,
     evidence: Vec<Evidence>,
     #[serde(default)]
-    remarks: Vec<String>,
+    warnings: Vec<String>,
     scenarios: Vec<RecordedScenario>,
 }
 
@@ -74,7 +71,7 @@ struct RecordedScenario {
     #[serde(flatten)]
     info: ScenarioInfo,
     #[serde(default)]
-    repeat: String,
+    rerun: String,
     #[serde(flatten)]
     outcome: Option<ScenarioOutcome>,
 }
@@ -84,63 +81,63 @@ impl Recorded {
     ///
     /// # Errors
     /// Fails if the file is missing, invalid or has another format version.
-    pub fn read(directory: &Path) -> Result<Self, UnreadableRun> {
+    pub fn read(directory: &Path) -> Result<Self, LoadRunError> {
         let path = directory.join("summary.json");
-        let text = fs::read_to_string(&path).map_err(|source| UnreadableRun::File {
+        let text = fs::read_to_string(&path).map_err(|source| LoadRunError::File {
             path: path.clone(),
             source,
         })?;
-        let content = |source| UnreadableRun::Content {
+        let content = |source| LoadRunError::Content {
             path: path.clone(),
             source,
         };
         let Version { version } = serde_json::from_str(&text).map_err(content)?;
         if version != super::summary::VERSION {
-            return Err(UnreadableRun::Version {
+            return Err(LoadRunError::Version {
                 path,
                 found: version,
             });
         }
-        let whole: RecordedRun = serde_json::from_str(&text).map_err(content)?;
-        Ok(Self::of(directory, whole))
+        let summary: RecordedRun = serde_json::from_str(&text).map_err(content)?;
+        Ok(Self::from_summary(directory, summary))
     }
 
-    fn of(directory: &Path, mut whole: RecordedRun) -> Self {
+    fn from_summary(directory: &Path, mut summary: RecordedRun) -> Self {
         // The file may come from another machine, so its text is untrusted.
-        whole.evidence.iter_mut().for_each(Evidence::sanitize);
-        let (mut scenarios, mut repeat) = (Vec::new(), Vec::new());
-        for entry in whole.scenarios {
-            let mut outcome = entry.outcome.unwrap_or_else(ScenarioOutcome::left_out);
+        summary.evidence.iter_mut().for_each(Evidence::sanitize);
+        let (mut scenarios, mut rerun) = (Vec::new(), Vec::new());
+        for entry in summary.scenarios {
+            let mut outcome = entry.outcome.unwrap_or_else(ScenarioOutcome::skipped);
             outcome.sanitize();
             scenarios.push((Arc::new(entry.info), Arc::new(outcome)));
-            repeat.push(entry.repeat);
+            rerun.push(entry.rerun);
         }
         let run = RunInfo {
-            id: whole.run,
-            system: whole.system,
-            whole: false,
-            seed: whole.seed,
+            id: summary.run,
+            system: summary.system,
+            is_full_suite: false,
+            seed: summary.seed,
             directory: directory.to_owned(),
             real_time: false,
             driver: None,
         };
         let result = RunResult {
-            exit: whole.exit.unwrap_or(Exit::Interrupted),
-            evidence: whole.evidence,
-            remarks: whole.remarks.iter().map(|it| printable(it)).collect(),
+            exit: summary.exit.unwrap_or(Exit::Interrupted),
+            evidence: summary.evidence,
+            warnings: summary.warnings.iter().map(|it| printable(it)).collect(),
             scenarios,
-            took: whole.took,
+            duration: summary.duration,
             directory: directory.to_owned(),
         };
         Self {
             run: Arc::new(run),
             result: Arc::new(result),
-            repeat,
+            rerun,
         }
     }
 
     /// Sends the run's events to a listener.
-    pub fn tell(&self, listener: &mut dyn Listener) {
+    pub fn replay(&self, listener: &mut dyn Listener) {
         let scenarios = &self.result.scenarios;
         listener.event(&RunEvent::RunStarted {
             run: Arc::clone(&self.run),
@@ -160,7 +157,7 @@ impl Recorded {
 
     /// Returns the directory of a scenario that has a history. This works even if the run directory
     /// has been moved.
-    pub fn folder_of(&self, outcome: &ScenarioOutcome) -> Option<PathBuf> {
+    pub fn scenario_directory(&self, outcome: &ScenarioOutcome) -> Option<PathBuf> {
         let name = outcome.history.as_ref()?.parent()?.file_name()?;
         Some(self.run.directory.join(name))
     }

@@ -43,8 +43,8 @@ pub struct ReportRequest {
 pub struct ReportRequestError(String);
 
 fn kinds() -> String {
-    let words = ReportKind::ALL.iter().map(|(word, _)| format!("`{word}`"));
-    words.collect::<Vec<_>>().join(", ")
+    let names = ReportKind::ALL.iter().map(|(name, _)| format!("`{name}`"));
+    names.collect::<Vec<_>>().join(", ")
 }
 
 impl FromStr for ReportRequest {
@@ -53,7 +53,7 @@ impl FromStr for ReportRequest {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let error = || ReportRequestError(text.to_owned());
         let (kind, path) = text.split_once('=').ok_or_else(error)?;
-        let known = ReportKind::ALL.iter().find(|(word, _)| *word == kind);
+        let known = ReportKind::ALL.iter().find(|(name, _)| *name == kind);
         let (_, kind) = known.ok_or_else(error)?;
         if path.is_empty() {
             return Err(error());

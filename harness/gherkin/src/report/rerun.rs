@@ -4,49 +4,49 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
 
-use super::{Destination, Report, ReportError, is_passed, state};
+use super::{Destination, Report, ReportError, is_passed, status_label};
 use crate::{RunEvent, RunResult};
 
 /// Lists the scenarios that did not pass or did not run.
 pub struct Rerun {
-    to: Destination,
+    destination: Destination,
     /// Whether the run covers only part of the suite.
-    part: bool,
+    partial: bool,
 }
 
 impl Rerun {
-    pub fn new(to: impl Into<Destination>) -> Self {
+    pub fn new(destination: impl Into<Destination>) -> Self {
         Self {
-            to: to.into(),
-            part: false,
+            destination: destination.into(),
+            partial: false,
         }
     }
 
     /// Sets whether to keep existing entries for scenarios that are not part of this run.
     #[must_use]
-    pub fn of_part(mut self, part: bool) -> Self {
-        self.part = part;
+    pub fn partial(mut self, partial: bool) -> Self {
+        self.partial = partial;
         self
     }
 
     /// Returns the existing entries for scenarios that are not part of this run.
-    fn kept(&self, result: &RunResult) -> String {
+    fn other_entries(&self, result: &RunResult) -> String {
         let ran: BTreeSet<String> = result
             .scenarios
             .iter()
             .map(|(scenario, _)| scenario.selector())
             .collect();
-        let standing = fs::read_to_string(self.to.name()).unwrap_or_default();
+        let existing = fs::read_to_string(self.destination.name()).unwrap_or_default();
         let mut kept = String::new();
-        let mut remarks = String::new();
-        for line in standing.lines() {
+        let mut comments = String::new();
+        for line in existing.lines() {
             if line.starts_with('#') {
-                remarks = format!("{remarks}{line}\n");
+                comments = format!("{comments}{line}\n");
             } else {
                 if !line.trim().is_empty() && !ran.contains(line) {
-                    let _ = writeln!(kept, "{remarks}{line}");
+                    let _ = writeln!(kept, "{comments}{line}");
                 }
-                remarks.clear();
+                comments.clear();
             }
         }
         kept
@@ -58,15 +58,15 @@ impl Report for Rerun {
         let RunEvent::RunEnded { result } = event else {
             return Ok(());
         };
-        let mut text = if self.part {
-            self.kept(result)
+        let mut text = if self.partial {
+            self.other_entries(result)
         } else {
             String::new()
         };
         let mut listed = BTreeSet::new();
         for (scenario, outcome) in &result.scenarios {
             if !is_passed(outcome) && listed.insert(scenario.selector()) {
-                let state = state(outcome);
+                let state = status_label(outcome);
                 let _ = writeln!(
                     text,
                     "# {state}: {}\n{}",
@@ -75,6 +75,6 @@ impl Report for Rerun {
                 );
             }
         }
-        self.to.write(&text)
+        self.destination.write(&text)
     }
 }

@@ -3,16 +3,16 @@
 use std::path::PathBuf;
 
 use super::{
-    Annotations, Ci, Destination, Html, Junit, Keep, Keeper, Markdown, Messages, Repeat,
-    ReportKind, ReportRequest, Reports, Rerun, Stream, Summary,
+    Annotations, Ci, Destination, Html, Junit, Keep, Markdown, Messages, Pruner, ReportKind,
+    ReportRequest, Reports, Rerun, RerunCommand, Stream, Summary,
 };
 use crate::RunInfo;
 
 /// The report configuration of a run.
-pub struct Wanted {
+pub struct ReportOptions {
     /// The directory that contains all runs.
     pub reports: PathBuf,
-    pub repeat: Repeat,
+    pub rerun: RerunCommand,
     pub keep: Keep,
     pub ci: Ci,
     /// Additional reports from `--report`.
@@ -21,22 +21,22 @@ pub struct Wanted {
     pub out: Stream,
 }
 
-impl Wanted {
+impl ReportOptions {
     /// Creates all reports except the terminal output. CI annotations are written last.
-    pub fn of(self, run: &RunInfo) -> Reports {
-        let mut reports = files(&run.directory, &self.repeat, true);
+    pub fn into_reports(self, run: &RunInfo) -> Reports {
+        let mut reports = files(&run.directory, &self.rerun, true);
         for ReportRequest { kind, path } in self.requests {
-            let to = match path {
+            let destination = match path {
                 Some(path) => Destination::File(path),
                 None => Destination::Stream(self.out.clone()),
             };
-            add(&mut reports, kind, to, &self.repeat);
+            add(&mut reports, kind, destination, &self.rerun);
         }
         if let Some(path) = self.ci.summary {
-            reports.add(Markdown::appended(path, self.repeat));
+            reports.add(Markdown::appended(path, self.rerun));
         }
         // Pruning must come after every report that reads a scenario's files.
-        reports.add(Keeper::new(self.reports, self.keep));
+        reports.add(Pruner::new(self.reports, self.keep));
         if self.ci.annotations {
             reports.add(Annotations::new(self.out));
         }
@@ -45,11 +45,11 @@ impl Wanted {
 }
 
 /// Creates the standard reports in a run directory.
-pub fn files(directory: &std::path::Path, repeat: &Repeat, with_summary: bool) -> Reports {
+pub fn files(directory: &std::path::Path, rerun: &RerunCommand, with_summary: bool) -> Reports {
     let mut reports = Reports::new();
     if with_summary {
         let path = directory.join("summary.json");
-        reports.add(Summary::new(path, repeat.clone()));
+        reports.add(Summary::new(path, rerun.clone()));
     }
     for (kind, name) in [
         (ReportKind::Junit, "junit.xml"),
@@ -58,19 +58,24 @@ pub fn files(directory: &std::path::Path, repeat: &Repeat, with_summary: bool) -
         (ReportKind::Markdown, "summary.md"),
         (ReportKind::Html, "report.html"),
     ] {
-        let to = Destination::File(directory.join(name));
-        add(&mut reports, kind, to, repeat);
+        let destination = Destination::File(directory.join(name));
+        add(&mut reports, kind, destination, rerun);
     }
     reports
 }
 
-pub fn add(reports: &mut Reports, kind: ReportKind, to: Destination, repeat: &Repeat) {
+pub fn add(
+    reports: &mut Reports,
+    kind: ReportKind,
+    destination: Destination,
+    rerun: &RerunCommand,
+) {
     match kind {
-        ReportKind::Junit => reports.add(Junit::new(to, repeat.clone())),
-        ReportKind::Json => reports.add(Summary::new(to, repeat.clone())),
-        ReportKind::Rerun => reports.add(Rerun::new(to)),
-        ReportKind::Html => reports.add(Html::new(to, repeat.clone())),
-        ReportKind::Markdown => reports.add(Markdown::new(to, repeat.clone())),
-        ReportKind::Messages => reports.add(Messages::new(to)),
+        ReportKind::Junit => reports.add(Junit::new(destination, rerun.clone())),
+        ReportKind::Json => reports.add(Summary::new(destination, rerun.clone())),
+        ReportKind::Rerun => reports.add(Rerun::new(destination)),
+        ReportKind::Html => reports.add(Html::new(destination, rerun.clone())),
+        ReportKind::Markdown => reports.add(Markdown::new(destination, rerun.clone())),
+        ReportKind::Messages => reports.add(Messages::new(destination)),
     }
 }

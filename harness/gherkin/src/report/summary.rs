@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use rehearsal_core::ids::RunId;
 use serde::Serialize;
 
-use super::{Destination, Repeat, Report, ReportError, state};
+use super::{Destination, Report, ReportError, RerunCommand, status_label};
 use crate::{Evidence, Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds};
 
 /// The format version. Increment it for changes that would break existing readers.
@@ -17,14 +17,14 @@ pub(super) const VERSION: u32 = 2;
 
 /// The JSON report.
 pub struct Summary {
-    to: Destination,
-    repeat: Repeat,
-    begun: Instant,
+    destination: Destination,
+    rerun: RerunCommand,
+    started: Instant,
     run: Option<Arc<RunInfo>>,
     scenarios: Vec<Arc<ScenarioInfo>>,
     outcomes: BTreeMap<usize, Arc<ScenarioOutcome>>,
     /// The earliest time for the next intermediate write.
-    due: Instant,
+    next_write: Instant,
 }
 
 #[derive(Serialize)]
@@ -38,18 +38,18 @@ struct SummaryFile<'a> {
     exit: Option<Exit>,
     code: Option<u8>,
     #[serde(serialize_with = "seconds")]
-    took: Duration,
+    duration: Duration,
     counts: BTreeMap<String, usize>,
     evidence: &'a [Evidence],
-    remarks: &'a [String],
+    warnings: &'a [String],
     scenarios: Vec<SummaryEntry<'a>>,
 }
 
 #[derive(Serialize)]
 struct SummaryEntry<'a> {
-    place: String,
+    location: String,
     /// The command that reruns this scenario.
-    repeat: String,
+    rerun: String,
     #[serde(flatten)]
     info: &'a ScenarioInfo,
     #[serde(flatten)]
@@ -57,46 +57,46 @@ struct SummaryEntry<'a> {
 }
 
 impl Summary {
-    pub fn new(to: impl Into<Destination>, repeat: Repeat) -> Self {
+    pub fn new(destination: impl Into<Destination>, rerun: RerunCommand) -> Self {
         Self {
-            to: to.into(),
-            repeat,
-            begun: Instant::now(),
+            destination: destination.into(),
+            rerun,
+            started: Instant::now(),
             run: None,
             scenarios: Vec::new(),
             outcomes: BTreeMap::new(),
-            due: Instant::now(),
+            next_write: Instant::now(),
         }
     }
 
     /// Writes an intermediate summary, limited to about 5% of the run time. Writing after every
     /// scenario would dominate a large run.
     fn write_if_due(&mut self) -> Result<(), ReportError> {
-        let begun = Instant::now();
-        if begun < self.due {
+        let started = Instant::now();
+        if started < self.next_write {
             return Ok(());
         }
         self.write(None)?;
-        self.due = Instant::now() + begun.elapsed() * 20;
+        self.next_write = Instant::now() + started.elapsed() * 20;
         Ok(())
     }
 
     fn write(&mut self, result: Option<&RunResult>) -> Result<(), ReportError> {
         let Some(run) = &self.run else { return Ok(()) };
-        if result.is_none() && !self.to.takes_drafts() {
+        if result.is_none() && !self.destination.is_rewritable() {
             return Ok(());
         }
         let mut counts = BTreeMap::new();
         for outcome in self.outcomes.values() {
-            *counts.entry(state(outcome)).or_default() += 1;
+            *counts.entry(status_label(outcome)).or_default() += 1;
         }
         let entry = |(number, info)| SummaryEntry {
-            place: ScenarioInfo::selector(info),
-            repeat: self.repeat.of(info),
+            location: ScenarioInfo::selector(info),
+            rerun: self.rerun.for_scenario(info),
             info,
             outcome: self.outcomes.get(&number).map(|outcome| &**outcome),
         };
-        let whole = SummaryFile {
+        let summary = SummaryFile {
             version: VERSION,
             run: &run.id,
             system: &run.system,
@@ -104,10 +104,10 @@ impl Summary {
             state: if result.is_some() { "ended" } else { "running" },
             exit: result.map(|result| result.exit),
             code: result.map(|result| result.exit.code()),
-            took: result.map_or_else(|| self.begun.elapsed(), |result| result.took),
+            duration: result.map_or_else(|| self.started.elapsed(), |result| result.duration),
             counts,
             evidence: result.map_or(&[], |result| &result.evidence),
-            remarks: result.map_or(&[], |result| &result.remarks),
+            warnings: result.map_or(&[], |result| &result.warnings),
             scenarios: self
                 .scenarios
                 .iter()
@@ -117,12 +117,12 @@ impl Summary {
                 .collect(),
         };
         let content = |error: serde_json::Error| ReportError::Content {
-            path: self.to.name(),
+            path: self.destination.name(),
             reason: error.to_string(),
         };
-        let mut text = serde_json::to_string_pretty(&whole).map_err(content)?;
+        let mut text = serde_json::to_string_pretty(&summary).map_err(content)?;
         text.push('\n');
-        self.to.write(&text)
+        self.destination.write(&text)
     }
 }
 

@@ -4,32 +4,32 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::event::{RunEvent, ScenarioId};
-use super::guard::COURTESY;
+use super::guard::INTERRUPT_GRACE;
 use super::interrupt::Interrupt;
 use super::outcome::{Evidence, ScenarioOutcome};
-use super::plan::Planned;
+use super::plan::PlannedScenario;
 use super::project::Limits;
 use super::thread;
 use crate::Exit;
 
 /// The scenarios that are currently running.
-pub(super) struct Active {
+pub(super) struct ActiveScenarios {
     limits: Limits,
     running: BTreeMap<ScenarioId, Running>,
 }
 
 struct Running {
-    begun: Instant,
+    started: Instant,
     /// The current phase, as named in error messages.
     phase: String,
-    until: Instant,
+    deadline: Instant,
     interrupted: bool,
     /// The outcome to report if the thread stops responding.
-    so_far: ScenarioOutcome,
+    partial_outcome: ScenarioOutcome,
     step: Option<usize>,
 }
 
-impl Active {
+impl ActiveScenarios {
     pub(super) fn new(limits: Limits) -> Self {
         Self {
             limits,
@@ -37,14 +37,14 @@ impl Active {
         }
     }
 
-    pub(super) fn enter<W>(&mut self, scenario: &Planned<W>) {
+    pub(super) fn insert<W>(&mut self, scenario: &PlannedScenario<W>) {
         let now = Instant::now();
         let running = Running {
-            begun: now,
+            started: now,
             phase: "setup".to_owned(),
-            until: now + self.limits.scenario + self.limits.grace,
+            deadline: now + self.limits.scenario + self.limits.grace,
             interrupted: false,
-            so_far: ScenarioOutcome::begun(thread::steps(scenario)),
+            partial_outcome: ScenarioOutcome::started(thread::steps(scenario)),
             step: None,
         };
         self.running.insert(scenario.info.id, running);
@@ -52,7 +52,7 @@ impl Active {
 
     /// Records an event and returns whether to forward it. Events of abandoned scenarios are
     /// dropped.
-    pub(super) fn follow(&mut self, event: &RunEvent) -> bool {
+    pub(super) fn record_event(&mut self, event: &RunEvent) -> bool {
         match event {
             RunEvent::StepStarted { scenario, step, .. } => self
                 .running
@@ -63,13 +63,13 @@ impl Active {
                 scenario,
                 step,
                 exit,
-                took,
+                duration,
             } => {
                 let Some(running) = self.running.get_mut(scenario) else {
                     return false;
                 };
-                let record = &mut running.so_far.steps[*step];
-                (record.exit, record.took) = (Some(*exit), *took);
+                let record = &mut running.partial_outcome.steps[*step];
+                (record.exit, record.duration) = (Some(*exit), *duration);
                 running.step = None;
                 true
             }
@@ -78,14 +78,14 @@ impl Active {
         }
     }
 
-    pub(super) fn phase(&mut self, scenario: ScenarioId, what: String, within: Duration) {
+    pub(super) fn phase(&mut self, scenario: ScenarioId, phase: String, timeout: Duration) {
         if let Some(running) = self.running.get_mut(&scenario) {
-            running.phase = what;
-            running.until = Instant::now() + within + self.limits.grace;
+            running.phase = phase;
+            running.deadline = Instant::now() + timeout + self.limits.grace;
         }
     }
 
-    pub(super) fn leave(&mut self, scenario: ScenarioId) {
+    pub(super) fn remove(&mut self, scenario: ScenarioId) {
         self.running.remove(&scenario);
     }
 
@@ -98,32 +98,32 @@ impl Active {
         let grace = self.limits.grace;
         for running in self.running.values_mut() {
             if interrupt.is_urgent() {
-                running.until = running.until.min(now + grace);
+                running.deadline = running.deadline.min(now + grace);
             } else if interrupt.is_raised() && !running.interrupted && running.phase != "teardown" {
                 running.interrupted = true;
-                running.until = running.until.min(now + COURTESY + grace);
+                running.deadline = running.deadline.min(now + INTERRUPT_GRACE + grace);
             }
         }
         let blocked: Vec<ScenarioId> = self
             .running
             .iter()
-            .filter(|(_, running)| running.until < now)
+            .filter(|(_, running)| running.deadline < now)
             .map(|(scenario, _)| *scenario)
             .collect();
         blocked
             .into_iter()
             .filter_map(|scenario| {
                 let running = self.running.remove(&scenario)?;
-                let mut outcome = running.so_far;
+                let mut outcome = running.partial_outcome;
                 let message = format!(
                     "{} blocked its thread, so the scenario was abandoned without cleanup",
                     running.phase
                 );
-                outcome.add(Evidence::new(Exit::Broken, message).at(running.step));
+                outcome.add(Evidence::new(Exit::HarnessError, message).at_step(running.step));
                 if let Some(step) = running.step {
-                    outcome.steps[step].exit = Some(Exit::Broken);
+                    outcome.steps[step].exit = Some(Exit::HarnessError);
                 }
-                outcome.took = running.begun.elapsed();
+                outcome.duration = running.started.elapsed();
                 Some((scenario, outcome))
             })
             .collect()

@@ -29,7 +29,9 @@ pub enum RunEvent {
     RunNote {
         text: String,
     },
-    ScenarioStarted { scenario: ScenarioId },
+    ScenarioStarted {
+        scenario: ScenarioId,
+    },
     StepStarted {
         scenario: ScenarioId,
         /// The step's index in the scenario.
@@ -42,7 +44,7 @@ pub enum RunEvent {
         /// The step's index in the scenario.
         step: usize,
         exit: Exit,
-        took: Duration,
+        duration: Duration,
     },
     /// A progress message from a scenario.
     ScenarioNote {
@@ -56,7 +58,9 @@ pub enum RunEvent {
     },
     /// The run received Ctrl-C or SIGTERM.
     Interrupted,
-    RunEnded { result: Arc<RunResult> },
+    RunEnded {
+        result: Arc<RunResult>,
+    },
 }
 
 /// The result of a run.
@@ -67,9 +71,9 @@ pub struct RunResult {
     pub evidence: Vec<Evidence>,
     /// All scenarios, in plan order.
     pub scenarios: Vec<(Arc<ScenarioInfo>, Arc<ScenarioOutcome>)>,
-    pub took: Duration,
+    pub duration: Duration,
     /// Run-level warnings, which do not affect the exit code.
-    pub remarks: Vec<String>,
+    pub warnings: Vec<String>,
     /// The directory that contains the run's reports.
     pub directory: PathBuf,
 }
@@ -84,7 +88,7 @@ impl RunResult {
     }
 
     /// Counts the scenarios that did not run.
-    pub fn left_out(&self) -> usize {
+    pub fn skipped(&self) -> usize {
         self.scenarios
             .iter()
             .filter(|(_, outcome)| !outcome.ran)
@@ -99,8 +103,8 @@ pub(crate) enum Message {
     /// A scenario entered a phase with a time limit.
     Phase {
         scenario: ScenarioId,
-        what: String,
-        within: Duration,
+        name: String,
+        timeout: Duration,
     },
     /// The job with this ID is only waiting, so another job may use its slot.
     Released(usize),

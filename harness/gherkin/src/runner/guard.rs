@@ -20,32 +20,32 @@ static HOOK: Once = Once::new();
 /// Installs a hook that captures panics on scenario threads for the report.
 ///
 /// Panics on other threads go to the previous hook. Repeated calls have no effect.
-pub fn keep_places_of_panics() {
+pub fn install_panic_hook() {
     HOOK.call_once(|| {
-        let before = std::panic::take_hook();
+        let previous_hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             let text = payload(panic.payload());
-            let place = panic
+            let location = panic
                 .location()
-                .map_or_else(String::new, |place| format!(" ({place})"));
-            let kept = PANICS.try_with(|panics| {
+                .map_or_else(String::new, |location| format!(" ({location})"));
+            let captured = PANICS.try_with(|panics| {
                 let Ok(mut panics) = panics.try_borrow_mut() else {
                     return false;
                 };
                 panics.as_mut().is_some_and(|panics| {
-                    panics.push(format!("{text}{place}"));
+                    panics.push(format!("{text}{location}"));
                     true
                 })
             });
-            if !kept.unwrap_or(false) {
-                before(panic);
+            if !captured.unwrap_or(false) {
+                previous_hook(panic);
             }
         }));
     });
 }
 
 /// Calls `run` and also returns the panics that occurred on this thread during the call.
-pub(super) fn watching<T>(run: impl FnOnce() -> T) -> (T, Vec<String>) {
+pub(super) fn capture_panics<T>(run: impl FnOnce() -> T) -> (T, Vec<String>) {
     PANICS.set(Some(Vec::new()));
     let result = run();
     (result, PANICS.take().unwrap_or_default())
@@ -60,9 +60,9 @@ pub(super) fn panics() -> Vec<String> {
 /// longer reports it as a harness panic.
 pub fn claim_panic(panic: &(dyn Any + Send)) -> String {
     let text = payload(panic);
-    let kept =
+    let captured =
         PANICS.with_borrow_mut(|panics| panics.as_mut()?.pop_if(|last| last.starts_with(&text)));
-    kept.unwrap_or(text)
+    captured.unwrap_or(text)
 }
 
 fn payload(payload: &(dyn Any + Send)) -> String {
@@ -74,16 +74,16 @@ fn payload(payload: &(dyn Any + Send)) -> String {
 }
 
 /// Describes a panic, including its location if it was captured.
-pub(super) fn describe(panic: &(dyn Any + Send), kept: &[String], what: &str) -> String {
-    let text = kept.last().cloned().unwrap_or_else(|| payload(panic));
-    format!("the harness panicked in {what}: {text}")
+pub(super) fn describe(panic: &(dyn Any + Send), captured: &[String], phase: &str) -> String {
+    let text = captured.last().cloned().unwrap_or_else(|| payload(panic));
+    format!("the harness panicked in {phase}: {text}")
 }
 
 /// The result of a guarded future.
-pub(super) enum Ended<T> {
-    Well(T),
+pub(super) enum Guarded<T> {
+    Completed(T),
     Panicked(Box<dyn Any + Send>),
-    TooLate,
+    TimedOut,
     Interrupted,
 }
 
@@ -92,27 +92,27 @@ pub(super) async fn guarded<T>(
     future: impl Future<Output = T>,
     limit: Duration,
     interrupted: impl Future<Output = ()>,
-) -> Ended<T> {
+) -> Guarded<T> {
     let future = AssertUnwindSafe(future).catch_unwind();
     tokio::select! {
         biased;
         result = future => match result {
-            Ok(value) => Ended::Well(value),
-            Err(panic) => Ended::Panicked(panic),
+            Ok(value) => Guarded::Completed(value),
+            Err(panic) => Guarded::Panicked(panic),
         },
-        () = interrupted => Ended::Interrupted,
-        () = tokio::time::sleep(limit) => Ended::TooLate,
+        () = interrupted => Guarded::Interrupted,
+        () = tokio::time::sleep(limit) => Guarded::TimedOut,
     }
 }
 
 /// The time that a future gets to shut down on its own after an interrupt.
-pub(super) const COURTESY: Duration = Duration::from_secs(2);
+pub(super) const INTERRUPT_GRACE: Duration = Duration::from_secs(2);
 
 /// Waits until the grace period after an interrupt has expired. A second interrupt ends it early.
-pub(super) async fn ended(interrupt: &Interrupt) {
+pub(super) async fn interrupt_grace_expired(interrupt: &Interrupt) {
     interrupt.raised().await;
     tokio::select! {
         () = interrupt.urgent() => {}
-        () = tokio::time::sleep(COURTESY) => {}
+        () = tokio::time::sleep(INTERRUPT_GRACE) => {}
     }
 }

@@ -10,18 +10,18 @@ const WINDOW: Duration = Duration::from_millis(100);
 const TICK_MS: u64 = 10;
 
 /// The most recent sample of the machine's total idle time.
-pub(super) struct Idleness {
+pub(super) struct IdleSampler {
     cores: usize,
-    at: Instant,
+    sampled_at: Instant,
     idle: Option<Duration>,
 }
 
-impl Idleness {
+impl IdleSampler {
     pub(super) fn new() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             cores,
-            at: Instant::now(),
+            sampled_at: Instant::now(),
             idle: read(cores),
         }
     }
@@ -30,15 +30,15 @@ impl Idleness {
     ///
     /// Returns `true` at most once per window, so that the load of a new job is measured before
     /// another one starts.
-    pub(super) fn has_room(&mut self) -> bool {
-        let watched = self.at.elapsed();
-        if watched < WINDOW {
+    pub(super) fn has_spare_cpu(&mut self) -> bool {
+        let elapsed = self.sampled_at.elapsed();
+        if elapsed < WINDOW {
             return false;
         }
         let before = std::mem::replace(&mut self.idle, read(self.cores));
-        self.at = Instant::now();
+        self.sampled_at = Instant::now();
         let both = self.idle.zip(before);
-        both.is_some_and(|(now, before)| now.saturating_sub(before) * 3 >= watched)
+        both.is_some_and(|(now, before)| now.saturating_sub(before) * 3 >= elapsed)
     }
 }
 
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn idle_time_counts_only_where_all_cores_are_ours() {
+    fn ignores_idle_time_if_cores_are_restricted() {
         let stat = "cpu  10 0 20 300 4 0 1\ncpu0 5 0 10 100 2 0 1\ncpu1 5 0 10 200 2 0 0\nintr 7\n";
         assert_eq!(idle(stat, 2), Some(Duration::from_secs(3)));
         assert_eq!(idle(stat, 1), None);

@@ -45,18 +45,18 @@ impl Interrupt {
 
     /// Waits until a stop is requested.
     pub async fn raised(&self) {
-        self.reached(1).await;
+        self.wait_for_level(1).await;
     }
 
     /// Waits until an immediate stop is requested.
     pub async fn urgent(&self) {
-        self.reached(2).await;
+        self.wait_for_level(2).await;
     }
 
-    async fn reached(&self, wanted: u8) {
+    async fn wait_for_level(&self, min_level: u8) {
         let mut level = self.level.subscribe();
         // The sender lives as long as `self`.
-        let _ = level.wait_for(|level| *level >= wanted).await;
+        let _ = level.wait_for(|level| *level >= min_level).await;
     }
 
     /// Raises this interrupt on every SIGINT, SIGTERM and SIGHUP until the process exits. Call this
@@ -72,7 +72,7 @@ impl Interrupt {
             .enable_all()
             .build()?;
         let (mut ctrl_c, mut terminate, mut hangup) = {
-            let _within = runtime.enter();
+            let _guard = runtime.enter();
             let hangup = if ignores_hangup() {
                 None
             } else {
@@ -92,7 +92,7 @@ impl Interrupt {
                         tokio::select! {
                             _ = ctrl_c.recv() => {}
                             _ = terminate.recv() => {}
-                            () = hung_up(&mut hangup) => {}
+                            () = wait_for_hangup(&mut hangup) => {}
                         }
                         interrupt.raise();
                     }
@@ -110,7 +110,7 @@ fn ignores_hangup() -> bool {
     mask.is_some_and(|mask| mask >> (SIGHUP as i32 - 1) & 1 == 1)
 }
 
-async fn hung_up(hangup: &mut Option<Signal>) {
+async fn wait_for_hangup(hangup: &mut Option<Signal>) {
     match hangup {
         Some(hangup) => {
             hangup.recv().await;

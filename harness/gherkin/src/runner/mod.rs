@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 
 use rehearsal_core::private_dir::create_output_dir;
 
-use self::active::Active;
+use self::active::ActiveScenarios;
 use self::event::{Message, RunEvent, RunResult, ScenarioId};
 use self::interrupt::Interrupt;
 use self::outcome::{Evidence, ScenarioOutcome};
@@ -37,7 +37,7 @@ use self::scheduler::{Scheduler, TICK};
 use self::world::{Context, Notes, RunInfo};
 use crate::Exit;
 
-pub use self::guard::{claim_panic, keep_places_of_panics};
+pub use self::guard::{claim_panic, install_panic_hook};
 
 /// Receives the events of a run, in order.
 pub trait Listener {
@@ -99,18 +99,18 @@ pub fn rehearse<P: Project>(
     let _ = create_output_dir(&run.directory);
     let mut dispatcher = Dispatcher::new(options, interrupt, listener);
     dispatcher.outcomes = vec![None; plan.scenarios.len()];
-    dispatcher.tell(&RunEvent::RunStarted {
+    dispatcher.emit(&RunEvent::RunStarted {
         run: Arc::clone(run),
         scenarios: plan.infos().cloned().collect(),
         jobs: options.jobs.get(),
     });
     dispatcher.with_shared(project, run, |dispatcher, shared| {
-        dispatcher.perform(plan, run, shared);
+        dispatcher.run_scenarios(plan, run, shared);
         if !interrupt.is_raised() {
-            dispatcher.remarks = project.remarks(run, shared);
+            dispatcher.warnings = project.run_warnings(run, shared);
         }
     });
-    dispatcher.end(plan, run)
+    dispatcher.into_result(plan, run)
 }
 
 /// Prepares a project, calls `work` with the shared servers, and always finishes the project.
@@ -131,31 +131,31 @@ pub fn with_shared<P: Project, T>(
 }
 
 struct Dispatcher<'a> {
-    begun: Instant,
+    started: Instant,
     limits: Limits,
     fail_fast: Option<NonZeroUsize>,
     interrupt: Interrupt,
     listener: &'a mut dyn Listener,
     scheduler: Scheduler<ScenarioOutcome>,
-    told_interrupt: bool,
+    interrupt_reported: bool,
     evidence: Vec<Evidence>,
-    remarks: Vec<String>,
+    warnings: Vec<String>,
     outcomes: Vec<Option<Arc<ScenarioOutcome>>>,
 }
 
 impl<'a> Dispatcher<'a> {
     fn new(options: RunOptions, interrupt: &Interrupt, listener: &'a mut dyn Listener) -> Self {
-        keep_places_of_panics();
+        install_panic_hook();
         Self {
-            begun: Instant::now(),
+            started: Instant::now(),
             limits: options.limits,
             fail_fast: options.fail_fast,
             interrupt: interrupt.clone(),
             listener,
             scheduler: Scheduler::new(options.jobs, options.spare),
-            told_interrupt: false,
+            interrupt_reported: false,
             evidence: Vec::new(),
-            remarks: Vec::new(),
+            warnings: Vec::new(),
             outcomes: Vec::new(),
         }
     }
@@ -173,7 +173,8 @@ impl<'a> Dispatcher<'a> {
             Ok(runtime) => runtime,
             Err(error) => {
                 let message = format!("cannot start the async runtime: {error}");
-                self.evidence.push(Evidence::new(Exit::Broken, message));
+                self.evidence
+                    .push(Evidence::new(Exit::HarnessError, message));
                 return None;
             }
         };
@@ -187,7 +188,7 @@ impl<'a> Dispatcher<'a> {
         result
     }
 
-    fn tell(&mut self, event: &RunEvent) {
+    fn emit(&mut self, event: &RunEvent) {
         let mut event = event.clone();
         if let RunEvent::RunNote { text }
         | RunEvent::ScenarioNote { text, .. }
@@ -199,10 +200,10 @@ impl<'a> Dispatcher<'a> {
     }
 
     /// Returns the next message, or `None` after `timeout`.
-    fn next(&mut self, timeout: Duration) -> Option<Message> {
-        if self.interrupt.is_raised() && !self.told_interrupt {
-            self.told_interrupt = true;
-            self.tell(&RunEvent::Interrupted);
+    fn next_message(&mut self, timeout: Duration) -> Option<Message> {
+        if self.interrupt.is_raised() && !self.interrupt_reported {
+            self.interrupt_reported = true;
+            self.emit(&RunEvent::Interrupted);
         }
         let message = self.scheduler.receive(timeout);
         if message.is_none() {
@@ -220,13 +221,13 @@ impl<'a> Dispatcher<'a> {
         let (project, run) = (Arc::clone(project), Arc::clone(run));
         let notes = Notes {
             scenario: None,
-            to: self.scheduler.sender(),
+            sender: self.scheduler.sender(),
         };
         let interrupt = self.interrupt.clone();
-        let prepared = self.aside(runtime, "run setup", None, async move {
+        let prepared = self.run_in_background(runtime, "run setup", None, async move {
             tokio::select! {
                 result = project.prepare(&run, &notes, &interrupt) => Some(result),
-                () = guard::ended(&interrupt) => None,
+                () = guard::interrupt_grace_expired(&interrupt) => None,
             }
         });
         match prepared.flatten()? {
@@ -247,7 +248,7 @@ impl<'a> Dispatcher<'a> {
         let project = Arc::clone(project);
         let interrupt = self.interrupt.clone();
         let limit = self.limits.close;
-        let finished = self.aside(runtime, "run teardown", Some(limit), async move {
+        let finished = self.run_in_background(runtime, "run teardown", Some(limit), async move {
             tokio::select! {
                 result = project.finish(shared) => Some(result),
                 () = interrupt.urgent() => None,
@@ -262,40 +263,42 @@ impl<'a> Dispatcher<'a> {
     ///
     /// Returns `None` after a panic, a timeout or an urgent interrupt. Panics and timeouts are
     /// recorded as harness errors.
-    fn aside<T: Send + 'static>(
+    fn run_in_background<T: Send + 'static>(
         &mut self,
         runtime: &tokio::runtime::Runtime,
-        what: &str,
+        phase: &str,
         limit: Option<Duration>,
         future: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
         let handle = runtime.handle().clone();
         let thread = std::thread::Builder::new()
-            .name(what.to_owned())
+            .name(phase.to_owned())
             .spawn(move || {
-                guard::watching(|| {
+                guard::capture_panics(|| {
                     std::panic::catch_unwind(AssertUnwindSafe(|| handle.block_on(future)))
                 })
             });
         let thread = match thread {
             Ok(thread) => thread,
             Err(error) => {
-                let message = format!("cannot start a thread for {what}: {error}");
-                self.evidence.push(Evidence::new(Exit::Broken, message));
+                let message = format!("cannot start a thread for {phase}: {error}");
+                self.evidence
+                    .push(Evidence::new(Exit::HarnessError, message));
                 return None;
             }
         };
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut urgent_since = None;
         while !thread.is_finished() {
             // Use a short timeout to notice quickly when the thread exits.
-            if let Some(Message::Event(event)) = self.next(Duration::from_millis(5)) {
-                self.tell(&event);
+            if let Some(Message::Event(event)) = self.next_message(Duration::from_millis(5)) {
+                self.emit(&event);
             }
-            if limit.is_some_and(|limit| begun.elapsed() > limit + self.limits.grace) {
+            if limit.is_some_and(|limit| started.elapsed() > limit + self.limits.grace) {
                 let limit = limit.unwrap_or_default();
-                let message = format!("{what} timed out after {limit:?}");
-                self.evidence.push(Evidence::new(Exit::Broken, message));
+                let message = format!("{phase} timed out after {limit:?}");
+                self.evidence
+                    .push(Evidence::new(Exit::HarnessError, message));
                 return None;
             }
             if self.interrupt.is_urgent() {
@@ -310,8 +313,9 @@ impl<'a> Dispatcher<'a> {
         match result {
             Ok(value) => Some(value),
             Err(panic) => {
-                let message = guard::describe(&*panic, &panics, what);
-                self.evidence.push(Evidence::new(Exit::Broken, message));
+                let message = guard::describe(&*panic, &panics, phase);
+                self.evidence
+                    .push(Evidence::new(Exit::HarnessError, message));
                 None
             }
         }
@@ -320,21 +324,24 @@ impl<'a> Dispatcher<'a> {
     fn drain(&mut self) {
         while let Some(message) = self.scheduler.receive(Duration::ZERO) {
             if let Message::Event(event) = message {
-                self.tell(&event);
+                self.emit(&event);
             }
         }
     }
 
-    fn perform<W: self::world::World>(
+    fn run_scenarios<W: self::world::World>(
         &mut self,
         plan: &Plan<W>,
         run: &Arc<RunInfo>,
         shared: &Arc<W::Shared>,
     ) {
         let mut waiting = plan.scenarios.iter();
-        let mut active = Active::new(self.limits);
+        let mut active = ActiveScenarios::new(self.limits);
         loop {
-            while self.scheduler.has_room() && !self.interrupt.is_raised() && !self.is_enough() {
+            while self.scheduler.has_free_slot()
+                && !self.interrupt.is_raised()
+                && !self.is_fail_fast_reached()
+            {
                 let Some(scenario) = waiting.next() else {
                     break;
                 };
@@ -344,11 +351,11 @@ impl<'a> Dispatcher<'a> {
                     directory: run.directory.join(scenario.info.slug()),
                     notes: Notes {
                         scenario: Some(scenario.info.id),
-                        to: self.scheduler.sender(),
+                        sender: self.scheduler.sender(),
                     },
                     interrupt: self.interrupt.clone(),
                 };
-                self.tell(&RunEvent::ScenarioStarted {
+                self.emit(&RunEvent::ScenarioStarted {
                     scenario: scenario.info.id,
                 });
                 let (planned, limits) = (Arc::clone(scenario), self.limits);
@@ -359,65 +366,65 @@ impl<'a> Dispatcher<'a> {
                         thread::run(&planned, &context, limits, slot)
                     });
                 match spawned {
-                    Ok(()) => active.enter(scenario),
+                    Ok(()) => active.insert(scenario),
                     Err(error) => {
-                        let mut outcome = ScenarioOutcome::begun(thread::steps(scenario));
+                        let mut outcome = ScenarioOutcome::started(thread::steps(scenario));
                         outcome.add(Evidence::new(
-                            Exit::Broken,
+                            Exit::HarnessError,
                             format!("cannot start a thread: {error}"),
                         ));
-                        self.ended(scenario.info.id, outcome);
+                        self.on_scenario_ended(scenario.info.id, outcome);
                     }
                 }
             }
             if self.scheduler.is_empty() {
                 return;
             }
-            match self.next(TICK) {
-                Some(Message::Event(event)) if active.follow(&event) => self.tell(&event),
+            match self.next_message(TICK) {
+                Some(Message::Event(event)) if active.record_event(&event) => self.emit(&event),
                 Some(Message::Phase {
                     scenario,
-                    what,
-                    within,
-                }) => active.phase(scenario, what, within),
+                    name: phase,
+                    timeout,
+                }) => active.phase(scenario, phase, timeout),
                 Some(Message::Exited(id)) => {
-                    active.leave(ScenarioId(id));
+                    active.remove(ScenarioId(id));
                     if let Some(outcome) = self.scheduler.join(id) {
-                        self.ended(ScenarioId(id), outcome);
+                        self.on_scenario_ended(ScenarioId(id), outcome);
                     }
                 }
                 Some(Message::Event(_) | Message::Released(_)) | None => {}
             }
             for (scenario, outcome) in active.abandon_blocked(&self.interrupt) {
                 self.scheduler.abandon(scenario.0);
-                self.ended(scenario, outcome);
+                self.on_scenario_ended(scenario, outcome);
             }
         }
     }
 
     /// Returns whether the `--fail-fast` limit has been reached.
-    fn is_enough(&self) -> bool {
+    fn is_fail_fast_reached(&self) -> bool {
         let ended = self.outcomes.iter().flatten();
-        let bad = ended
+        let failures = ended
             .filter(|outcome| outcome.verdict != Exit::Passed)
             .count();
-        self.fail_fast.is_some_and(|most| bad >= most.get())
+        self.fail_fast.is_some_and(|max| failures >= max.get())
     }
 
-    fn ended(&mut self, scenario: ScenarioId, mut outcome: ScenarioOutcome) {
+    fn on_scenario_ended(&mut self, scenario: ScenarioId, mut outcome: ScenarioOutcome) {
         outcome.sanitize();
         let outcome = Arc::new(outcome);
         self.outcomes[scenario.0] = Some(Arc::clone(&outcome));
-        self.tell(&RunEvent::ScenarioEnded { scenario, outcome });
+        self.emit(&RunEvent::ScenarioEnded { scenario, outcome });
     }
 
-    fn end<W>(mut self, plan: &Plan<W>, run: &Arc<RunInfo>) -> RunResult {
+    fn into_result<W>(mut self, plan: &Plan<W>, run: &Arc<RunInfo>) -> RunResult {
         for scenario in &plan.scenarios {
             if self.outcomes[scenario.info.id.0].is_none() {
-                let mut outcome = ScenarioOutcome::begun(thread::steps(scenario));
+                let mut outcome = ScenarioOutcome::started(thread::steps(scenario));
                 outcome.ran = false;
                 outcome.verdict = Exit::Interrupted;
-                self.ended(scenario.info.id, outcome);
+                self.on_scenario_ended(scenario.info.id, outcome);
             }
         }
         let outcomes = std::mem::take(&mut self.outcomes).into_iter().flatten();
@@ -434,16 +441,16 @@ impl<'a> Dispatcher<'a> {
             worst
         };
         self.evidence.iter_mut().for_each(Evidence::sanitize);
-        self.remarks.iter_mut().for_each(outcome::sanitize);
+        self.warnings.iter_mut().for_each(outcome::sanitize);
         let result = RunResult {
             exit,
             evidence: std::mem::take(&mut self.evidence),
-            remarks: std::mem::take(&mut self.remarks),
+            warnings: std::mem::take(&mut self.warnings),
             scenarios,
-            took: self.begun.elapsed(),
+            duration: self.started.elapsed(),
             directory: run.directory.clone(),
         };
-        self.tell(&RunEvent::RunEnded {
+        self.emit(&RunEvent::RunEnded {
             result: Arc::new(result.clone()),
         });
         result

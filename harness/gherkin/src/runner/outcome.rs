@@ -6,7 +6,7 @@ use std::time::Duration;
 use rehearsal_core::redact::printable;
 use serde::{Deserialize, Serialize};
 
-use crate::{Exit, Row, StepError, chain};
+use crate::{Exit, Row, StepError, error_chain};
 
 /// One reason why a scenario did not pass.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub struct Evidence {
     pub finding: Option<String>,
     /// Whether a timeout is the only evidence of the failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub late: bool,
+    pub timed_out: bool,
     /// A hint on how to fix the problem.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub help: Option<String>,
@@ -46,7 +46,7 @@ impl Evidence {
             rows: Vec::new(),
             rule: None,
             finding: None,
-            late: false,
+            timed_out: false,
             help: None,
             entries: Vec::new(),
             step: None,
@@ -62,7 +62,7 @@ impl Evidence {
 
     /// Adds the relevant history entries.
     #[must_use]
-    pub fn shown_by(mut self, entries: Vec<u64>) -> Self {
+    pub fn with_entries(mut self, entries: Vec<u64>) -> Self {
         self.entries = entries;
         self
     }
@@ -77,7 +77,7 @@ impl Evidence {
     /// Masks secrets and escapes control characters.
     pub(crate) fn sanitize(&mut self) {
         let rows = self.rows.iter_mut();
-        let cells = rows.flat_map(|row| [&mut row.name, &mut row.expected, &mut row.seen]);
+        let cells = rows.flat_map(|row| [&mut row.name, &mut row.expected, &mut row.actual]);
         let texts = cells.chain([&mut self.message]).chain(&mut self.help);
         texts.for_each(sanitize);
     }
@@ -89,7 +89,7 @@ impl Evidence {
         self
     }
 
-    pub(crate) fn at(mut self, step: Option<usize>) -> Self {
+    pub(crate) fn at_step(mut self, step: Option<usize>) -> Self {
         self.step = step;
         self
     }
@@ -102,19 +102,21 @@ impl From<StepError> for Evidence {
                 message,
                 rows,
                 entries,
-                late,
+                timed_out,
             } => Self {
-                late,
+                timed_out,
                 ..Self::new(Exit::Failed, message)
                     .with_rows(rows)
-                    .shown_by(entries)
+                    .with_entries(entries)
             },
-            StepError::Unproven(message) => Self::new(Exit::Unproven, message),
+            StepError::Inconclusive(message) => Self::new(Exit::Inconclusive, message),
             StepError::Invalid { message, help } => Self {
                 help,
                 ..Self::new(Exit::Invalid, message)
             },
-            StepError::Broken(error) => Self::new(Exit::Broken, chain(error.as_ref())),
+            StepError::HarnessError(error) => {
+                Self::new(Exit::HarnessError, error_chain(error.as_ref()))
+            }
         }
     }
 }
@@ -132,13 +134,13 @@ pub struct Warning {
 
 /// A total at the end of a scenario, such as `completed 4`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClosingFigure {
+pub struct FinalTotal {
     pub name: String,
     /// The formatted value.
     pub value: String,
 }
 
-impl ClosingFigure {
+impl FinalTotal {
     pub fn new(name: impl Into<String>, value: impl std::fmt::Display) -> Self {
         Self {
             name: name.into(),
@@ -157,7 +159,7 @@ pub struct StepRecord {
     /// The step's verdict, or `None` if it did not run.
     pub exit: Option<Exit>,
     #[serde(serialize_with = "seconds", deserialize_with = "from_seconds")]
-    pub took: Duration,
+    pub duration: Duration,
 }
 
 /// The result of one scenario.
@@ -172,37 +174,37 @@ pub struct ScenarioOutcome {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
     pub steps: Vec<StepRecord>,
-    pub figures: Vec<ClosingFigure>,
+    pub totals: Vec<FinalTotal>,
     /// The path of the history file, if one was written.
     pub history: Option<PathBuf>,
     /// The history lines that explain the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub excerpt: Vec<String>,
     #[serde(serialize_with = "seconds", deserialize_with = "from_seconds")]
-    pub took: Duration,
+    pub duration: Duration,
 }
 
 impl ScenarioOutcome {
-    pub(crate) fn begun(steps: Vec<StepRecord>) -> Self {
+    pub(crate) fn started(steps: Vec<StepRecord>) -> Self {
         Self {
             verdict: Exit::Passed,
             ran: true,
             evidence: Vec::new(),
             warnings: Vec::new(),
             steps,
-            figures: Vec::new(),
+            totals: Vec::new(),
             history: None,
             excerpt: Vec::new(),
-            took: Duration::ZERO,
+            duration: Duration::ZERO,
         }
     }
 
     /// Returns the outcome of a scenario that did not run.
-    pub fn left_out() -> Self {
+    pub fn skipped() -> Self {
         Self {
             verdict: Exit::Interrupted,
             ran: false,
-            ..Self::begun(Vec::new())
+            ..Self::started(Vec::new())
         }
     }
 
@@ -214,28 +216,29 @@ impl ScenarioOutcome {
 
     /// Turns the failures so far into harness errors, because they may be caused by traffic that
     /// the harness could not attribute.
-    pub(crate) fn doubt(&mut self) {
+    pub(crate) fn mark_ambiguous(&mut self) {
         for evidence in &mut self.evidence {
             if evidence.verdict == Exit::Failed {
-                evidence.verdict = Exit::Broken;
+                evidence.verdict = Exit::HarnessError;
                 if !std::mem::take(&mut evidence.rows).is_empty() {
                     "totals were not compared because some observations were ambiguous"
                         .clone_into(&mut evidence.message);
                 }
             }
         }
-        let gravest = self.evidence.iter().map(|evidence| evidence.verdict).max();
-        self.verdict = gravest.unwrap_or(Exit::Passed);
+        let worst = self.evidence.iter().map(|evidence| evidence.verdict).max();
+        self.verdict = worst.unwrap_or(Exit::Passed);
     }
 
     /// Turns all failed and inconclusive results into harness errors, because the observations are
     /// incomplete.
-    pub(crate) fn void(&mut self, reason: String) {
-        self.evidence.insert(0, Evidence::new(Exit::Broken, reason));
-        self.verdict = Exit::Broken;
+    pub(crate) fn invalidate(&mut self, reason: String) {
+        self.evidence
+            .insert(0, Evidence::new(Exit::HarnessError, reason));
+        self.verdict = Exit::HarnessError;
         for evidence in &mut self.evidence {
-            if matches!(evidence.verdict, Exit::Failed | Exit::Unproven) {
-                evidence.verdict = Exit::Broken;
+            if matches!(evidence.verdict, Exit::Failed | Exit::Inconclusive) {
+                evidence.verdict = Exit::HarnessError;
             }
             self.verdict = self.verdict.max(evidence.verdict);
         }
@@ -246,9 +249,9 @@ impl ScenarioOutcome {
         self.evidence.iter_mut().for_each(Evidence::sanitize);
         let warnings = self.warnings.iter_mut().map(|it| &mut it.message);
         let steps = self.steps.iter_mut().map(|it| &mut it.text);
-        let figures = self.figures.iter_mut();
-        let figures = figures.flat_map(|it| [&mut it.name, &mut it.value]);
-        let texts = warnings.chain(steps).chain(figures);
+        let totals = self.totals.iter_mut();
+        let totals = totals.flat_map(|it| [&mut it.name, &mut it.value]);
+        let texts = warnings.chain(steps).chain(totals);
         texts.chain(&mut self.excerpt).for_each(sanitize);
     }
 
@@ -262,23 +265,23 @@ impl ScenarioOutcome {
 
 /// The results that a world returns when it is closed.
 #[derive(Clone, Debug, Default)]
-pub struct Closing {
+pub struct CloseResult {
     /// Problems found by the final checks, such as violated invariants and unconfirmed faults.
     pub evidence: Vec<Evidence>,
     pub warnings: Vec<Warning>,
-    pub figures: Vec<ClosingFigure>,
+    pub totals: Vec<FinalTotal>,
     pub history: Option<PathBuf>,
     /// The history lines that explain the verdict.
     pub excerpt: Vec<String>,
     /// Whether observations were ambiguous. If so, step failures become harness errors.
-    pub doubted: bool,
+    pub ambiguous: bool,
     /// If set, the reason why no result of this scenario can be trusted.
-    pub void: Option<String>,
+    pub invalid_reason: Option<String>,
 }
 
-impl Closing {
+impl CloseResult {
     /// Returns an empty result.
-    pub fn quiet() -> Self {
+    pub fn empty() -> Self {
         Self::default()
     }
 
@@ -295,22 +298,22 @@ impl Closing {
     }
 
     #[must_use]
-    pub fn with_figure(mut self, name: impl Into<String>, value: impl std::fmt::Display) -> Self {
-        self.figures.push(ClosingFigure::new(name, value));
+    pub fn with_total(mut self, name: impl Into<String>, value: impl std::fmt::Display) -> Self {
+        self.totals.push(FinalTotal::new(name, value));
         self
     }
 
     /// Sets whether observations were ambiguous.
     #[must_use]
-    pub fn doubted(mut self, doubted: bool) -> Self {
-        self.doubted = doubted;
+    pub fn ambiguous(mut self, ambiguous: bool) -> Self {
+        self.ambiguous = ambiguous;
         self
     }
 
     /// Marks the scenario's results as untrustworthy if `reason` is set.
     #[must_use]
-    pub fn voided(mut self, reason: Option<String>) -> Self {
-        self.void = reason;
+    pub fn with_invalid_reason(mut self, reason: Option<String>) -> Self {
+        self.invalid_reason = reason;
         self
     }
 
@@ -341,8 +344,8 @@ pub(crate) fn from_seconds<'d, D: serde::Deserializer<'d>>(
 
 /// Serializes a duration as fractional seconds, rounded to microseconds.
 pub(crate) fn seconds<S: serde::Serializer>(
-    took: &Duration,
+    duration: &Duration,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    serializer.serialize_f64((took.as_secs_f64() * 1e6).round() / 1e6)
+    serializer.serialize_f64((duration.as_secs_f64() * 1e6).round() / 1e6)
 }

@@ -8,22 +8,22 @@ use std::sync::Arc;
 
 use super::event::ScenarioId;
 use super::world::ScenarioInfo;
-use crate::vocabulary::lookup::Found;
-use crate::vocabulary::phrase::Handler;
+use crate::library::definition::Handler;
+use crate::library::lookup::Lookup;
 use crate::{
-    Arguments, Compiled, Complaint, Inputs, Objection, Problem, ProblemKind, Problems, Scenario,
-    Step, StepError, StepText,
+    Arguments, CompiledLibrary, Inputs, Problem, ProblemKind, Problems, Scenario, ScenarioIssue,
+    Step, StepError, StepIssue, StepText,
 };
 
 /// The validated scenarios of a run.
 pub struct Plan<W> {
     /// The scenarios in start order.
-    pub(crate) scenarios: Vec<Arc<Planned<W>>>,
+    pub(crate) scenarios: Vec<Arc<PlannedScenario<W>>>,
     warnings: Vec<String>,
 }
 
 /// A scenario whose steps have all been matched.
-pub(crate) struct Planned<W> {
+pub(crate) struct PlannedScenario<W> {
     pub(crate) info: Arc<ScenarioInfo>,
     pub(crate) steps: Vec<PlannedStep<W>>,
 }
@@ -32,16 +32,16 @@ pub(crate) struct Planned<W> {
 pub(crate) struct PlannedStep<W> {
     pub(crate) text: StepText,
     /// The expression of the matching step definition.
-    pub(crate) phrase: String,
+    pub(crate) expression: String,
     pub(crate) arguments: Arguments,
     pub(crate) run: Handler<W>,
 }
 
 impl<W> PlannedStep<W> {
-    fn again(&self) -> Self {
+    fn duplicate(&self) -> Self {
         Self {
             text: self.text.clone(),
-            phrase: self.phrase.clone(),
+            expression: self.expression.clone(),
             arguments: self.arguments.clone(),
             run: Arc::clone(&self.run),
         }
@@ -56,7 +56,7 @@ impl<W> Plan<W> {
     /// once.
     pub fn new(
         scenarios: &[Arc<Scenario>],
-        vocabulary: &Compiled<W>,
+        library: &CompiledLibrary<W>,
         seed: u64,
     ) -> Result<Self, Problems> {
         let mut problems: Vec<Problem> = Vec::new();
@@ -64,60 +64,60 @@ impl<W> Plan<W> {
         let mut warnings = Vec::new();
         for (number, scenario) in scenarios.iter().enumerate() {
             let mut steps = Vec::new();
-            let mut phrases = Vec::new();
+            let mut expressions = Vec::new();
             for step in &scenario.steps {
-                let (step, renames) = vocabulary.upgrade(step);
+                let (step, renames) = library.upgrade(step);
                 let step = step.as_ref();
                 warnings.extend(renames);
-                match vocabulary.find(step.kind, &step.text) {
-                    Found::One {
+                match library.find(step.kind, &step.text) {
+                    Lookup::Match {
                         step: index,
                         arguments,
                     } => {
-                        let definition = &vocabulary.steps()[index];
-                        let objections = definition.objections(Inputs::new(&arguments, step));
-                        problems.extend(objections.into_iter().map(|objection| {
-                            let Objection { row, message, help } = objection;
-                            complaint(scenario, Some(step), row, message, help)
+                        let definition = &library.steps()[index];
+                        let issues = definition.validate(Inputs::new(&arguments, step));
+                        problems.extend(issues.into_iter().map(|issue| {
+                            let StepIssue { row, message, help } = issue;
+                            check_problem(scenario, Some(step), row, message, help)
                         }));
-                        phrases.push(definition.expression.as_str());
+                        expressions.push(definition.expression.as_str());
                         steps.push(PlannedStep {
-                            phrase: definition.expression.clone(),
+                            expression: definition.expression.clone(),
                             text: step.clone(),
                             arguments,
                             run: Arc::clone(&definition.run),
                         });
                     }
-                    other => problems.push(problem(scenario, step, vocabulary, other)),
+                    other => problems.push(problem(scenario, step, library, other)),
                 }
             }
             if steps.len() < scenario.steps.len() {
                 continue;
             }
-            let pairs: Vec<(&str, &Arguments)> = phrases
+            let pairs: Vec<(&str, &Arguments)> = expressions
                 .iter()
                 .copied()
                 .zip(steps.iter().map(|step| &step.arguments))
                 .collect();
-            for Complaint {
+            for ScenarioIssue {
                 step,
                 row,
                 line,
                 message,
                 help,
-            } in vocabulary.complaints(scenario, &pairs)
+            } in library.check_scenario(scenario, &pairs)
             {
                 let step = step.and_then(|step| scenario.steps.get(step));
                 if step.is_some() {
-                    problems.push(complaint(scenario, step, row, message, help));
+                    problems.push(check_problem(scenario, step, row, message, help));
                 } else {
-                    let kind = ProblemKind::Complaint { message, help };
+                    let kind = ProblemKind::Check { message, help };
                     let line = line.unwrap_or(scenario.line);
                     problems.push(Problem::at_line(&scenario.text, line, kind));
                 }
             }
             let info = Arc::new(info(ScenarioId(number), scenario, seed));
-            planned.push(Arc::new(Planned { info, steps }));
+            planned.push(Arc::new(PlannedScenario { info, steps }));
         }
         if problems.is_empty() {
             let mut distinct = HashSet::new();
@@ -127,8 +127,8 @@ impl<W> Plan<W> {
                 warnings,
             });
         }
-        let mut told = HashSet::new();
-        problems.retain(|problem| told.insert((problem.place(), problem.kind.to_string())));
+        let mut reported = HashSet::new();
+        problems.retain(|problem| reported.insert((problem.location(), problem.kind.to_string())));
         Err(Problems { problems })
     }
 
@@ -151,9 +151,9 @@ impl<W> Plan<W> {
                     repetition: Some(repetition),
                     ..ScenarioInfo::clone(&scenario.info)
                 };
-                scenarios.push(Arc::new(Planned {
+                scenarios.push(Arc::new(PlannedScenario {
                     info: Arc::new(info),
-                    steps: scenario.steps.iter().map(PlannedStep::again).collect(),
+                    steps: scenario.steps.iter().map(PlannedStep::duplicate).collect(),
                 }));
             }
         }
@@ -187,13 +187,13 @@ fn info(id: ScenarioId, scenario: &Scenario, seed: u64) -> ScenarioInfo {
         name: scenario.name.clone(),
         line: scenario.line,
         tags: scenario.tags.clone(),
-        seed: own_seed(seed, &scenario.feature, &scenario.name),
+        seed: scenario_seed(seed, &scenario.feature, &scenario.name),
         repetition: None,
     }
 }
 
 /// Derives a scenario's seed. Uses FNV-1a because it is stable across machines and Rust versions.
-fn own_seed(seed: u64, feature: &str, name: &str) -> u64 {
+fn scenario_seed(seed: u64, feature: &str, name: &str) -> u64 {
     let bytes = seed
         .to_le_bytes()
         .into_iter()
@@ -206,7 +206,7 @@ fn own_seed(seed: u64, feature: &str, name: &str) -> u64 {
 }
 
 /// Converts a check error into a problem located at its table row or step.
-fn complaint(
+fn check_problem(
     scenario: &Scenario,
     step: Option<&StepText>,
     row: Option<usize>,
@@ -215,7 +215,7 @@ fn complaint(
 ) -> Problem {
     let table = step.and_then(|step| step.table.as_ref());
     let line = row.and_then(|row| table?.lines.get(row).copied());
-    let kind = ProblemKind::Complaint { message, help };
+    let kind = ProblemKind::Check { message, help };
     match line {
         Some(line) => Problem::at_line(&scenario.text, line, kind),
         None => Problem {
@@ -229,42 +229,42 @@ fn complaint(
 fn problem<W>(
     scenario: &Scenario,
     step: &StepText,
-    vocabulary: &Compiled<W>,
-    found: Found,
+    library: &CompiledLibrary<W>,
+    found: Lookup,
 ) -> Problem {
     let text = step.text.clone();
     let mut span = step.span.clone();
     let kind = match found {
-        Found::None { nearest } => ProblemKind::Undefined {
+        Lookup::Undefined { nearest } => ProblemKind::Undefined {
             text,
             kind: step.kind,
             nearest,
         },
-        Found::OtherKind { step: index } => ProblemKind::OtherKind {
+        Lookup::WrongKind { step: index } => ProblemKind::WrongKind {
             text,
-            is: vocabulary.steps()[index].kind,
-            stands: step.kind,
+            expected: library.steps()[index].kind,
+            actual: step.kind,
         },
-        Found::Several { steps } => ProblemKind::Ambiguous {
+        Lookup::Ambiguous { steps } => ProblemKind::Ambiguous {
             text,
-            phrases: steps
+            expressions: steps
                 .iter()
-                .map(|index| &vocabulary.steps()[*index])
+                .map(|index| &library.steps()[*index])
                 .map(Step::label)
                 .collect(),
         },
-        Found::WrongValue {
+        Lookup::InvalidValue {
             kind,
             text,
             reason,
-            within,
+            range,
         } => {
             if step.verbatim {
-                span = step.phrase + within.start..step.phrase + within.end;
+                span = step.text_start + range.start..step.text_start + range.end;
             }
-            ProblemKind::wrong_value(kind, text, reason)
+            ProblemKind::from_value_error(kind, text, reason)
         }
-        Found::One { .. } => unreachable!("a matched step is not a problem"),
+        Lookup::Match { .. } => unreachable!("a matched step is not a problem"),
     };
     Problem {
         kind,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::interrupt::Interrupt;
 use super::world::{Notes, RunInfo, World};
-use crate::{StepError, Vocabulary};
+use crate::{StepError, StepLibrary};
 
 /// The command-line options of a profile, each with its values.
 pub type ProfileOptions = Vec<(String, Vec<String>)>;
@@ -20,13 +20,13 @@ pub trait Project: Send + Sync + 'static {
     type World: World;
 
     /// Returns the steps that features can use.
-    fn vocabulary(&self) -> Vocabulary<Self::World>;
+    fn step_library(&self) -> StepLibrary<Self::World>;
 
     /// Returns the time limits.
     fn limits(&self) -> Limits;
 
     /// Returns warnings about the whole run, after all scenarios have finished.
-    fn remarks(&self, run: &RunInfo, shared: &Shared<Self>) -> Vec<String> {
+    fn run_warnings(&self, run: &RunInfo, shared: &Shared<Self>) -> Vec<String> {
         let _ = (run, shared);
         Vec::new()
     }
@@ -42,7 +42,7 @@ pub trait Project: Send + Sync + 'static {
     }
 
     /// Returns configuration problems that fail `rehearse check` but do not prevent a run.
-    fn objections(&self) -> Vec<String> {
+    fn lint_errors(&self) -> Vec<String> {
         Vec::new()
     }
 
@@ -52,7 +52,7 @@ pub trait Project: Send + Sync + 'static {
     }
 
     /// Returns the reason to skip a scenario with these tags, or `None` if it can run.
-    fn leaves_out(&self, run: &RunInfo, tags: &[String]) -> Option<String> {
+    fn skip_reason(&self, run: &RunInfo, tags: &[String]) -> Option<String> {
         let _ = (run, tags);
         None
     }

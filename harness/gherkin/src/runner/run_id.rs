@@ -8,9 +8,9 @@ use uuid::Uuid;
 /// start time.
 pub fn new_run_id() -> RunId {
     let now = OffsetDateTime::now_utc();
-    let chance = Uuid::new_v4().as_u128() & 0x00ff_ffff;
+    let suffix = Uuid::new_v4().as_u128() & 0x00ff_ffff;
     RunId::new(format!(
-        "{:04}{:02}{:02}-{:02}{:02}{:02}-{chance:06x}",
+        "{:04}{:02}{:02}-{:02}{:02}{:02}-{suffix:06x}",
         now.year(),
         u8::from(now.month()),
         now.day(),

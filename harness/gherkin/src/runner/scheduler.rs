@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::event::Message;
-use super::idle::Idleness;
+use super::idle::IdleSampler;
 
 /// The maximum number of released jobs per slot. They are limited because each one keeps its
 /// processes running.
@@ -26,9 +26,9 @@ pub(super) const TICK: Duration = Duration::from_millis(100);
 pub struct Scheduler<T> {
     slots: NonZeroUsize,
     spare: usize,
-    idleness: Idleness,
+    idle_sampler: IdleSampler,
     running: BTreeMap<usize, Job<T>>,
-    to: Sender<Message>,
+    sender: Sender<Message>,
     messages: Receiver<Message>,
     cancelled: watch::Sender<bool>,
 }
@@ -41,13 +41,13 @@ struct Job<T> {
 impl<T: Send + 'static> Scheduler<T> {
     /// Runs `slots` jobs at a time, and up to `spare` more while a core is idle.
     pub fn new(slots: NonZeroUsize, spare: usize) -> Self {
-        let (to, messages) = channel();
+        let (sender, messages) = channel();
         Self {
             slots,
             spare,
-            idleness: Idleness::new(),
+            idle_sampler: IdleSampler::new(),
             running: BTreeMap::new(),
-            to,
+            sender,
             messages,
             cancelled: watch::Sender::new(false),
         }
@@ -66,7 +66,7 @@ impl<T: Send + 'static> Scheduler<T> {
         let mut jobs = jobs.into_iter().fuse();
         std::iter::from_fn(move || {
             while !cancel() {
-                while self.has_room()
+                while self.has_free_slot()
                     && let Some((id, job)) = jobs.next()
                 {
                     if let Err(error) = self.spawn(id, "rehearsal".to_owned(), job) {
@@ -85,7 +85,7 @@ impl<T: Send + 'static> Scheduler<T> {
     }
 
     pub(super) fn sender(&self) -> Sender<Message> {
-        self.to.clone()
+        self.sender.clone()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -93,9 +93,9 @@ impl<T: Send + 'static> Scheduler<T> {
     }
 
     /// Returns whether another job may start now.
-    pub(super) fn has_room(&mut self) -> bool {
+    pub(super) fn has_free_slot(&mut self) -> bool {
         let max = self.slots.get().saturating_add(self.spare);
-        let is_idle = self.idleness.has_room();
+        let is_idle = self.idle_sampler.has_spare_cpu();
         let slots = if is_idle { max } else { self.slots.get() };
         let released = self.running.values().filter(|job| job.released).count();
         self.running.len() - released < slots
@@ -108,9 +108,15 @@ impl<T: Send + 'static> Scheduler<T> {
         name: String,
         job: impl FnOnce(&Slot) -> T + Send + 'static,
     ) -> io::Result<()> {
-        let (to, cancelled) = (self.sender(), self.cancelled.subscribe());
+        let (sender, cancelled) = (self.sender(), self.cancelled.subscribe());
         let builder = std::thread::Builder::new().name(name);
-        let thread = builder.spawn(move || job(&Slot { id, to, cancelled }))?;
+        let thread = builder.spawn(move || {
+            job(&Slot {
+                id,
+                sender,
+                cancelled,
+            })
+        })?;
         let released = false;
         self.running.insert(id, Job { thread, released });
         Ok(())
@@ -156,14 +162,14 @@ impl<T> Drop for Scheduler<T> {
 /// A running job's handle to its scheduler.
 pub struct Slot {
     id: usize,
-    to: Sender<Message>,
+    sender: Sender<Message>,
     cancelled: watch::Receiver<bool>,
 }
 
 impl Slot {
     /// Lets another job start while this one is only waiting.
     pub fn release(&self) {
-        let _ = self.to.send(Message::Released(self.id));
+        let _ = self.sender.send(Message::Released(self.id));
     }
 
     /// Runs a future on a fresh runtime, and drops it if the job is cancelled.
@@ -185,7 +191,7 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let _ = self.to.send(Message::Exited(self.id));
+        let _ = self.sender.send(Message::Exited(self.id));
     }
 }
 
@@ -207,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_released_slot_lets_the_next_job_start() {
+    fn released_slot_starts_next_job() {
         let barrier = Arc::new(tokio::sync::Barrier::new(2));
         let jobs = (0..2).map(|id| {
             let barrier = Arc::clone(&barrier);
@@ -224,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn cancelling_ends_running_jobs_and_starts_no_more() {
+    fn cancel_stops_running_and_pending_jobs() {
         let (started, ended) = (Arc::new(AtomicBool::new(false)), Arc::default());
         let jobs = (0..2).map(|id| {
             assert_eq!(id, 0, "the only slot is taken");

@@ -6,9 +6,9 @@ use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
 use super::event::{Message, RunEvent, ScenarioId};
-use super::guard::{self, Ended, guarded};
-use super::outcome::{Closing, Evidence, ScenarioOutcome, StepRecord};
-use super::plan::Planned;
+use super::guard::{self, Guarded, guarded};
+use super::outcome::{CloseResult, Evidence, ScenarioOutcome, StepRecord};
+use super::plan::PlannedScenario;
 use super::project::Limits;
 use super::scheduler::{Slot, block_on};
 use super::world::{Context, World};
@@ -16,36 +16,36 @@ use crate::Exit;
 use crate::Inputs;
 
 /// Returns a record for each step, marked as not run.
-pub(super) fn steps<W>(scenario: &Planned<W>) -> Vec<StepRecord> {
+pub(super) fn steps<W>(scenario: &PlannedScenario<W>) -> Vec<StepRecord> {
     let steps = scenario.steps.iter().map(|step| &step.text);
     let record = |step: &crate::scenario::StepText| StepRecord {
         text: format!("{} {}", step.keyword, step.text),
         line: step.line,
         exit: None,
-        took: Duration::ZERO,
+        duration: Duration::ZERO,
     };
     steps.map(record).collect()
 }
 
 /// Runs a scenario on the current thread.
 pub(super) fn run<W: World>(
-    scenario: &Planned<W>,
+    scenario: &PlannedScenario<W>,
     context: &Context<W::Shared>,
     limits: Limits,
     slot: &Slot,
 ) -> ScenarioOutcome {
-    let begun = Instant::now();
-    let mut act = Act {
+    let started = Instant::now();
+    let mut scenario_run = ScenarioRun {
         scenario,
         limits,
-        to: &context.notes.to,
+        sender: &context.notes.sender,
         slot,
-        begun,
-        lingered: Duration::ZERO,
-        outcome: ScenarioOutcome::begun(steps(scenario)),
+        started,
+        observed_for: Duration::ZERO,
+        outcome: ScenarioOutcome::started(steps(scenario)),
     };
-    let (result, _) = guard::watching(|| {
-        let result = std::panic::catch_unwind(AssertUnwindSafe(|| act.run(context)));
+    let (result, _) = guard::capture_panics(|| {
+        let result = std::panic::catch_unwind(AssertUnwindSafe(|| scenario_run.run(context)));
         result.map_err(|panic| guard::describe(&*panic, &guard::panics(), "the scenario"))
     });
     let problem = match result {
@@ -54,24 +54,26 @@ pub(super) fn run<W: World>(
         Err(panic) => Some(panic),
     };
     if let Some(problem) = problem {
-        act.outcome.add(Evidence::new(Exit::Broken, problem));
+        scenario_run
+            .outcome
+            .add(Evidence::new(Exit::HarnessError, problem));
     }
-    act.outcome.took = begun.elapsed().saturating_sub(act.lingered);
-    act.outcome
+    scenario_run.outcome.duration = started.elapsed().saturating_sub(scenario_run.observed_for);
+    scenario_run.outcome
 }
 
-struct Act<'a, W> {
-    scenario: &'a Planned<W>,
+struct ScenarioRun<'a, W> {
+    scenario: &'a PlannedScenario<W>,
     limits: Limits,
-    to: &'a Sender<Message>,
+    sender: &'a Sender<Message>,
     slot: &'a Slot,
-    begun: Instant,
+    started: Instant,
     /// The length of the observation period, which is excluded from the scenario's duration.
-    lingered: Duration,
+    observed_for: Duration,
     outcome: ScenarioOutcome,
 }
 
-impl<W: World> Act<'_, W> {
+impl<W: World> ScenarioRun<'_, W> {
     fn id(&self) -> ScenarioId {
         self.scenario.info.id
     }
@@ -79,56 +81,61 @@ impl<W: World> Act<'_, W> {
     fn run(&mut self, context: &Context<W::Shared>) -> io::Result<()> {
         block_on(async {
             if let Some(mut world) = self.open(context).await {
-                self.steps(&mut world, context).await;
+                self.run_steps(&mut world, context).await;
                 self.settle(&mut world, context).await;
-                self.linger(&world, context).await;
+                self.observe(&world, context).await;
                 self.close(&mut world, context).await;
             }
         })?;
-        self.stray_panics("a background task", None);
+        self.record_task_panics("a background task", None);
         Ok(())
     }
 
-    fn phase(&self, what: &str, within: Duration) {
-        let _ = self.to.send(Message::Phase {
+    fn enter_phase(&self, phase: &str, timeout: Duration) {
+        let _ = self.sender.send(Message::Phase {
             scenario: self.id(),
-            what: what.to_owned(),
-            within,
+            name: phase.to_owned(),
+            timeout,
         });
     }
 
-    fn event(&self, event: RunEvent) {
-        let _ = self.to.send(Message::Event(event));
+    fn emit(&self, event: RunEvent) {
+        let _ = self.sender.send(Message::Event(event));
     }
 
-    fn left(&self) -> Duration {
-        self.limits.scenario.saturating_sub(self.begun.elapsed())
+    fn time_left(&self) -> Duration {
+        self.limits.scenario.saturating_sub(self.started.elapsed())
     }
 
     async fn open(&mut self, context: &Context<W::Shared>) -> Option<W> {
-        let limit = self.left();
-        self.phase("setup", limit);
+        let limit = self.time_left();
+        self.enter_phase("setup", limit);
         let opening = W::open(context, &self.scenario.info);
-        let opened = guarded(opening, limit, guard::ended(&context.interrupt)).await;
+        let opened = guarded(
+            opening,
+            limit,
+            guard::interrupt_grace_expired(&context.interrupt),
+        )
+        .await;
         let evidence = match opened {
-            Ended::Well(Ok(world)) => return Some(world),
-            Ended::Well(Err(error)) => error.into(),
-            other => self.cut_short(&other, "setup", limit, Exit::Broken),
+            Guarded::Completed(Ok(world)) => return Some(world),
+            Guarded::Completed(Err(error)) => error.into(),
+            other => self.describe_abort(&other, "setup", limit, Exit::HarnessError),
         };
         self.outcome.add(evidence);
         None
     }
 
-    async fn steps(&mut self, world: &mut W, context: &Context<W::Shared>) {
+    async fn run_steps(&mut self, world: &mut W, context: &Context<W::Shared>) {
         for step in &self.scenario.steps {
-            world.foresee(&step.phrase, &step.arguments, step.text.table.as_ref());
+            world.preview_step(&step.expression, &step.arguments, step.text.table.as_ref());
         }
         for (position, step) in self.scenario.steps.iter().enumerate() {
-            let begun = Instant::now();
-            let limit = self.limits.step.min(self.left());
+            let started = Instant::now();
+            let limit = self.limits.step.min(self.time_left());
             let text = self.outcome.steps[position].text.clone();
-            self.phase(&format!("step `{text}`"), limit);
-            self.event(RunEvent::StepStarted {
+            self.enter_phase(&format!("step `{text}`"), limit);
+            self.emit(RunEvent::StepStarted {
                 scenario: self.id(),
                 step: position,
                 text: text.clone(),
@@ -138,30 +145,33 @@ impl<W: World> Act<'_, W> {
                 async { (step.run)(world, Inputs::new(&step.arguments, &step.text)).await };
             let ended = guarded(running, limit, context.interrupt.raised()).await;
             let evidence = match ended {
-                Ended::Well(Ok(())) => None,
-                Ended::Well(Err(error)) => Some(error.into()),
-                other => {
-                    Some(self.cut_short(&other, &format!("step `{text}`"), limit, Exit::Broken))
-                }
+                Guarded::Completed(Ok(())) => None,
+                Guarded::Completed(Err(error)) => Some(error.into()),
+                other => Some(self.describe_abort(
+                    &other,
+                    &format!("step `{text}`"),
+                    limit,
+                    Exit::HarnessError,
+                )),
             };
             let before = self.outcome.evidence.len();
             if let Some(evidence) = evidence {
-                self.outcome.add(evidence.at(Some(position)));
+                self.outcome.add(evidence.at_step(Some(position)));
             }
-            self.stray_panics("a background task", Some(position));
+            self.record_task_panics("a background task", Some(position));
             let exit = self.outcome.evidence[before..]
                 .iter()
-                .map(|one| one.verdict)
+                .map(|item| item.verdict)
                 .max();
             let exit = exit.unwrap_or(Exit::Passed);
             let record = &mut self.outcome.steps[position];
-            (record.exit, record.took) = (Some(exit), begun.elapsed());
-            let took = record.took;
-            self.event(RunEvent::StepEnded {
+            (record.exit, record.duration) = (Some(exit), started.elapsed());
+            let duration = record.duration;
+            self.emit(RunEvent::StepEnded {
                 scenario: self.id(),
                 step: position,
                 exit,
-                took,
+                duration,
             });
             if exit != Exit::Passed {
                 return;
@@ -172,111 +182,126 @@ impl<W: World> Act<'_, W> {
     /// Runs the world's final checks after the last step.
     async fn settle(&mut self, world: &mut W, context: &Context<W::Shared>) {
         let limit = self.limits.close;
-        self.phase("the final check", limit);
-        let so_far = self.outcome.clone();
-        let settling = async { world.settle(&so_far).await };
-        match guarded(settling, limit, guard::ended(&context.interrupt)).await {
-            Ended::Well(evidence) => evidence
+        self.enter_phase("the final check", limit);
+        let partial_outcome = self.outcome.clone();
+        let settling = async { world.settle(&partial_outcome).await };
+        match guarded(
+            settling,
+            limit,
+            guard::interrupt_grace_expired(&context.interrupt),
+        )
+        .await
+        {
+            Guarded::Completed(evidence) => evidence
                 .into_iter()
                 .for_each(|evidence| self.outcome.add(evidence)),
             other => {
-                let evidence = self.cut_short(&other, "the final check", limit, Exit::Broken);
+                let evidence =
+                    self.describe_abort(&other, "the final check", limit, Exit::HarnessError);
                 self.outcome.add(evidence);
             }
         }
     }
 
     /// Waits for the observation period, and lets another scenario start in the meantime.
-    async fn linger(&mut self, world: &W, context: &Context<W::Shared>) {
-        let lingers = world.lingers(&self.outcome);
-        if lingers.is_zero() {
+    async fn observe(&mut self, world: &W, context: &Context<W::Shared>) {
+        let period = world.observation_period(&self.outcome);
+        if period.is_zero() {
             return;
         }
-        self.phase("the observation period", lingers);
+        self.enter_phase("the observation period", period);
         self.slot.release();
-        let begun = Instant::now();
-        let watching = tokio::time::sleep(lingers);
+        let started = Instant::now();
+        let sleep = tokio::time::sleep(period);
         let interrupted = context.interrupt.raised();
         tokio::select! {
-            () = watching => {}
+            () = sleep => {}
             () = interrupted => {
                 let message = "interrupted during the observation period";
                 self.outcome.add(Evidence::new(Exit::Interrupted, message));
             }
         }
-        self.lingered = begun.elapsed();
+        self.observed_for = started.elapsed();
     }
 
     async fn close(&mut self, world: &mut W, context: &Context<W::Shared>) {
-        self.outcome.took = self.begun.elapsed().saturating_sub(self.lingered);
+        self.outcome.duration = self.started.elapsed().saturating_sub(self.observed_for);
         let limit = self.limits.close;
-        self.phase("teardown", limit);
-        let so_far = self.outcome.clone();
-        let closing = async { world.close(&so_far).await };
+        self.enter_phase("teardown", limit);
+        let partial_outcome = self.outcome.clone();
+        let closing = async { world.close(&partial_outcome).await };
         match guarded(closing, limit, context.interrupt.urgent()).await {
-            Ended::Well(Closing {
+            Guarded::Completed(CloseResult {
                 evidence,
                 warnings,
-                figures,
+                totals,
                 history,
                 excerpt,
-                doubted,
-                void,
+                ambiguous,
+                invalid_reason,
             }) => {
                 // List an ambiguous observation first, because it explains the apparent failures.
                 let mut earlier = Vec::new();
-                if doubted {
-                    self.outcome.doubt();
+                if ambiguous {
+                    self.outcome.mark_ambiguous();
                     earlier = std::mem::take(&mut self.outcome.evidence);
                 }
                 for evidence in evidence.into_iter().chain(earlier) {
                     self.outcome.add(evidence);
                 }
-                if let Some(reason) = void {
-                    self.outcome.void(reason);
+                if let Some(reason) = invalid_reason {
+                    self.outcome.invalidate(reason);
                 }
                 self.outcome.warnings = warnings;
-                self.outcome.figures = figures;
+                self.outcome.totals = totals;
                 self.outcome.history = history;
                 self.outcome.excerpt = excerpt;
             }
             other => {
-                let evidence = self.cut_short(&other, "teardown", limit, Exit::Broken);
+                let evidence = self.describe_abort(&other, "teardown", limit, Exit::HarnessError);
                 self.outcome.add(evidence);
             }
         }
     }
 
-    fn cut_short<T>(&self, ended: &Ended<T>, what: &str, limit: Duration, late: Exit) -> Evidence {
+    fn describe_abort<T>(
+        &self,
+        ended: &Guarded<T>,
+        phase: &str,
+        limit: Duration,
+        timeout_verdict: Exit,
+    ) -> Evidence {
         match ended {
-            Ended::Panicked(panic) => Evidence::new(
-                Exit::Broken,
-                guard::describe(&**panic, &guard::panics(), what),
+            Guarded::Panicked(panic) => Evidence::new(
+                Exit::HarnessError,
+                guard::describe(&**panic, &guard::panics(), phase),
             ),
-            Ended::Interrupted => {
-                Evidence::new(Exit::Interrupted, format!("interrupted during {what}"))
+            Guarded::Interrupted => {
+                Evidence::new(Exit::Interrupted, format!("interrupted during {phase}"))
             }
-            Ended::TooLate | Ended::Well(_)
-                if self.left().is_zero() && !matches!(what, "teardown" | "the final check") =>
+            Guarded::TimedOut | Guarded::Completed(_)
+                if self.time_left().is_zero()
+                    && !matches!(phase, "teardown" | "the final check") =>
             {
                 let limit = self.limits.scenario;
                 Evidence::new(
-                    late,
-                    format!("the scenario timed out after {limit:?} during {what}"),
+                    timeout_verdict,
+                    format!("the scenario timed out after {limit:?} during {phase}"),
                 )
             }
-            Ended::TooLate | Ended::Well(_) => {
-                Evidence::new(late, format!("{what} timed out after {limit:?}"))
-            }
+            Guarded::TimedOut | Guarded::Completed(_) => Evidence::new(
+                timeout_verdict,
+                format!("{phase} timed out after {limit:?}"),
+            ),
         }
     }
 
     /// Records panics of tasks that were spawned on this thread and never awaited.
-    fn stray_panics(&mut self, what: &str, step: Option<usize>) {
+    fn record_task_panics(&mut self, phase: &str, step: Option<usize>) {
         for panic in guard::panics() {
-            let message = format!("the harness panicked in {what}: {panic}");
+            let message = format!("the harness panicked in {phase}: {panic}");
             self.outcome
-                .add(Evidence::new(Exit::Broken, message).at(step));
+                .add(Evidence::new(Exit::HarnessError, message).at_step(step));
         }
     }
 }

@@ -10,7 +10,7 @@ use rehearsal_core::ids::RunId;
 
 use super::event::{Message, RunEvent, ScenarioId};
 use super::interrupt::Interrupt;
-use super::outcome::{Closing, Evidence, ScenarioOutcome};
+use super::outcome::{CloseResult, Evidence, ScenarioOutcome};
 use crate::{Arguments, StepError, Table};
 
 /// The state that a scenario's steps act on.
@@ -31,8 +31,8 @@ pub trait World: Sized + 'static {
     ) -> impl Future<Output = Result<Self, StepError>>;
 
     /// Receives each step's expression and arguments before the first step runs.
-    fn foresee(&mut self, phrase: &str, arguments: &Arguments, table: Option<&Table>) {
-        let _ = (phrase, arguments, table);
+    fn preview_step(&mut self, expression: &str, arguments: &Arguments, table: Option<&Table>) {
+        let _ = (expression, arguments, table);
     }
 
     /// Runs the final checks after the last step. The result can only make the verdict worse.
@@ -42,14 +42,14 @@ pub trait World: Sized + 'static {
     }
 
     /// Returns how long to keep observing the system before the world is closed.
-    fn lingers(&self, outcome: &ScenarioOutcome) -> Duration {
+    fn observation_period(&self, outcome: &ScenarioOutcome) -> Duration {
         let _ = outcome;
         Duration::ZERO
     }
 
     /// Shuts the world down. `outcome` is the result so far, and the return value can only make its
     /// verdict worse.
-    fn close(&mut self, outcome: &ScenarioOutcome) -> impl Future<Output = Closing>;
+    fn close(&mut self, outcome: &ScenarioOutcome) -> impl Future<Output = CloseResult>;
 }
 
 /// Settings that apply to a whole run.
@@ -65,7 +65,7 @@ pub struct RunInfo {
     /// Whether to wait for timeouts in real time instead of fast-forwarding them.
     pub real_time: bool,
     /// Whether all scenarios were selected.
-    pub whole: bool,
+    pub is_full_suite: bool,
     /// The name of a driver that overrides the one in the manifest.
     pub driver: Option<String>,
 }
@@ -139,18 +139,18 @@ impl ScenarioInfo {
 #[derive(Clone, Debug)]
 pub struct Notes {
     pub(crate) scenario: Option<ScenarioId>,
-    pub(crate) to: Sender<Message>,
+    pub(crate) sender: Sender<Message>,
 }
 
 impl Notes {
     /// Sends a progress message.
-    pub fn say(&self, text: impl Into<String>) {
+    pub fn send(&self, text: impl Into<String>) {
         let text = text.into();
         let event = match self.scenario {
             Some(scenario) => RunEvent::ScenarioNote { scenario, text },
             None => RunEvent::RunNote { text },
         };
         // Sending fails only after the run has ended.
-        let _ = self.to.send(Message::Event(event));
+        let _ = self.sender.send(Message::Event(event));
     }
 }

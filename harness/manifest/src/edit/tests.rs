@@ -4,14 +4,14 @@ use super::*;
 
 fn put(text: &str, path: &[&str], key: &str, value: &str) -> String {
     let mut editor = Editor::new(text);
-    let put = Put::Line(value.to_owned());
-    editor.put(path, key, &put, &["why".to_owned()]).unwrap();
+    let put = NewValue::Line(value.to_owned());
+    editor.insert(path, key, &put, &["why".to_owned()]).unwrap();
     assert!(editor.has(&[path, &[key]].concat()));
     editor.text
 }
 
 #[test]
-fn a_key_is_put_behind_what_stands_there_in_its_style() {
+fn insert_follows_existing_style() {
     for (before, path, after) in [
         (
             "a:\n  b: 1 # one\n\n# c\nc: 2\n",
@@ -54,7 +54,7 @@ fn a_key_is_put_behind_what_stands_there_in_its_style() {
 }
 
 #[test]
-fn an_element_is_put_behind_the_others() {
+fn append_adds_last_item() {
     for (before, after) in [
         ("a: []\n", "a: [{ x: 1 }]\n"),
         ("a: [1, 2]\n", "a: [1, 2, { x: 1 }]\n"),
@@ -74,16 +74,16 @@ fn an_element_is_put_behind_the_others() {
 }
 
 #[test]
-fn nothing_is_put_behind_the_end_of_the_yaml() {
+fn inserts_before_end_marker() {
     let mut editor = Editor::new("---\na: 1\n# one\n...\n");
     editor
-        .put(&[], "b", &Put::Line("2".to_owned()), &[])
+        .insert(&[], "b", &NewValue::Line("2".to_owned()), &[])
         .unwrap();
     assert_eq!(editor.text(), "---\na: 1\n\nb: 2\n# one\n...\n");
 }
 
 #[test]
-fn what_cannot_be_added_to_is_left_as_it_is() {
+fn failed_edit_leaves_text_unchanged() {
     for text in [
         "a: &x { b: 1 }\n",
         "a: 1\n",
@@ -92,23 +92,23 @@ fn what_cannot_be_added_to_is_left_as_it_is() {
         "a: {\n  b: 1 # one\n  }\n",
     ] {
         let mut editor = Editor::new(text);
-        let put = Put::Line("1".to_owned());
-        assert!(editor.put(&["a"], "k", &put, &[]).is_err(), "{text}");
+        let put = NewValue::Line("1".to_owned());
+        assert!(editor.insert(&["a"], "k", &put, &[]).is_err(), "{text}");
         assert_eq!(editor.text(), text);
     }
 }
 
 #[test]
-fn a_table_has_a_line_for_each_entry_or_stands_in_brackets() {
-    let put = Put::Table(vec![Entry {
+fn inserts_mapping_in_block_and_flow_style() {
+    let put = NewValue::Table(vec![Entry {
         key: "b c".to_owned(),
         value: "1".to_owned(),
         comment: Some("one".to_owned()),
     }]);
     let mut editor = Editor::new("x: 1\n");
-    editor.put(&[], "a", &put, &[]).unwrap();
+    editor.insert(&[], "a", &put, &[]).unwrap();
     assert_eq!(editor.text(), "x: 1\n\na:\n  b c: 1 # one\n");
     let mut editor = Editor::new("x: { y: 1 }\n");
-    editor.put(&["x"], "a", &put, &[]).unwrap();
+    editor.insert(&["x"], "a", &put, &[]).unwrap();
     assert_eq!(editor.text(), "x: { y: 1, a: { b c: 1 } }\n");
 }

@@ -2,11 +2,11 @@
 
 use super::problem::{Expected, TOO_LARGE, yaml_message};
 use crate::protocol::Protocol;
-use crate::values::command_line::CommandLineFault;
+use crate::values::command_line::CommandLineError;
 use crate::values::noun::Noun;
-use crate::values::pipeline::{DECODERS, PipelineFault};
-use crate::values::route::RouteFault;
-use crate::values::template::TemplateFault;
+use crate::values::pipeline::{DECODERS, PipelineError};
+use crate::values::route::RouteError;
+use crate::values::template::TemplateError;
 use crate::yaml::node::ValueKind;
 use rehearsal_core::duration::DurationError;
 
@@ -69,35 +69,35 @@ pub(crate) fn duration_reason(error: &DurationError) -> &'static str {
     }
 }
 
-pub(crate) fn for_route(error: &RouteFault) -> String {
+pub(crate) fn for_route(error: &RouteError) -> String {
     match error {
-        RouteFault::Shape => "use a method and a path, such as `GET /items/{message}`",
-        RouteFault::Method(_) => "use an uppercase method, such as `GET` or `POST`",
-        RouteFault::NotGet(_) => "use a read-only request, such as `GET /jobs/${message.job}`",
-        RouteFault::NoSlash => "add `/` at the start of the path",
-        RouteFault::Query => "remove everything from the `?` or `#` on",
-        RouteFault::Segment(_) => "a wildcard must be a whole segment: `{message}`, `{job}` or `*`",
+        RouteError::Format => "use a method and a path, such as `GET /items/{message}`",
+        RouteError::Method(_) => "use an uppercase method, such as `GET` or `POST`",
+        RouteError::NotGet(_) => "use a read-only request, such as `GET /jobs/${message.job}`",
+        RouteError::NoSlash => "add `/` at the start of the path",
+        RouteError::Query => "remove everything from the `?` or `#` on",
+        RouteError::Segment(_) => "a wildcard must be a whole segment: `{message}`, `{job}` or `*`",
     }
     .to_owned()
 }
 
-pub(crate) fn for_pipeline(error: &PipelineFault) -> String {
+pub(crate) fn for_pipeline(error: &PipelineError) -> String {
     match error {
-        PipelineFault::Empty => "remove the extra `|`, or add a decoder next to it".to_owned(),
-        PipelineFault::Unknown { nearest, .. } => {
+        PipelineError::Empty => "remove the extra `|`, or add a decoder next to it".to_owned(),
+        PipelineError::Unknown { nearest, .. } => {
             suggest(nearest.as_deref(), DECODERS, "available decoders")
         }
-        PipelineFault::JsonPath { .. } => {
+        PipelineError::JsonPath { .. } => {
             "use a path such as `$.order.id`, or add decoders as in `$.Message | json | $.id`"
                 .to_owned()
         }
-        PipelineFault::NotJson { path, decoder } => {
+        PipelineError::NotJson { path, decoder } => {
             format!("parse the bytes as JSON first: `{decoder} | json | {path}`")
         }
-        PipelineFault::Text { path } => {
+        PipelineError::Text { path } => {
             format!("parse the string as JSON first: `| json | {path}`")
         }
-        PipelineFault::Table { decoder } => {
+        PipelineError::Table { decoder } => {
             format!("select a field first: `form | $.id | {decoder}`")
         }
     }
@@ -140,11 +140,11 @@ pub(crate) fn for_invalid_name(allows_spaces: bool) -> &'static str {
     }
 }
 
-pub(crate) fn for_template(error: TemplateFault) -> &'static str {
+pub(crate) fn for_template(error: TemplateError) -> &'static str {
     match error {
-        TemplateFault::Unclosed => "add the closing `}`, or write `$$` for a literal `$`",
-        TemplateFault::Empty => "put a name between the braces, as in `${root}`",
-        TemplateFault::LoneDollar => {
+        TemplateError::Unclosed => "add the closing `}`, or write `$$` for a literal `$`",
+        TemplateError::Empty => "put a name between the braces, as in `${root}`",
+        TemplateError::LoneDollar => {
             "write `${name}` for a placeholder or `$$` for a literal `$`; shell variables are \
              not expanded"
         }
@@ -159,11 +159,11 @@ pub(crate) fn for_placeholder(nearest: Option<&str>, known: &[String]) -> String
     }
 }
 
-pub(crate) fn for_command_line(error: &CommandLineFault) -> &'static str {
+pub(crate) fn for_command_line(error: &CommandLineError) -> &'static str {
     match error {
-        CommandLineFault::Empty => "give a program and its arguments",
-        CommandLineFault::OpenQuote => "close the quote, or write `\\'` for a literal quote",
-        CommandLineFault::Shell(_) => {
+        CommandLineError::Empty => "give a program and its arguments",
+        CommandLineError::UnclosedQuote => "close the quote, or write `\\'` for a literal quote",
+        CommandLineError::Shell(_) => {
             "use a single command, or run a shell explicitly: `[sh, -c, \"first && second\"]`"
         }
     }

@@ -10,8 +10,8 @@ use std::path::PathBuf;
 
 use miette::{Diagnostic, LabeledSpan, NamedSource, SourceCode, SourceSpan};
 
-use self::problem::Mistake;
-use crate::yaml::source::Spot;
+use self::problem::ManifestProblem;
+use crate::yaml::source::SourceLocation;
 
 /// The error returned when a manifest cannot be loaded.
 #[derive(Debug, thiserror::Error)]
@@ -20,12 +20,12 @@ pub enum ManifestError {
     Unreadable { path: PathBuf, source: io::Error },
     /// The file has one or more errors.
     #[error(transparent)]
-    Invalid(Box<Invalid>),
+    Invalid(Box<InvalidManifest>),
 }
 
 impl ManifestError {
     /// Returns the errors in the file, sorted by location.
-    pub fn problems(&self) -> &[Mistake] {
+    pub fn problems(&self) -> &[ManifestProblem] {
         match self {
             Self::Unreadable { .. } => &[],
             Self::Invalid(invalid) => &invalid.problems,
@@ -33,12 +33,12 @@ impl ManifestError {
     }
 
     /// Formats the errors as plain text, one per line: `file:line:column: error; hint`.
-    pub fn plain(&self) -> String {
+    pub fn to_plain_text(&self) -> String {
         let mut text = self.to_string();
         if let Self::Invalid(invalid) = self {
             for problem in &invalid.problems {
-                let Spot { line, column, .. } = problem.spot;
-                let (name, help) = (&invalid.name, problem.defect.help());
+                let SourceLocation { line, column, .. } = problem.location;
+                let (name, help) = (&invalid.name, problem.kind.help());
                 let _ = write!(text, "\n{name}:{line}:{column}: {problem}; {help}");
             }
         }
@@ -79,17 +79,17 @@ impl Diagnostic for ManifestError {
 
 /// All errors in a manifest, together with its source text.
 #[derive(Debug)]
-pub struct Invalid {
+pub struct InvalidManifest {
     /// The errors, sorted by location. Never empty.
-    pub problems: Vec<Mistake>,
+    pub problems: Vec<ManifestProblem>,
     name: String,
     text: NamedSource<String>,
 }
 
-impl Invalid {
+impl InvalidManifest {
     /// Collects the errors of one file. Secrets in `text` must already be masked.
-    pub(crate) fn new(name: String, text: String, mut problems: Vec<Mistake>) -> Self {
-        problems.sort_by_key(|problem| problem.spot);
+    pub(crate) fn new(name: String, text: String, mut problems: Vec<ManifestProblem>) -> Self {
+        problems.sort_by_key(|problem| problem.location);
         let text = NamedSource::new(&name, text).with_language("yaml");
         Self {
             problems,
@@ -99,9 +99,9 @@ impl Invalid {
     }
 }
 
-impl std::error::Error for Invalid {}
+impl std::error::Error for InvalidManifest {}
 
-impl fmt::Display for Invalid {
+impl fmt::Display for InvalidManifest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = &self.name;
         match self.problems.len() {
@@ -111,7 +111,7 @@ impl fmt::Display for Invalid {
     }
 }
 
-impl Diagnostic for Invalid {
+impl Diagnostic for InvalidManifest {
     fn source_code(&self) -> Option<&dyn SourceCode> {
         Some(&self.text)
     }
@@ -125,30 +125,30 @@ impl Diagnostic for Invalid {
     }
 }
 
-impl std::error::Error for Mistake {}
+impl std::error::Error for ManifestProblem {}
 
-impl fmt::Display for Mistake {
+impl fmt::Display for ManifestProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.defect.fmt(f)
+        self.kind.fmt(f)
     }
 }
 
-impl Diagnostic for Mistake {
+impl Diagnostic for ManifestProblem {
     fn help<'a>(&'a self) -> Option<Box<dyn fmt::Display + 'a>> {
-        Some(Box::new(self.defect.help()))
+        Some(Box::new(self.kind.help()))
     }
 
     fn labels(&self) -> Option<Box<dyn Iterator<Item = LabeledSpan> + '_>> {
-        let label = |spot: Spot, text: &str| {
-            let span = SourceSpan::new(spot.span.offset.into(), spot.span.length);
+        let label = |location: SourceLocation, text: &str| {
+            let span = SourceSpan::new(location.span.offset.into(), location.span.length);
             LabeledSpan::new_primary_with_span(Some(text.to_owned()), span)
         };
-        let earlier = self.earlier.map(|spot| {
-            let span = SourceSpan::new(spot.span.offset.into(), spot.span.length);
+        let earlier = self.conflict.map(|location| {
+            let span = SourceSpan::new(location.span.offset.into(), location.span.length);
             LabeledSpan::new_with_span(Some("conflicts with this".to_owned()), span)
         });
         Some(Box::new(
-            std::iter::once(label(self.spot, "here")).chain(earlier),
+            std::iter::once(label(self.location, "here")).chain(earlier),
         ))
     }
 }

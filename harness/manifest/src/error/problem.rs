@@ -6,28 +6,28 @@ use std::path::PathBuf;
 use rehearsal_core::duration::DurationError;
 
 use super::help;
-use super::tls::TlsFault;
+use super::tls::TlsOptionError;
 use crate::protocol::Protocol;
 use crate::suggestion::any_of;
-use crate::values::command_line::CommandLineFault;
-use crate::values::json_path::JsonPathFault;
+use crate::values::command_line::CommandLineError;
+use crate::values::json_path::JsonPathError;
 use crate::values::noun::Noun;
-use crate::values::pipeline::PipelineFault;
-use crate::values::route::RouteFault;
-use crate::values::template::TemplateFault;
+use crate::values::pipeline::PipelineError;
+use crate::values::route::RouteError;
+use crate::values::template::TemplateError;
 use crate::yaml::node::ValueKind;
-use crate::yaml::source::Spot;
+use crate::yaml::source::SourceLocation;
 
 /// One error in a manifest, with its location.
 #[derive(Debug)]
-pub struct Mistake {
-    pub spot: Spot,
-    pub defect: Defect,
+pub struct ManifestProblem {
+    pub location: SourceLocation,
+    pub kind: ManifestErrorKind,
     /// The location of the earlier entry that this one conflicts with, if any.
-    pub earlier: Option<Spot>,
+    pub conflict: Option<SourceLocation>,
 }
 
-impl Defect {
+impl ManifestErrorKind {
     /// Returns a hint on how to fix the error.
     pub fn help(&self) -> String {
         miette::Diagnostic::help(self)
@@ -67,7 +67,7 @@ impl fmt::Display for Expected {
 ///
 /// The `table` and `key_path` fields are formatted for display, as in `` `processes.worker` ``.
 #[derive(Debug, thiserror::Error, miette::Diagnostic)]
-pub enum Defect {
+pub enum ManifestErrorKind {
     #[error("invalid YAML: {}", yaml_message(.0))]
     #[diagnostic(help("{}", help::for_yaml(_0)))]
     Yaml(#[source] Box<serde_yaml::Error>),
@@ -107,14 +107,14 @@ pub enum Defect {
     },
     #[error("`{first}` and `{second}` cannot be used together in {table}")]
     #[diagnostic(help("remove one of them"))]
-    Excluding {
+    ConflictingKeys {
         first: &'static str,
         second: &'static str,
         table: String,
     },
     #[error("`{key}` is not allowed in {table}")]
     #[diagnostic(help("it only applies to {applies_to}"))]
-    KeyDoesNotFit {
+    KeyNotAllowed {
         key: &'static str,
         table: String,
         applies_to: &'static str,
@@ -155,7 +155,7 @@ pub enum Defect {
     },
     #[error("invalid {noun} name `{name}`")]
     #[diagnostic(help("{}", help::for_invalid_name(*allows_spaces)))]
-    BadName {
+    InvalidName {
         name: String,
         noun: Noun,
         allows_spaces: bool,
@@ -173,25 +173,25 @@ pub enum Defect {
     #[diagnostic(help("use a path such as `$.order.lines[0].id`"))]
     JsonPath {
         written: String,
-        error: JsonPathFault,
+        error: JsonPathError,
     },
     #[error("invalid selector `{written}`: {error}")]
     #[diagnostic(help("{}", help::for_pipeline(error)))]
     Pipeline {
         written: String,
-        error: PipelineFault,
+        error: PipelineError,
     },
     #[error("{key_path} must select a single value, but `{written}` can match several")]
     #[diagnostic(help("select one element, such as `[0]`, instead of `[*]`"))]
-    SeveralValues { key_path: String, written: String },
+    MultipleValues { key_path: String, written: String },
     #[error("invalid request `{written}`: {error}")]
     #[diagnostic(help("{}", help::for_route(error)))]
-    Route { written: String, error: RouteFault },
+    Route { written: String, error: RouteError },
     #[error("{error} in `{written}`")]
     #[diagnostic(help("{}", help::for_template(*error)))]
     Template {
         written: String,
-        error: TemplateFault,
+        error: TemplateError,
     },
     #[error("unknown placeholder `${{{name}}}`")]
     #[diagnostic(help("{}", help::for_placeholder(nearest.as_deref(), known)))]
@@ -202,13 +202,13 @@ pub enum Defect {
     },
     #[error("`background` has more than one `settle`")]
     #[diagnostic(help("keep only one"))]
-    SettleTwice,
+    DuplicateSettle,
     #[error("`${{{name}}}` is not available because process `{process}` does not listen on a port")]
     #[diagnostic(help("add `listens: true` to `{process}`"))]
     PortWithoutListening { name: String, process: String },
     #[error("invalid command: {error}")]
     #[diagnostic(help("{}", help::for_command_line(error)))]
-    CommandLine { error: CommandLineFault },
+    CommandLine { error: CommandLineError },
     #[error("invalid environment variable name `{name}`")]
     #[diagnostic(help("use letters, digits and `_`; do not start with a digit"))]
     VariableName { name: String },
@@ -234,13 +234,13 @@ pub enum Defect {
     DeadLetterType { queue: String, target: String },
     #[error("queue `{queue}` cannot be its own dead-letter queue")]
     #[diagnostic(help("use a different queue"))]
-    OwnDeadLetter { queue: String },
+    SelfDeadLetter { queue: String },
     #[error("cannot submit messages to queue `{queue}`: it has no `insert` statement")]
     #[diagnostic(help(
         "add `insert: insert into … values ($1::jsonb) returning id` to the queue, or submit \
          through a process"
     ))]
-    NoPut { queue: String },
+    MissingInsert { queue: String },
     #[error("`row` cannot be used with `before`: a row change is only visible after it happens")]
     #[diagnostic(help("use `after`, or match the `statement` that changes the row"))]
     RowBefore,
@@ -252,13 +252,13 @@ pub enum Defect {
     QueueProfile { uses: String, reason: String },
     #[error("`provide: {provide}` is not supported for {protocol} dependencies")]
     #[diagnostic(help("use {}", any_of(protocol.grammar().provisions)))]
-    ProvideDoesNotFit {
+    UnsupportedProvide {
         provide: &'static str,
         protocol: &'static dyn Protocol,
     },
     #[error("`{key}` cannot be used with `{dependency}`, whose protocol is {protocol}")]
     #[diagnostic(help("use {} instead", any_of(protocol.grammar().patterns)))]
-    PatternDoesNotFit {
+    UnsupportedPattern {
         key: &'static str,
         dependency: String,
         protocol: &'static dyn Protocol,
@@ -273,14 +273,14 @@ pub enum Defect {
     },
     #[error("{key_path}: cannot select `{key}` from {holder}")]
     #[diagnostic(help("use a different selector, such as `body`"))]
-    PlaceDoesNotFit {
+    UnsupportedSelector {
         key_path: String,
         key: &'static str,
         holder: &'static str,
     },
     #[error("no route of `{dependency}` contains the path segment `{{{segment}}}`")]
     #[diagnostic(help("add the segment to a route, as in `on: GET /items/{}`", format_args!("{{{segment}}}")))]
-    SegmentNowhere { dependency: String, segment: String },
+    UnknownSegment { dependency: String, segment: String },
     #[error("cannot reply with `body: message`: this route does not identify a message")]
     #[diagnostic(help(
         "{}",
@@ -295,7 +295,10 @@ pub enum Defect {
     },
     #[error("`{option}` {error}")]
     #[diagnostic(help("{}", error.help()))]
-    Encryption { option: String, error: TlsFault },
+    Encryption {
+        option: String,
+        error: TlsOptionError,
+    },
     #[error("dependency `{dependency}` points to the remote host `{host}`")]
     #[diagnostic(help(
         "rehearse kills processes and purges queues; add `allow_external: true` only if that is \
@@ -319,13 +322,13 @@ pub enum Defect {
     KeyPattern { written: String, part: String },
     #[error("file `{}` does not exist", .path.display())]
     #[diagnostic(help("create the file or fix the path, which is relative to the manifest"))]
-    NoFile { path: PathBuf },
+    FileNotFound { path: PathBuf },
     #[error("program `{}` does not exist", .path.display())]
     #[diagnostic(help(
         "fix the path, which is relative to the manifest, or add a `build` command that creates \
          the program"
     ))]
-    NoProgram { path: PathBuf },
+    ProgramNotFound { path: PathBuf },
     #[error("invalid media type `{written}`")]
     #[diagnostic(help("use a media type such as `text/plain`"))]
     MediaType { written: String },
@@ -338,23 +341,23 @@ pub enum Defect {
     },
     #[error("total `{total}` has no `observed` key")]
     #[diagnostic(help("add `observed` to the total, or use a total that has it"))]
-    NotWitnessed { total: String },
+    NotObserved { total: String },
     #[error(
         "stage `{stage}` cannot be terminal because it is reached before its call takes effect"
     )]
     #[diagnostic(help("define the stage with `after` instead of `before`"))]
-    EndBefore { stage: String },
+    TerminalBeforeCall { stage: String },
     #[error("{key_path} belongs to two subscribers")]
     #[diagnostic(help(
         "give each subscriber its own stages and do not list shared queues; the first queue in \
          `subscriber` identifies the subscriber"
     ))]
-    OfTwoSubscribers { key_path: String },
+    SharedBySubscribers { key_path: String },
     #[error("`{name}` is the only subscriber, but a fan-out needs at least two")]
     #[diagnostic(help(
         "add `subscriber` to the terminal states of the other queues, or remove it"
     ))]
-    OnlySubscriber { name: String },
+    SingleSubscriber { name: String },
     #[error("the query in {title} {error}")]
     #[diagnostic(help("{}", help.as_deref().unwrap_or(help::FOR_QUERY)))]
     Query {
@@ -386,7 +389,7 @@ pub(crate) fn yaml_message(error: &serde_yaml::Error) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn every_defect_says_how_it_is_mended() {
+    fn every_error_has_a_hint() {
         let source = include_str!("problem.rs");
         let count = |attribute| {
             source

@@ -2,16 +2,16 @@
 
 /// The reason why a TLS option cannot be used. Each message is printed after the option.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TlsFault {
+pub enum TlsOptionError {
     #[error("requests TLS, but TLS is not enabled for dependency `{0}`")]
-    NotOffered(String),
+    NotEnabled(String),
     #[error("names a certificate authority that did not sign the proxy certificate for `{0}`")]
-    OtherAuthority(String),
+    WrongAuthority(String),
     /// The option requires a client certificate, channel binding or GSSAPI.
     #[error("requires end-to-end encryption, which is not possible through a proxy")]
     EndToEnd,
     #[error("allows a fallback to an unencrypted connection")]
-    Undecided,
+    Optional,
     /// The certificate file cannot be loaded.
     #[error("cannot be read: {0}")]
     Unreadable(String),
@@ -19,17 +19,17 @@ pub enum TlsFault {
     Region,
 }
 
-impl TlsFault {
+impl TlsOptionError {
     pub(crate) fn help(&self) -> String {
         match self {
-            Self::NotOffered(name) => format!("add `tls: true` to the dependency `{name}`"),
-            Self::OtherAuthority(name) => format!("use `${{{name}.ca}}` as the certificate file"),
+            Self::NotEnabled(name) => format!("add `tls: true` to the dependency `{name}`"),
+            Self::WrongAuthority(name) => format!("use `${{{name}.ca}}` as the certificate file"),
             Self::EndToEnd => {
                 "remove the option and authenticate with a password; the proxy verifies the \
              server's certificate"
                     .to_owned()
             }
-            Self::Undecided => "use `sslmode=verify-full` or `sslmode=disable`".to_owned(),
+            Self::Optional => "use `sslmode=verify-full` or `sslmode=disable`".to_owned(),
             Self::Unreadable(_) => {
                 "give the path of a PEM file, relative to the manifest".to_owned()
             }

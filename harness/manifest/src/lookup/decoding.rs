@@ -9,10 +9,10 @@ use flate2::read::{MultiGzDecoder, ZlibDecoder};
 use rehearsal_core::url::decode;
 use serde_json::{Map, Value};
 
-use crate::{PathStep, Pipeline, Reading};
+use crate::{PathStep, Pipeline, PipelineStep};
 
 /// The limit on decompressed size in bytes, which guards against compression bombs.
-const MOST_UNPACKED: u64 = 16 * 1024 * 1024;
+const MAX_DECOMPRESSED_BYTES: u64 = 16 * 1024 * 1024;
 
 /// The intermediate value between two pipeline steps.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,10 +26,10 @@ enum Content {
 /// Arrays are flattened. The result is empty if any step fails.
 pub fn read(content: &[u8], pipeline: &Pipeline) -> Vec<String> {
     let mut contents = vec![Content::Bytes(content.to_vec())];
-    for reading in &pipeline.0 {
+    for operation in &pipeline.0 {
         contents = contents
             .into_iter()
-            .flat_map(|content| step(content, reading))
+            .flat_map(|content| step(content, operation))
             .collect();
     }
     contents.into_iter().flat_map(texts).collect()
@@ -44,22 +44,22 @@ pub fn read_text(text: &str, pipeline: &Pipeline) -> Vec<String> {
     read(text.as_bytes(), pipeline)
 }
 
-fn step(content: Content, reading: &Reading) -> Vec<Content> {
-    match reading {
-        Reading::Select(path) => select(content, path),
-        Reading::Json => json(content).map(Content::Json).into_iter().collect(),
-        Reading::Base64 => unpacked(content, |bytes| unbase64(&bytes)),
-        Reading::Gzip => unpacked(content, |bytes| inflate(MultiGzDecoder::new(&bytes[..]))),
-        Reading::Zlib => unpacked(content, |bytes| inflate(ZlibDecoder::new(&bytes[..]))),
-        Reading::Form => match bytes(content) {
-            Some(bytes) => vec![Content::Json(form(&bytes))],
+fn step(content: Content, operation: &PipelineStep) -> Vec<Content> {
+    match operation {
+        PipelineStep::Select(path) => select(content, path),
+        PipelineStep::Json => json(content).map(Content::Json).into_iter().collect(),
+        PipelineStep::Base64 => unpacked(content, |bytes| decode_base64(&bytes)),
+        PipelineStep::Gzip => unpacked(content, |bytes| inflate(MultiGzDecoder::new(&bytes[..]))),
+        PipelineStep::Zlib => unpacked(content, |bytes| inflate(ZlibDecoder::new(&bytes[..]))),
+        PipelineStep::Form => match bytes(content) {
+            Some(bytes) => vec![Content::Json(parse_form(&bytes))],
             None => Vec::new(),
         },
     }
 }
 
-fn unpacked(content: Content, unpack: impl FnOnce(Vec<u8>) -> Option<Vec<u8>>) -> Vec<Content> {
-    let unpacked = bytes(content).and_then(unpack);
+fn unpacked(content: Content, decode: impl FnOnce(Vec<u8>) -> Option<Vec<u8>>) -> Vec<Content> {
+    let unpacked = bytes(content).and_then(decode);
     unpacked.map(Content::Bytes).into_iter().collect()
 }
 
@@ -103,7 +103,7 @@ pub(super) fn scalar(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
         Value::Number(number) => Some(number.to_string()),
-        Value::Bool(truth) => Some(truth.to_string()),
+        Value::Bool(boolean) => Some(boolean.to_string()),
         Value::Null | Value::Array(_) | Value::Object(_) => None,
     }
 }
@@ -143,7 +143,7 @@ fn bytes(content: Content) -> Option<Vec<u8>> {
 }
 
 /// Decodes standard or URL-safe base64. Whitespace and padding are optional.
-pub fn unbase64(text: &[u8]) -> Option<Vec<u8>> {
+pub fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
     let plain = |alphabet| {
         let config = GeneralPurposeConfig::new()
             .with_decode_padding_mode(DecodePaddingMode::Indifferent)
@@ -164,26 +164,31 @@ pub fn unbase64(text: &[u8]) -> Option<Vec<u8>> {
         .ok()
 }
 
-fn inflate(packed: impl std::io::Read) -> Option<Vec<u8>> {
+fn inflate(compressed: impl std::io::Read) -> Option<Vec<u8>> {
     let mut unpacked = Vec::new();
-    let read = packed.take(MOST_UNPACKED + 1).read_to_end(&mut unpacked);
-    let whole = read.is_ok() && unpacked.len() as u64 <= MOST_UNPACKED;
+    let read = compressed
+        .take(MAX_DECOMPRESSED_BYTES + 1)
+        .read_to_end(&mut unpacked);
+    let whole = read.is_ok() && unpacked.len() as u64 <= MAX_DECOMPRESSED_BYTES;
     whole.then_some(unpacked)
 }
 
 /// Detects gzip or zlib data and decompresses it. Returns `None` for other formats.
-pub fn unpack(packed: &[u8]) -> Option<(Reading, Vec<u8>)> {
-    match packed {
-        [0x1f, 0x8b, ..] => Some((Reading::Gzip, inflate(MultiGzDecoder::new(packed))?)),
+pub fn decompress(compressed: &[u8]) -> Option<(PipelineStep, Vec<u8>)> {
+    match compressed {
+        [0x1f, 0x8b, ..] => Some((
+            PipelineStep::Gzip,
+            inflate(MultiGzDecoder::new(compressed))?,
+        )),
         [0x78, 0x01 | 0x5e | 0x9c | 0xda, ..] => {
-            Some((Reading::Zlib, inflate(ZlibDecoder::new(packed))?))
+            Some((PipelineStep::Zlib, inflate(ZlibDecoder::new(compressed))?))
         }
         _ => None,
     }
 }
 
 /// Parses a URL-encoded form into a JSON object. A repeated field becomes an array.
-pub fn form(bytes: &[u8]) -> Value {
+pub fn parse_form(bytes: &[u8]) -> Value {
     let text = String::from_utf8_lossy(bytes);
     let mut fields = Map::new();
     for pair in text.trim().split('&').filter(|pair| !pair.is_empty()) {
@@ -213,12 +218,12 @@ mod tests {
 
     use super::*;
 
-    fn body(readings: Vec<Reading>) -> Pipeline {
-        Pipeline(readings)
+    fn body(steps: Vec<PipelineStep>) -> Pipeline {
+        Pipeline(steps)
     }
 
-    fn at(path: &[&str]) -> Reading {
-        Reading::Select(
+    fn at(path: &[&str]) -> PipelineStep {
+        PipelineStep::Select(
             path.iter()
                 .map(|name| PathStep::Member((*name).to_owned()))
                 .collect(),
@@ -226,9 +231,9 @@ mod tests {
     }
 
     fn gzip(content: &[u8]) -> Vec<u8> {
-        let mut packer = GzEncoder::new(Vec::new(), Compression::best());
-        packer.write_all(content).unwrap();
-        packer.finish().unwrap()
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
+        encoder.write_all(content).unwrap();
+        encoder.finish().unwrap()
     }
 
     fn base64(content: &[u8]) -> String {
@@ -236,19 +241,19 @@ mod tests {
     }
 
     #[test]
-    fn json_within_json_is_read_through() {
+    fn decodes_nested_json() {
         let envelope = json!({"Message": json!({"job": 7}).to_string()}).to_string();
-        let pipeline = body(vec![at(&["Message"]), Reading::Json, at(&["job"])]);
+        let pipeline = body(vec![at(&["Message"]), PipelineStep::Json, at(&["job"])]);
         assert_eq!(read(envelope.as_bytes(), &pipeline), ["7"]);
     }
 
     #[test]
-    fn a_whole_body_is_decoded_in_any_nesting() {
+    fn chains_decoders() {
         let inner = json!({"headers": {"id": "j"}}).to_string();
         let pipeline = body(vec![
             at(&[]),
-            Reading::Base64,
-            Reading::Json,
+            PipelineStep::Base64,
+            PipelineStep::Json,
             at(&["headers", "id"]),
         ]);
         let plain = base64(inner.as_bytes());
@@ -257,37 +262,41 @@ mod tests {
         let zipped = json!({"data": base64(&gzip(inner.as_bytes()))}).to_string();
         let pipeline = body(vec![
             at(&["data"]),
-            Reading::Base64,
-            Reading::Gzip,
-            Reading::Json,
+            PipelineStep::Base64,
+            PipelineStep::Gzip,
+            PipelineStep::Json,
             at(&["headers", "id"]),
         ]);
         assert_eq!(read(zipped.as_bytes(), &pipeline), ["j"]);
-        let mut packer = ZlibEncoder::new(Vec::new(), Compression::fast());
-        packer.write_all(inner.as_bytes()).unwrap();
+        let mut encoder = ZlibEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(inner.as_bytes()).unwrap();
         let pipeline = body(vec![
             at(&[]),
-            Reading::Zlib,
-            Reading::Json,
+            PipelineStep::Zlib,
+            PipelineStep::Json,
             at(&["headers", "id"]),
         ]);
-        assert_eq!(read(&packer.finish().unwrap(), &pipeline), ["j"]);
+        assert_eq!(read(&encoder.finish().unwrap(), &pipeline), ["j"]);
     }
 
     #[test]
-    fn base64_is_read_in_every_alphabet_and_padding() {
+    fn accepts_all_base64_variants() {
         for text in ["+/8=", "-_8=", "+/8", "-_8", "+/\n8="] {
-            assert_eq!(unbase64(text.as_bytes()), Some(vec![0xfb, 0xff]), "{text}");
+            assert_eq!(
+                decode_base64(text.as_bytes()),
+                Some(vec![0xfb, 0xff]),
+                "{text}"
+            );
         }
-        assert_eq!(unbase64(b"{\"a\":1}"), None);
-        assert_eq!(unbase64(b""), None);
+        assert_eq!(decode_base64(b"{\"a\":1}"), None);
+        assert_eq!(decode_base64(b""), None);
     }
 
     #[test]
-    fn a_list_names_each_of_its_elements() {
+    fn returns_each_array_element() {
         let content = json!({"jobs": [{"id": 1}, {"id": 2}], "ids": ["a", "b", null]});
         let content = content.to_string().into_bytes();
-        let each = Reading::Select(vec![
+        let each = PipelineStep::Select(vec![
             PathStep::Member("jobs".to_owned()),
             PathStep::Each,
             PathStep::Member("id".to_owned()),
@@ -297,20 +306,20 @@ mod tests {
     }
 
     #[test]
-    fn a_form_is_a_table_of_its_fields() {
-        let pipeline = body(vec![at(&[]), Reading::Form, at(&["job id"])]);
+    fn decodes_form_fields() {
+        let pipeline = body(vec![at(&[]), PipelineStep::Form, at(&["job id"])]);
         assert_eq!(read(b"a=1&job+id=x%2Fy", &pipeline), ["x/y"]);
-        let pipeline = body(vec![at(&[]), Reading::Form, at(&["j"])]);
+        let pipeline = body(vec![at(&[]), PipelineStep::Form, at(&["j"])]);
         assert_eq!(read(b"j=1&j=2&j=3", &pipeline), ["1", "2", "3"]);
     }
 
     #[test]
-    fn what_cannot_be_read_is_nothing() {
+    fn invalid_content_yields_nothing() {
         let all = body(vec![
             at(&[]),
-            Reading::Base64,
-            Reading::Gzip,
-            Reading::Json,
+            PipelineStep::Base64,
+            PipelineStep::Gzip,
+            PipelineStep::Json,
             at(&["a"]),
         ]);
         for content in [&b"{}"[..], b"", b"\xff\xfe", b"null", b"[1]", b"AAAA"] {
@@ -319,15 +328,18 @@ mod tests {
     }
 
     #[test]
-    fn what_would_unpack_without_end_is_not_unpacked() {
-        let bomb = gzip(&vec![0; usize::try_from(MOST_UNPACKED).unwrap() + 1]);
-        assert!(unpack(&bomb).is_none());
-        let allowed = gzip(&vec![0; usize::try_from(MOST_UNPACKED).unwrap()]);
-        assert!(unpack(&allowed).is_some());
+    fn rejects_compression_bomb() {
+        let bomb = gzip(&vec![
+            0;
+            usize::try_from(MAX_DECOMPRESSED_BYTES).unwrap() + 1
+        ]);
+        assert!(decompress(&bomb).is_none());
+        let allowed = gzip(&vec![0; usize::try_from(MAX_DECOMPRESSED_BYTES).unwrap()]);
+        assert!(decompress(&allowed).is_some());
     }
 
     #[test]
-    fn a_body_that_is_a_bare_value_reads_like_one() {
+    fn reads_bare_values() {
         let whole = body(vec![at(&[])]);
         assert_eq!(read(b"\"j\"", &whole), ["j"]);
         assert_eq!(read(b" j\n", &whole), ["j"]);

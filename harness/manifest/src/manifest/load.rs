@@ -7,9 +7,9 @@ use rehearsal_core::driver::DRIVERS;
 
 use super::Manifest;
 use super::names::{declared_names, has_build};
-use super::remarks::{misplaced_ends, remarks, unbacked_totals};
-use crate::error::problem::{Defect, Mistake};
-use crate::error::{Invalid, ManifestError};
+use super::warnings::{subscriber_mismatches, unverified_totals, warnings};
+use crate::error::problem::{ManifestErrorKind, ManifestProblem};
+use crate::error::{InvalidManifest, ManifestError};
 use crate::keys::keys;
 use crate::old_keys;
 use crate::reader::context::Context;
@@ -20,12 +20,12 @@ use crate::sections::attempts::{AttemptsKeys, read_attempts};
 use crate::sections::background::{BackgroundKeys, read_background};
 use crate::sections::command::{COMMAND_LIST, CommandKeys, read_commands};
 use crate::sections::consumption::{ConsumptionKeys, read_consumption};
-use crate::sections::defects::{MutantsKeys, OwnDefect, read_defects, read_named_defects};
 use crate::sections::dependencies::{DependencyKeys, read_dependencies};
 use crate::sections::explore::{ExploreKeys, read_explore};
 use crate::sections::findings::{FindingsKeys, read_findings};
 use crate::sections::limits::{LimitsKeys, read_limits};
 use crate::sections::messages::{MessagesKeys, read_messages};
+use crate::sections::mutants::{CodeMutant, MutantsKeys, read_mutants, read_named_mutants};
 use crate::sections::operator::{ObservationKeys, read_observations, read_operator};
 use crate::sections::processes::{ProcessKeys, read_processes};
 use crate::sections::profiles::{ProfileKeys, read_profiles};
@@ -33,19 +33,21 @@ use crate::sections::secrets::{SecretsKeys, read_secrets};
 use crate::sections::settings::{SettingKeys, read_settings};
 use crate::sections::stages::{StageKeys, read_stages};
 use crate::sections::totals::{
-    OrderKeys, TerminalKeys, TotalKeys, read_order, read_resting, read_stage_name, read_terminal,
+    OrderKeys, TerminalKeys, TotalKeys, read_order, read_parked, read_stage_name, read_terminal,
     read_totals,
 };
 use crate::yaml::node::{Node, Value};
 use crate::yaml::source::Source;
 
-pub(super) fn read_defects_file(path: &Path) -> Result<IndexMap<String, OwnDefect>, ManifestError> {
+pub(super) fn read_mutants_file(
+    path: &Path,
+) -> Result<IndexMap<String, CodeMutant>, ManifestError> {
     let content = std::fs::read_to_string(path).map_err(|source| ManifestError::Unreadable {
         path: path.to_owned(),
         source,
     })?;
     read_file(path, &content, old_keys::MUTANTS_FILE, |cx, node| {
-        read_named_defects(cx, node, "the mutants file")
+        read_named_mutants(cx, node, "the mutants file")
     })
 }
 
@@ -187,12 +189,12 @@ pub(super) fn read_manifest<'n>(
     path: &Path,
 ) -> Option<Manifest> {
     let table = read_root(cx, file)?;
-    let name = table.need_text(cx, RootKeys::NAME);
+    let name = table.require_text(cx, RootKeys::NAME);
     let build = table.optional(cx, RootKeys::BUILD, |cx, node| {
-        read_commands(cx, node, "`build`", &Placeholders::of_build())
+        read_commands(cx, node, "`build`", &Placeholders::for_build())
     });
     let prepare = table.optional(cx, RootKeys::PREPARE, |cx, node| {
-        let placeholders = Placeholders::of_prepare(&cx.names);
+        let placeholders = Placeholders::for_prepare(&cx.names);
         read_commands(cx, node, "`prepare`", &placeholders)
     });
     let dependencies = table.required(cx, RootKeys::DEPENDENCIES, read_dependencies);
@@ -206,7 +208,7 @@ pub(super) fn read_manifest<'n>(
         read_stage_name(cx, node, "`replay`").map(Some)
     });
     let order = table.optional(cx, RootKeys::ORDER, read_order);
-    let resting = table.optional(cx, RootKeys::PARKED, read_resting);
+    let parked = table.optional(cx, RootKeys::PARKED, read_parked);
     let attempts = table.optional(cx, RootKeys::ATTEMPTS, |cx, node| {
         read_attempts(cx, node).map(Some)
     });
@@ -218,15 +220,15 @@ pub(super) fn read_manifest<'n>(
     });
     let findings = table.optional(cx, RootKeys::FINDINGS, read_findings);
     let explore = table.optional(cx, RootKeys::EXPLORE, read_explore);
-    let defects = table.optional(cx, RootKeys::MUTANTS, read_defects);
+    let mutants = table.optional(cx, RootKeys::MUTANTS, read_mutants);
     let secrets = table.optional(cx, RootKeys::SECRETS, read_secrets);
     let limits = table.optional(cx, RootKeys::LIMITS, read_limits);
     let driver = read_driver(cx, &table);
     let profiles = table.optional(cx, RootKeys::PROFILES, read_profiles);
     let (dependencies, processes, background) = (dependencies?, processes?, background?);
     let (terminal, subscribers) = terminal.unzip();
-    let name_of_file = path.display().to_string();
-    let (remarks, unused_settings) = remarks(cx, &table, &dependencies, &processes, &name_of_file);
+    let file_name = path.display().to_string();
+    let (warnings, unused_settings) = warnings(cx, &table, &dependencies, &processes, &file_name);
     let mut manifest = Manifest {
         path: path.to_owned(),
         root: cx.root.clone(),
@@ -243,7 +245,7 @@ pub(super) fn read_manifest<'n>(
         subscribers: subscribers?,
         replay: replay?,
         order: order?,
-        resting: resting?,
+        parked: parked?,
         attempts: attempts?,
         operator: operator?,
         observations: observations?,
@@ -252,14 +254,14 @@ pub(super) fn read_manifest<'n>(
         consumption: consumption?,
         findings: findings?,
         explore: explore?,
-        defects: defects?,
+        mutants: mutants?,
         secrets: secrets?,
         limits: limits?,
         driver: driver?,
         profiles: profiles?,
         unused_settings,
-        remarks,
-        objections: Vec::new(),
+        warnings,
+        lint_errors: Vec::new(),
         queries: std::mem::take(&mut cx.queries),
         text: cx.source.masked(SecretsKeys::ALL.names),
     };
@@ -269,38 +271,38 @@ pub(super) fn read_manifest<'n>(
 
 /// Adds the warnings that depend on the whole manifest.
 fn add_warnings<'n>(cx: &mut Context<'n>, table: &Table<'n>, manifest: &mut Manifest) {
-    manifest.remarks.extend(cx.rename_warnings.drain(..));
-    if let Some(file) = &manifest.defects.file {
+    manifest.warnings.extend(cx.rename_warnings.drain(..));
+    if let Some(file) = &manifest.mutants.file {
         let warnings = mutants_file_warnings(&manifest.root.join(file));
-        manifest.remarks.extend(warnings.unwrap_or_default());
+        manifest.warnings.extend(warnings.unwrap_or_default());
     }
-    let misplaced = misplaced_ends(cx, table, manifest);
-    manifest.remarks.extend(misplaced);
-    if let Some(why) = manifest.blind_to_quiet() {
+    let misplaced = subscriber_mismatches(cx, table, manifest);
+    manifest.warnings.extend(misplaced);
+    if let Some(reason) = manifest.idle_detection_warning() {
         manifest
-            .remarks
-            .push(format!("{}: {why}", manifest.path.display()));
+            .warnings
+            .push(format!("{}: {reason}", manifest.path.display()));
     }
-    manifest.objections = unbacked_totals(cx, table, manifest);
+    manifest.lint_errors = unverified_totals(cx, table, manifest);
 }
 
 /// Reads the top-level mapping and checks the format version.
 fn read_root<'n>(cx: &mut Context<'n>, file: &'n Node) -> Option<Table<'n>> {
-    let version = version_of(file);
+    let version = find_version(file);
     if let Some((node, written)) = version
         && written != VERSION
     {
         // Stop here. Another version may have different keys, so further errors would be
         // misleading.
-        cx.report(node.span, Defect::Version(written.to_owned()));
+        cx.report(node.span, ManifestErrorKind::Version(written.to_owned()));
         return None;
     }
     if !matches!(file.value, Value::Table(_)) {
-        cx.report(file.span, Defect::RootType(file.kind()));
+        cx.report(file.span, ManifestErrorKind::RootType(file.kind()));
         return None;
     }
     let table = Table::read(cx, file, RootKeys::ALL, "the manifest")?;
-    if let Some(node) = table.need(cx, RootKeys::VERSION)
+    if let Some(node) = table.require(cx, RootKeys::VERSION)
         && !matches!(&node.value, Value::Number(written) | Value::Text(written) if written == VERSION)
     {
         wrong_type::<()>(cx, node, table.key_path(RootKeys::VERSION), "the number 1");
@@ -318,7 +320,7 @@ fn read_driver<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<&'static s
 }
 
 /// Returns the `version` node and its text, if present.
-fn version_of(file: &Node) -> Option<(&Node, &str)> {
+fn find_version(file: &Node) -> Option<(&Node, &str)> {
     let Value::Table(entries) = &file.value else {
         return None;
     };
@@ -342,16 +344,16 @@ pub(super) fn read_file<T>(
     read: impl for<'n> FnOnce(&mut Context<'n>, &'n Node) -> Option<T>,
 ) -> Result<T, ManifestError> {
     let source = Source::new(text);
-    let invalid = |problems: Vec<Mistake>| {
+    let invalid = |problems: Vec<ManifestProblem>| {
         let name = path.display().to_string();
         let masked = source.masked(SecretsKeys::ALL.names);
-        ManifestError::Invalid(Box::new(Invalid::new(name, masked, problems)))
+        ManifestError::Invalid(Box::new(InvalidManifest::new(name, masked, problems)))
     };
     let mut file = Node::parse(&source, text).map_err(|(span, error)| {
-        invalid(vec![Mistake {
-            spot: source.spot(span),
-            defect: Defect::Yaml(error),
-            earlier: None,
+        invalid(vec![ManifestProblem {
+            location: source.locate(span),
+            kind: ManifestErrorKind::Yaml(error),
+            conflict: None,
         }])
     })?;
     let old_keys = old_keys::upgrade(&mut file, scope);
@@ -363,7 +365,11 @@ pub(super) fn read_file<T>(
     for key in old_keys {
         if let Some(conflict) = key.conflict {
             let (old, new) = (key.rename.old, key.rename.new);
-            cx.report_clash(key.span, conflict, Defect::BothSpellings { old, new });
+            cx.report_conflict(
+                key.span,
+                conflict,
+                ManifestErrorKind::BothSpellings { old, new },
+            );
         }
         cx.rename_warnings.insert(key.warning(path, &source));
     }
@@ -378,30 +384,30 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::Defects;
+    use crate::Mutants;
 
     #[test]
-    fn a_file_of_defects_is_read_and_its_mistakes_have_places() {
+    fn reads_mutants_file_and_locates_errors() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("mutants.yaml");
         let good = "no-brake:\n  rules: [29, brake]\n  description: It never stops.\n  scenarios: [\"brake: full\"]\n\
                     other: { environment: { X: 1 }, scenarios: features/a.feature }\n";
         std::fs::write(&path, good).unwrap();
-        let defects = read_defects_file(&path).unwrap();
-        assert_eq!(defects["no-brake"].rules, ["29", "brake"]);
-        assert_eq!(defects["other"].scenarios, ["features/a.feature"]);
-        let all = Defects {
+        let mutants = read_mutants_file(&path).unwrap();
+        assert_eq!(mutants["no-brake"].rules, ["29", "brake"]);
+        assert_eq!(mutants["other"].scenarios, ["features/a.feature"]);
+        let all = Mutants {
             environment: BTreeMap::from([("MUTANT".to_owned(), "${mutant}".to_owned())]),
-            ..Defects::default()
+            ..Mutants::default()
         };
-        let chosen = all.variables("no-brake", &defects["no-brake"]);
+        let chosen = all.variables("no-brake", &mutants["no-brake"]);
         assert_eq!(chosen["MUTANT"], "no-brake");
-        assert_eq!(all.variables("other", &defects["other"])["X"], "1");
+        assert_eq!(all.variables("other", &mutants["other"])["X"], "1");
         std::fs::write(&path, "no-brake: { rule: 29 }\n").unwrap();
-        let error = read_defects_file(&path).unwrap_err();
+        let error = read_mutants_file(&path).unwrap_err();
         let first = &error.problems()[0];
-        assert!(matches!(&first.defect, Defect::UnknownKey { key, .. } if key == "rule"));
-        assert_eq!(first.spot.line, 1);
-        assert!(read_defects_file(Path::new("/missing.yaml")).is_err());
+        assert!(matches!(&first.kind, ManifestErrorKind::UnknownKey { key, .. } if key == "rule"));
+        assert_eq!(first.location.line, 1);
+        assert!(read_mutants_file(Path::new("/missing.yaml")).is_err());
     }
 }

@@ -2,7 +2,7 @@
 
 mod load;
 mod names;
-mod remarks;
+mod warnings;
 
 pub(crate) use self::load::RootKeys;
 
@@ -14,23 +14,23 @@ use rehearsal_core::ids::{DependencyName, RoleName, StageName};
 use rehearsal_core::redact::Redactor;
 use rehearsal_core::url::match_path;
 
-use self::load::{read_defects_file, read_file, read_manifest};
-use crate::error::problem::Mistake;
-use crate::error::{Invalid, ManifestError};
+use self::load::{read_file, read_manifest, read_mutants_file};
+use crate::error::problem::ManifestProblem;
+use crate::error::{InvalidManifest, ManifestError};
 use crate::old_keys;
 use crate::protocol::http::{HTTP, Route};
-use crate::protocol::{Protocol, Receiving};
-use crate::reader::query::{Query, Refusal};
+use crate::protocol::{Protocol, ReceiveMode};
+use crate::reader::query::{Query, QueryError};
 use crate::sections::attempts::Attempts;
 use crate::sections::background::Background;
 use crate::sections::command::Command;
 use crate::sections::consumption::Consumption;
-use crate::sections::defects::{Defects, OwnDefect};
 use crate::sections::dependencies::{Dependency, Provide};
 use crate::sections::explore::Explore;
 use crate::sections::findings::Findings;
 use crate::sections::limits::Limits;
 use crate::sections::messages::Messages;
+use crate::sections::mutants::{CodeMutant, Mutants};
 use crate::sections::operator::{Observation, OperatorCommand};
 use crate::sections::pattern::Pattern;
 use crate::sections::processes::Process;
@@ -39,7 +39,7 @@ use crate::sections::secrets::Secrets;
 use crate::sections::settings::Setting;
 use crate::sections::stages::{Binding, Stage};
 use crate::sections::subscribers::Subscriber;
-use crate::sections::totals::{Order, Terminal, Total, Witness};
+use crate::sections::totals::{Order, StageCount, Terminal, Total};
 use crate::yaml::source::Source;
 
 /// A validated manifest.
@@ -71,7 +71,7 @@ pub struct Manifest {
     /// Ordering constraints between stages.
     pub order: Vec<Order>,
     /// Stages at which a job leaves all queues and waits for an operator.
-    pub resting: Vec<StageName>,
+    pub parked: Vec<StageName>,
     pub attempts: Option<Attempts>,
     /// Operator commands, by name.
     pub operator: IndexMap<String, OperatorCommand>,
@@ -85,7 +85,7 @@ pub struct Manifest {
     /// The severity of checks that a correct system can also trigger.
     pub findings: Findings,
     pub explore: Explore,
-    pub defects: Defects,
+    pub mutants: Mutants,
     pub limits: Limits,
     /// The default driver, which `--driver` overrides.
     pub driver: &'static str,
@@ -94,10 +94,10 @@ pub struct Manifest {
     /// Settings that no placeholder refers to. Overriding one in a scenario would have no effect.
     pub unused_settings: Vec<String>,
     /// Warnings about the manifest, each prefixed with its location.
-    pub remarks: Vec<String>,
+    pub warnings: Vec<String>,
     /// Problems that `rehearse check` rejects although a run is still possible, each prefixed with
     /// its location.
-    pub objections: Vec<String>,
+    pub lint_errors: Vec<String>,
     /// The names of the values that logs and reports must not contain.
     secrets: Secrets,
     /// All SQL queries, kept so that a database can validate them.
@@ -175,22 +175,24 @@ impl Manifest {
     }
 
     /// Returns whether reaching `stage` puts a job in a terminal state.
-    pub fn is_end(&self, stage: &StageName) -> bool {
-        self.terminal.values().any(|end| end.stage == *stage)
+    pub fn is_terminal(&self, stage: &StageName) -> bool {
+        self.terminal
+            .values()
+            .any(|terminal| terminal.stage == *stage)
     }
 
     /// Returns a warning for each terminal state that is only inferred from network traffic.
     ///
     /// Traffic does not show whether a trigger blocked the write or a later statement undid it.
-    pub fn unclaimed_ends(&self) -> Vec<String> {
+    pub fn unverified_terminal_warnings(&self) -> Vec<String> {
         self.terminal
             .iter()
-            .filter(|(_, end)| !self.is_backed(&end.stage))
-            .map(|(name, end)| {
+            .filter(|(_, terminal)| !self.is_verified(&terminal.stage))
+            .map(|(name, terminal)| {
                 format!(
                     "terminal state `{name}` (stage `{}`) is never verified against stored \
                      data; add an `observation` to it, or `reported` to a total that counts it",
-                    end.stage
+                    terminal.stage
                 )
             })
             .collect()
@@ -198,13 +200,20 @@ impl Manifest {
 
     /// Returns a warning for each terminal state whose required write could be any of several
     /// routes.
-    pub fn vague_ends(&self) -> Vec<String> {
+    pub fn ambiguous_write_warnings(&self) -> Vec<String> {
         let routes = self.dependencies.values().flat_map(Dependency::routes);
-        let writes: Vec<String> = routes.filter(|it| it.may_write()).map(Route::on).collect();
-        let vague =
-            |end: &Terminal| end.requires_write && end.writes.is_empty() && writes.len() > 1;
-        let ends = self.terminal.iter().filter(|(_, end)| vague(end));
-        ends.map(|(name, _)| {
+        let writes: Vec<String> = routes
+            .filter(|it| it.may_write())
+            .map(Route::request_line)
+            .collect();
+        let is_ambiguous = |terminal: &Terminal| {
+            terminal.requires_write && terminal.writes.is_empty() && writes.len() > 1
+        };
+        let terminals = self
+            .terminal
+            .iter()
+            .filter(|(_, terminal)| is_ambiguous(terminal));
+        terminals.map(|(name, _)| {
             format!(
                 "terminal state `{name}` accepts a write to any of {}; list the required routes \
                  under `writes`",
@@ -216,63 +225,68 @@ impl Manifest {
 
     /// Returns whether a terminal stage is verified against the system's data, by an observation or
     /// a reported total.
-    pub fn is_backed(&self, stage: &StageName) -> bool {
-        self.is_observed(stage) || self.is_claimed(stage)
+    pub fn is_verified(&self, stage: &StageName) -> bool {
+        self.has_observation(stage) || self.is_reported(stage)
     }
 
     /// Returns whether `stage` is terminal and all of its terminal states have an observation.
-    pub fn is_observed(&self, stage: &StageName) -> bool {
-        let mut ends = self.terminal.values().filter(|end| end.stage == *stage);
-        ends.next().is_some_and(|end| end.observed.is_some())
-            && ends.all(|end| end.observed.is_some())
+    pub fn has_observation(&self, stage: &StageName) -> bool {
+        let mut terminals = self
+            .terminal
+            .values()
+            .filter(|terminal| terminal.stage == *stage);
+        terminals
+            .next()
+            .is_some_and(|terminal| terminal.expectation.is_some())
+            && terminals.all(|terminal| terminal.expectation.is_some())
     }
 
     /// Returns whether hits of `stage` are compared with a total that the system reports.
-    pub fn is_claimed(&self, stage: &StageName) -> bool {
+    pub fn is_reported(&self, stage: &StageName) -> bool {
         self.totals.values().any(|total| {
-            let counts = |witness: &Witness| witness.add.contains(stage);
-            total.claim.is_some() && total.witness.as_ref().is_some_and(counts)
+            let counts = |observed: &StageCount| observed.add.contains(stage);
+            total.reported.is_some() && total.observed.as_ref().is_some_and(counts)
         })
     }
 
     /// Returns the stage count for started attempts, if one is configured.
-    pub fn attempts_witness(&self) -> Option<&Witness> {
+    pub fn attempts_count(&self) -> Option<&StageCount> {
         let total = self.attempts.as_ref()?.started.as_ref()?;
-        self.totals.get(total)?.witness.as_ref()
+        self.totals.get(total)?.observed.as_ref()
     }
 
     /// Returns whether a request line matches a global stage that a total counts.
     ///
     /// Such a request belongs to no message and is checked through that total.
-    pub fn is_the_fleets(&self, dependency: &DependencyName, request: &str) -> bool {
+    pub fn is_global_request(&self, dependency: &DependencyName, request: &str) -> bool {
         let Some((method, path)) = request.split_once(' ') else {
             return false;
         };
-        let passes = |stage: &Stage| match &stage.binding {
-            Binding::Boundary {
-                dependency: of,
+        let matches_request = |stage: &Stage| match &stage.binding {
+            Binding::Call {
+                dependency: owner,
                 pattern:
                     Pattern::Request {
-                        method: wanted,
+                        method: stage_method,
                         path: pattern,
                     },
                 ..
             } => {
-                of == dependency
-                    && (wanted == "*" || wanted.eq_ignore_ascii_case(method))
+                owner == dependency
+                    && (stage_method == "*" || stage_method.eq_ignore_ascii_case(method))
                     && match_path(pattern, path).is_some()
             }
             _ => false,
         };
         let counted = |name: &StageName| {
-            let mut witnesses = self
+            let mut counts = self
                 .totals
                 .values()
-                .filter_map(|total| total.witness.as_ref());
-            witnesses.any(|witness| witness.add.contains(name))
+                .filter_map(|total| total.observed.as_ref());
+            counts.any(|observed| observed.add.contains(name))
         };
         let mut stages = self.stages.iter();
-        stages.any(|(name, stage)| stage.fleet && passes(stage) && counted(name))
+        stages.any(|(name, stage)| stage.global && matches_request(stage) && counted(name))
     }
 
     /// Returns the protocol of a dependency. Any other name is a listening process, which uses
@@ -283,22 +297,22 @@ impl Manifest {
     }
 
     /// Returns the path of a request to a service, with its IDs replaced by placeholders.
-    pub fn path_shape(&self, dependency: &DependencyName, path: &str) -> String {
+    pub fn normalize_path(&self, dependency: &DependencyName, path: &str) -> String {
         let routes = self
             .dependencies
             .get(dependency)
             .map_or(&[][..], Dependency::routes);
-        rehearsal_core::shape::path::without_ids(
+        rehearsal_core::normalized::path::without_ids(
             path,
             routes.iter().map(|route| route.path.as_str()),
         )
     }
 
     /// Returns the method and the normalized path of a request line.
-    pub fn request_shape(&self, dependency: &DependencyName, request: &str) -> String {
+    pub fn normalize_request(&self, dependency: &DependencyName, request: &str) -> String {
         let (method, path) = request.split_once(' ').unwrap_or((request, ""));
         let path = path.split('?').next().unwrap_or_default();
-        format!("{method} {}", self.path_shape(dependency, path))
+        format!("{method} {}", self.normalize_path(dependency, path))
     }
 
     /// Returns all dead-letter queues as `dependency/queue`.
@@ -318,8 +332,8 @@ impl Manifest {
     }
 
     /// Returns a hint for a call to `dependency` that could not be correlated with a message.
-    pub fn how_to_recognise(&self, dependency: &DependencyName) -> String {
-        if self.messages.recognise.contains_key(dependency) {
+    pub fn correlation_hint(&self, dependency: &DependencyName) -> String {
+        if self.messages.correlate.contains_key(dependency) {
             format!(
                 "the selectors in `messages.correlate.{dependency}` found no known ID; add a \
                  selector that matches this call, or include the ID in the call"
@@ -330,9 +344,9 @@ impl Manifest {
     }
 
     /// Returns a hint for a hit of `stage` that could not be correlated with a message.
-    pub fn how_to_recognise_at(&self, stage: &StageName) -> String {
+    pub fn stage_correlation_hint(&self, stage: &StageName) -> String {
         match self.stages.get(stage).map(|stage| &stage.binding) {
-            Some(Binding::Boundary { dependency, .. }) => self.how_to_recognise(dependency),
+            Some(Binding::Call { dependency, .. }) => self.correlation_hint(dependency),
             Some(Binding::Checkpoint(_)) | None => {
                 "include the message ID in the checkpoint request".to_owned()
             }
@@ -345,10 +359,10 @@ impl Manifest {
     }
 
     /// Returns the location and key path of a query, for use in messages.
-    pub fn where_asked(&self, dependency: &DependencyName, sql: &str) -> Option<String> {
+    pub fn query_location(&self, dependency: &DependencyName, sql: &str) -> Option<String> {
         let mut queries = self.queries.iter();
         let query = queries.find(|query| query.dependency == *dependency && query.sql == sql)?;
-        let line = Source::new(&self.text).spot(query.span).line;
+        let line = Source::new(&self.text).locate(query.span).line;
         let path = self.path.display();
         Some(format!("{path}:{line}, {}", query.title))
     }
@@ -356,62 +370,72 @@ impl Manifest {
     /// Converts database errors into manifest errors with source locations.
     ///
     /// Each error is paired with the index of its query in [`Manifest::queries`].
-    pub fn refused(&self, refusals: &[(usize, Refusal)]) -> ManifestError {
+    pub fn query_errors(&self, errors: &[(usize, QueryError)]) -> ManifestError {
         let source = Source::new(&self.text);
-        let problems = refusals.iter().map(|(query, refusal)| {
+        let problems = errors.iter().map(|(query, error)| {
             let query = &self.queries[*query];
-            let byte = refusal.position.and_then(|position| {
-                let mut places = query.sql.char_indices().map(|(at, _)| at);
-                places.nth(position.saturating_sub(1))
+            let byte = error.position.and_then(|position| {
+                let mut offsets = query.sql.char_indices().map(|(at, _)| at);
+                offsets.nth(position.saturating_sub(1))
             });
-            let span = byte.map_or(query.span, |at| query.place(&source, at));
-            Mistake {
-                spot: source.spot(span),
-                defect: query.defect(refusal.fault.clone(), refusal.help.clone()),
-                earlier: None,
+            let span = byte.map_or(query.span, |at| query.span_at(&source, at));
+            ManifestProblem {
+                location: source.locate(span),
+                kind: query.to_error_kind(error.message.clone(), error.help.clone()),
+                conflict: None,
             }
         });
         let problems = problems.collect();
         let name = self.path.display().to_string();
-        ManifestError::Invalid(Box::new(Invalid::new(name, self.text.clone(), problems)))
+        ManifestError::Invalid(Box::new(InvalidManifest::new(
+            name,
+            self.text.clone(),
+            problems,
+        )))
     }
 
     /// Returns the mutants from both the manifest and the mutants file.
     ///
     /// # Errors
     /// Fails if the mutants file is unreadable or invalid.
-    pub fn all_defects(&self) -> Result<IndexMap<String, OwnDefect>, ManifestError> {
-        let mut all = self.defects.named.clone();
-        if let Some(file) = &self.defects.file {
-            all.extend(read_defects_file(&self.root.join(file))?);
+    pub fn all_mutants(&self) -> Result<IndexMap<String, CodeMutant>, ManifestError> {
+        let mut all = self.mutants.named.clone();
+        if let Some(file) = &self.mutants.file {
+            all.extend(read_mutants_file(&self.root.join(file))?);
         }
         Ok(all)
     }
 
     /// Returns the index of the subscriber that a terminal stage is declared for.
-    pub fn subscriber_ending_at(&self, stage: &StageName) -> Option<usize> {
-        let mut ends = self.terminal.values();
-        ends.find(|end| end.stage == *stage)?.subscriber
+    pub fn subscriber_for_stage(&self, stage: &StageName) -> Option<usize> {
+        let mut terminals = self.terminal.values();
+        terminals
+            .find(|terminal| terminal.stage == *stage)?
+            .subscriber
     }
 
     /// Finds a queue by its name on the server, which may start with a per-rehearsal prefix.
-    pub fn queue_called(
+    pub fn find_queue(
         &self,
-        of: Option<&DependencyName>,
-        at_server: &str,
+        owner: Option<&DependencyName>,
+        server_name: &str,
     ) -> Option<(&DependencyName, &String)> {
-        let is_meant = |dependency: &DependencyName| of.is_none_or(|of| of == dependency);
-        let mut dependencies = self.dependencies.iter().filter(|(name, _)| is_meant(name));
+        let is_selected =
+            |dependency: &DependencyName| owner.is_none_or(|owner| owner == dependency);
+        let mut dependencies = self
+            .dependencies
+            .iter()
+            .filter(|(name, _)| is_selected(name));
         let by_key =
-            dependencies.find_map(|(name, it)| Some((name, it.config.queue_called(at_server)?)));
-        let rest = at_server.strip_suffix(".fifo").unwrap_or(at_server);
-        let ends_so = |name: &str| {
+            dependencies.find_map(|(name, it)| Some((name, it.config.find_queue(server_name)?)));
+        let rest = server_name.strip_suffix(".fifo").unwrap_or(server_name);
+        let is_suffix = |name: &str| {
             let left = rest.strip_suffix(name.strip_suffix(".fifo").unwrap_or(name));
             left.is_some_and(|left| left.is_empty() || left.ends_with('-'))
         };
         by_key.or_else(|| {
             self.queues()
-                .filter(|(dependency, name)| is_meant(dependency) && ends_so(name))
+                .filter(|(dependency, name)| is_selected(dependency) && is_suffix(name))
                 .max_by_key(|(_, name)| name.len())
         })
     }
@@ -419,13 +443,13 @@ impl Manifest {
     /// Returns a warning if the manifest gives no way to detect that the system is idle.
     ///
     /// SQS needs no configuration for this, because its consumers are detected from their polling.
-    pub fn blind_to_quiet(&self) -> Option<&'static str> {
-        let is_polled = |it: &Dependency| it.protocol.receiving() == Some(Receiving::Polled);
-        let sees = self.settle.is_some()
+    pub fn idle_detection_warning(&self) -> Option<&'static str> {
+        let is_polled = |it: &Dependency| it.protocol.receive_mode() == Some(ReceiveMode::Polled);
+        let can_detect = self.settle.is_some()
             || !self.background.is_empty()
             || self.processes.values().any(|it| !it.consumes.is_empty())
             || self.dependencies.values().any(is_polled);
-        (!sees).then_some(
+        (!can_detect).then_some(
             "cannot detect when the system is idle; add `consumes` to each worker, or add \
              `backlog` or `settle: 3s` to `background` if the broker has no proxy",
         )

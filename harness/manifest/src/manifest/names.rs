@@ -35,7 +35,7 @@ pub(super) fn declared_names(file: &Node) -> DeclaredNames<'_> {
             )
         })
         .collect();
-    let passed_before = entries(child(file, RootKeys::ALL, RootKeys::STAGES))
+    let before_stages = entries(child(file, RootKeys::ALL, RootKeys::STAGES))
         .filter(|(_, node)| child(node, StageKeys::ALL, StageKeys::BEFORE).is_some())
         .map(|(name, _)| name)
         .collect();
@@ -47,7 +47,7 @@ pub(super) fn declared_names(file: &Node) -> DeclaredNames<'_> {
             )
         })
         .collect();
-    let ends = entries(child(file, RootKeys::ALL, RootKeys::TERMINAL))
+    let terminals = entries(child(file, RootKeys::ALL, RootKeys::TERMINAL))
         .map(|(name, node)| {
             let stage = match child(node, TerminalKeys::ALL, TerminalKeys::STAGE)
                 .map(|stage| &stage.value)
@@ -58,7 +58,7 @@ pub(super) fn declared_names(file: &Node) -> DeclaredNames<'_> {
             (name, stage)
         })
         .collect();
-    let of = |key| {
+    let names_in = |key| {
         entries(child(file, RootKeys::ALL, key))
             .map(|(name, _)| name)
             .collect()
@@ -67,12 +67,12 @@ pub(super) fn declared_names(file: &Node) -> DeclaredNames<'_> {
         dependencies,
         processes,
         stages,
-        settings: of(RootKeys::SETTINGS),
-        operator: of(RootKeys::OPERATOR),
-        observations: of(RootKeys::OBSERVATIONS),
+        settings: names_in(RootKeys::SETTINGS),
+        operator: names_in(RootKeys::OPERATOR),
+        observations: names_in(RootKeys::OBSERVATIONS),
         totals,
-        passed_before,
-        ends,
+        before_stages,
+        terminals,
     }
 }
 
@@ -89,7 +89,7 @@ fn dependency_names(node: &Node) -> DependencyNames<'_> {
     let protocol = match child(node, DependencyKeys::ALL, DependencyKeys::PROTOCOL)
         .map(|protocol| &protocol.value)
     {
-        Some(Value::Text(text)) => protocol::named(text),
+        Some(Value::Text(text)) => protocol::find(text),
         _ => None,
     };
     let value = |key| child(node, DependencyKeys::ALL, key).map(|node| &node.value);
@@ -120,7 +120,7 @@ fn dependency_names(node: &Node) -> DependencyNames<'_> {
                 continue;
             };
             names.routes.push(on);
-            let reads = on.split_whitespace().next().is_some_and(http::reads);
+            let reads = on.split_whitespace().next().is_some_and(http::is_read_only);
             if flag(RouteKeys::WRITE).unwrap_or(!reads && flag(RouteKeys::STORE) != Some(true)) {
                 names.writes.push(on);
             }
@@ -135,13 +135,13 @@ fn child<'n>(node: &'n Node, keys: &Keys, wanted: &str) -> Option<&'n Node> {
     let Value::Table(entries) = &node.value else {
         return None;
     };
-    let under = |is_it: &dyn Fn(&str) -> bool| {
+    let find = |is_match: &dyn Fn(&str) -> bool| {
         entries.iter().find_map(|(key, value)| match &key.value {
-            Value::Text(key) if is_it(key) => Some(value),
+            Value::Text(key) if is_match(key) => Some(value),
             _ => None,
         })
     };
-    under(&|key| key == wanted).or_else(|| under(&|key| keys.suggest(key) == Some(wanted)))
+    find(&|key| key == wanted).or_else(|| find(&|key| keys.suggest(key) == Some(wanted)))
 }
 
 /// Returns the entries of a mapping. Invalid nodes are skipped, because the section readers report

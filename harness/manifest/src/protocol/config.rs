@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::fmt::Debug;
 
-use crate::{Holder, Noun, Template};
+use crate::{Noun, SelectorTarget, Template};
 
 /// The keys and values that a manifest may use with a protocol.
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +24,7 @@ pub struct Grammar {
     /// The term for its actions in error messages.
     pub action: Noun,
     /// The kind of content that carries IDs, or `None` if they are SQL bind values.
-    pub holder: Option<Holder>,
+    pub selector_target: Option<SelectorTarget>,
     /// Its `${dependency.…}` placeholders, in addition to `url`, `host` and `port`.
     pub placeholders: &'static [&'static str],
     /// Its `${dependency.queue.…}` placeholders.
@@ -43,7 +43,7 @@ impl Grammar {
             has_image: false,
             patterns: &["action"],
             action: Noun::Action,
-            holder: Some(Holder::QueueMessage),
+            selector_target: Some(SelectorTarget::QueueMessage),
             placeholders: &[],
             queue_placeholders: &[],
         }
@@ -51,7 +51,7 @@ impl Grammar {
 }
 
 /// The values of `provide` for a server that the harness can start.
-pub(super) const STARTED: &[&str] = &["embedded", "container", "external"];
+pub(super) const SERVER_PROVISIONS: &[&str] = &["embedded", "container", "external"];
 
 /// The protocol-specific configuration of one dependency. Queues are identified by their manifest
 /// names.
@@ -82,12 +82,12 @@ pub trait Config: Any + Debug + Send + Sync {
     }
 
     /// Returns whether any queue guarantees FIFO delivery.
-    fn keeps_order(&self) -> bool {
+    fn is_ordered(&self) -> bool {
         false
     }
 
     /// Returns the manifest name of a queue whose server name is set in the manifest.
-    fn queue_called(&self, _at_server: &str) -> Option<&String> {
+    fn find_queue(&self, _server_name: &str) -> Option<&String> {
         None
     }
 }
@@ -102,7 +102,7 @@ pub struct DeadLetter {
     /// The number of failed attempts after which the system itself gives up on a message.
     pub attempts: Option<Template>,
     /// The number of receives to allow for in addition to `attempts`.
-    pub setbacks: Option<Template>,
+    pub extra_receives: Option<Template>,
 }
 
 /// The configuration of a protocol that has no keys of its own.
@@ -115,7 +115,7 @@ impl dyn Config {
     }
 
     /// Downcasts to `T`. Panics if the configuration belongs to another protocol.
-    pub fn own<T: Config>(&self) -> &T {
+    pub fn downcast<T: Config>(&self) -> &T {
         self.get()
             .expect("the config type should match the dependency's protocol")
     }

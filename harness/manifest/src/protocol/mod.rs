@@ -3,22 +3,24 @@
 //! This module only describes protocols. Their proxies and servers are in the protocol crates.
 
 pub mod amqp;
+mod call_pattern;
+#[cfg(test)]
+mod call_pattern_tests;
 mod config;
 pub mod http;
 pub mod postgres;
 pub mod redis;
 mod registry;
-#[cfg(test)]
-mod shape_tests;
 mod spec;
 mod spelling;
 pub mod sqs;
-mod wanted;
 mod wording;
 
+pub use self::call_pattern::{CallPattern, CallPatternError};
 pub use self::config::{Config, DeadLetter, Grammar};
-pub use self::registry::movement;
-pub use self::registry::{KeyTaken, all, named, register};
-pub use self::spec::{Ability, Misdeed, Movement, Objection, Protocol, Receiving};
-pub use self::wanted::{NotAShape, Wanted};
+pub use self::registry::queue_operation;
+pub use self::registry::{DuplicateProtocol, all, find, register};
+pub use self::spec::{
+    Capability, Protocol, ProtocolMutation, QueueOperation, ReceiveMode, Unsupported,
+};
 pub use self::wording::Wording;

@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use super::{Movement, Protocol, amqp, http, postgres, redis, sqs};
+use super::{Protocol, QueueOperation, amqp, http, postgres, redis, sqs};
 
 /// The built-in protocols, in the order that error messages list them. PostgreSQL must be first: it
 /// accepts any call pattern, and patterns are tried in reverse order.
@@ -25,15 +25,15 @@ static REGISTERED: OnceLock<Box<Registered>> = OnceLock::new();
 /// The error returned when a protocol key is registered twice.
 #[derive(Debug, thiserror::Error)]
 #[error("protocol `{0}` is already registered")]
-pub struct KeyTaken(&'static str);
+pub struct DuplicateProtocol(&'static str);
 
 /// Registers a protocol for the current process. Call this before loading a manifest.
 ///
 /// # Errors
 /// Fails if another protocol has the same key.
-pub fn register(protocol: &'static dyn Protocol) -> Result<(), KeyTaken> {
+pub fn register(protocol: &'static dyn Protocol) -> Result<(), DuplicateProtocol> {
     if BUILT_IN.contains(&protocol) {
-        return Err(KeyTaken(protocol.key()));
+        return Err(DuplicateProtocol(protocol.key()));
     }
     let mut last = &REGISTERED;
     loop {
@@ -41,11 +41,11 @@ pub fn register(protocol: &'static dyn Protocol) -> Result<(), KeyTaken> {
         if last.set(Box::new(Registered { protocol, next })).is_ok() {
             return Ok(());
         }
-        let there = last.wait();
-        if there.protocol == protocol {
-            return Err(KeyTaken(protocol.key()));
+        let existing = last.wait();
+        if existing.protocol == protocol {
+            return Err(DuplicateProtocol(protocol.key()));
         }
-        last = &there.next;
+        last = &existing.next;
     }
 }
 
@@ -57,11 +57,11 @@ pub fn all() -> impl Iterator<Item = &'static dyn Protocol> {
 }
 
 /// Finds a protocol by its manifest key.
-pub fn named(key: &str) -> Option<&'static dyn Protocol> {
+pub fn find(key: &str) -> Option<&'static dyn Protocol> {
     all().find(|protocol| protocol.key() == key)
 }
 
 /// Returns the queue operation that an action performs, in the first protocol that defines it.
-pub fn movement(action: &str) -> Option<Movement> {
-    all().find_map(|protocol| protocol.movement(action))
+pub fn queue_operation(action: &str) -> Option<QueueOperation> {
+    all().find_map(|protocol| protocol.queue_operation(action))
 }

@@ -3,9 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
-use rehearsal_core::shape::{Asked, Form};
+use rehearsal_core::normalized::{Signature, SignaturePattern};
 
-use super::{Config, Grammar, NotAShape, Wording};
+use super::{CallPatternError, Config, Grammar, Wording};
 
 /// A protocol that a manifest can name. Its `ProtocolRuntime` opens its proxies and starts its servers.
 ///
@@ -36,8 +36,8 @@ pub trait Protocol: Sync {
     }
 
     /// Parses a call pattern, or returns `None` if the text is not meant for this protocol.
-    fn form(&self, written: &str) -> Option<Result<Form, NotAShape>> {
-        Form::of_action(written, |word| self.actions().contains(&word)).map(Ok)
+    fn parse_pattern(&self, written: &str) -> Option<Result<SignaturePattern, CallPatternError>> {
+        SignaturePattern::parse_action(written, |word| self.actions().contains(&word)).map(Ok)
     }
 
     /// Checks that `code` is an error that a scenario can inject.
@@ -51,23 +51,23 @@ pub trait Protocol: Sync {
     ///
     /// # Errors
     /// Returns the reason why the call cannot be duplicated.
-    fn check_repetition(&self, _action: Option<&str>) -> Result<(), Objection> {
+    fn check_duplication(&self, _action: Option<&str>) -> Result<(), Unsupported> {
         Ok(())
     }
 
     /// Returns the faults that it supports in addition to holding, delaying, dropping and rejecting
     /// calls.
-    fn abilities(&self) -> &'static [Ability] {
-        &[Ability::AnswerCode, Ability::StopServer]
+    fn capabilities(&self) -> &'static [Capability] {
+        &[Capability::ErrorCode, Capability::StopServer]
     }
 
     /// Returns how consumers receive messages, or `None` if the protocol has no queues.
-    fn receiving(&self) -> Option<Receiving> {
+    fn receive_mode(&self) -> Option<ReceiveMode> {
         None
     }
 
     /// Returns the queue operation that an action performs, if any.
-    fn movement(&self, _action: &str) -> Option<Movement> {
+    fn queue_operation(&self, _action: &str) -> Option<QueueOperation> {
         None
     }
 
@@ -83,18 +83,18 @@ pub trait Protocol: Sync {
 
     /// Returns the mutations that `rehearse mutate` applies to a call. Each must break a correct
     /// system.
-    fn misdeeds(&self, _asked: &Asked) -> &'static [Misdeed] {
+    fn mutations(&self, _request: &Signature) -> &'static [ProtocolMutation] {
         &[]
     }
 }
 
 impl dyn Protocol {
-    pub fn can(&self, ability: Ability) -> bool {
-        self.abilities().contains(&ability)
+    pub fn supports(&self, capability: Capability) -> bool {
+        self.capabilities().contains(&capability)
     }
 
     pub fn has_queues(&self) -> bool {
-        self.receiving().is_some()
+        self.receive_mode().is_some()
     }
 }
 
@@ -120,28 +120,28 @@ impl fmt::Display for dyn Protocol {
 
 /// A fault that only some protocols support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ability {
+pub enum Capability {
     /// Errors can be given as an HTTP status.
-    AnswerStatus,
+    ErrorStatus,
     /// Errors can be given as a protocol-specific code.
-    AnswerCode,
+    ErrorCode,
     /// Error codes come from a fixed list, and scenarios are validated against it.
-    AnswerListedCode,
+    ListedErrorCode,
     /// The server can be suspended or killed.
     StopServer,
     /// The server can reject all writes.
     ReadOnly,
     /// A single entry of a batch can be rejected.
-    RefuseEntry,
+    RejectEntry,
     /// A call can be replayed later on a new connection.
-    RepeatLater,
+    Replay,
     /// A request can be corrupted by changing one character.
-    Spoil,
+    Corrupt,
 }
 
 /// The way a consumer receives messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Receiving {
+pub enum ReceiveMode {
     /// The consumer polls with a dedicated call, so consumers can be detected without
     /// configuration.
     Polled,
@@ -155,7 +155,7 @@ pub enum Receiving {
 
 /// The effect of a call on a queue message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Movement {
+pub enum QueueOperation {
     Send,
     Receive,
     Delete,
@@ -163,26 +163,26 @@ pub enum Movement {
 
 /// A change to a call that simulates a bug in the system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Misdeed {
+pub enum ProtocolMutation {
     /// The call is duplicated immediately.
-    Twice,
+    Duplicate,
     /// The call is replayed later.
-    Later,
+    Replay,
     /// The call is dropped, and the caller gets a fake success reply.
-    Pretence,
+    FakeSuccess,
     /// One byte of the request is changed.
-    Altered,
+    Corrupt,
     /// The message stays invisible for too long.
-    Hidden,
+    LongVisibility,
     /// The caller gets its reply before the write is durable.
-    Early,
+    EarlyReply,
     /// The consumer keeps polling while it is paused and after SIGTERM.
-    AsksOn,
+    KeepPolling,
 }
 
 /// The reason why a protocol does not support a requested fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Objection {
+pub struct Unsupported {
     pub reason: &'static str,
     pub help: Option<&'static str>,
 }

@@ -1,25 +1,25 @@
 //! Detects typos in a call pattern by comparing its words with those of observed calls.
 
 /// The minimum word length for typo detection. Shorter words are often similar by chance.
-const SHORTEST: usize = 4;
+const MIN_LENGTH: usize = 4;
 
 /// The word length from which two typos are tolerated.
-const LONG: usize = 10;
+const TWO_TYPO_LENGTH: usize = 10;
 
-fn is_of_word(letter: char) -> bool {
+fn is_word_char(letter: char) -> bool {
     letter.is_alphanumeric() || letter == '_'
 }
 
 pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|letter| !is_of_word(letter))
+    text.split(|letter| !is_word_char(letter))
 }
 
 /// Replaces whole words only, so that replacing `job` does not change `job_id`.
-pub(super) fn replaced(text: &str, word: &str, by: &str) -> String {
-    let pieces = text.split_inclusive(|letter| !is_of_word(letter));
+pub(super) fn replace_word(text: &str, word: &str, by: &str) -> String {
+    let pieces = text.split_inclusive(|letter| !is_word_char(letter));
     pieces
         .map(|piece| match piece.strip_prefix(word) {
-            Some(rest) if !rest.starts_with(is_of_word) => format!("{by}{rest}"),
+            Some(rest) if !rest.starts_with(is_word_char) => format!("{by}{rest}"),
             _ => piece.to_owned(),
         })
         .collect()
@@ -29,7 +29,7 @@ pub(super) fn replaced(text: &str, word: &str, by: &str) -> String {
 ///
 /// Words count as distinct if they differ in the first letter (`failed`, `mailed`), a digit
 /// (`shard1`, `shard2`) or a one-letter suffix (`queue_a`, `queue_b`).
-pub(super) fn is_slip(written: &str, seen: &str) -> bool {
+pub(super) fn is_typo(written: &str, seen: &str) -> bool {
     // This rejects most pairs before anything is allocated.
     let first = |word: &str| word.chars().flat_map(char::to_lowercase).next();
     if first(written) != first(seen) {
@@ -44,59 +44,59 @@ pub(super) fn is_slip(written: &str, seen: &str) -> bool {
     };
     let length = one.chars().count().max(other.chars().count());
     written != seen
-        && length >= SHORTEST
+        && length >= MIN_LENGTH
         && marks(&one) == marks(&other)
-        && strsim::damerau_levenshtein(&one, &other) <= 1 + usize::from(length >= LONG)
+        && strsim::damerau_levenshtein(&one, &other) <= 1 + usize::from(length >= TWO_TYPO_LENGTH)
 }
 
 #[cfg(test)]
 mod tests {
-    use rehearsal_core::shape::Shape;
+    use rehearsal_core::normalized::NormalizedCall;
 
-    use crate::protocol::Wanted;
-    use rehearsal_core::shape::Asked;
+    use crate::protocol::CallPattern;
+    use rehearsal_core::normalized::Signature;
 
-    fn respelt(written: &str, made: &[Asked]) -> Option<String> {
-        let shapes: Vec<Shape> = made
+    fn corrected(written: &str, observed: &[Signature]) -> Option<String> {
+        let calls: Vec<NormalizedCall> = observed
             .iter()
-            .map(|asked| Shape {
+            .map(|request| NormalizedCall {
                 dependency: "any".into(),
-                asked: asked.clone(),
+                signature: request.clone(),
             })
             .collect();
-        let shapes: Vec<&Shape> = shapes.iter().collect();
-        let respelt = Wanted::parse(written).unwrap().respelt(&shapes);
-        respelt.map(|meant| meant.to_string())
+        let calls: Vec<&NormalizedCall> = calls.iter().collect();
+        let corrected = CallPattern::parse(written).unwrap().correct_typo(&calls);
+        corrected.map(|expected| expected.to_string())
     }
 
-    fn statement(text: &str) -> Asked {
-        Asked::Statements(text.to_owned())
+    fn statement(text: &str) -> Signature {
+        Signature::Statements(text.to_owned())
     }
 
     #[test]
-    fn one_slip_is_found_on_every_wire() {
-        let made = [
+    fn corrects_typo_in_every_protocol() {
+        let observed = [
             statement("update jobs set job_id = ?"),
-            Asked::Commands(vec!["LPUSH retries".to_owned()]),
-            Asked::Request {
+            Signature::Commands(vec!["LPUSH retries".to_owned()]),
+            Signature::Request {
                 method: "POST".to_owned(),
                 path: "/confirmations".to_owned(),
             },
         ];
-        for (written, meant) in [
+        for (written, expected) in [
             ("update job set job_id", "update jobs set job_id"),
             ("udpate jobs", "update jobs"),
             ("LPUSH retires", "LPUSH retries"),
             ("POST /confirmatons", "POST /confirmations"),
             ("POST /Confirmations", "POST /confirmations"),
         ] {
-            assert_eq!(respelt(written, &made).as_deref(), Some(meant));
+            assert_eq!(corrected(written, &observed).as_deref(), Some(expected));
         }
     }
 
     #[test]
-    fn another_call_is_no_slip() {
-        for (written, made) in [
+    fn different_call_is_not_a_typo() {
+        for (written, observed) in [
             ("update jobs", "update jobs set a = ?"),
             ("delete from jobs", "update jobs set a = ?"),
             ("update mailed", "update failed set a = ?"),
@@ -105,9 +105,13 @@ mod tests {
             ("update orders", "update order_items set a = ?"),
             ("set state", "update jobs set stage = ?, state = ?"),
         ] {
-            assert_eq!(respelt(written, &[statement(made)]), None, "{written}");
+            assert_eq!(
+                corrected(written, &[statement(observed)]),
+                None,
+                "{written}"
+            );
         }
         let both = [statement("update job"), statement("update jobs")];
-        assert_eq!(respelt("update job", &both), None);
+        assert_eq!(corrected("update job", &both), None);
     }
 }

@@ -8,9 +8,9 @@ pub struct Wording {
     /// The term for one call, with its article, such as `a statement`.
     pub call: &'static str,
     /// Common lowercase names for such a dependency, such as `database` and `db`.
-    pub nicknames: &'static [&'static str],
+    pub aliases: &'static [&'static str],
     /// The transient error that `explore` injects to reject one call.
-    pub passing_error: &'static str,
+    pub transient_error: &'static str,
     /// The error that suggested steps use for an outage.
     pub outage_error: &'static str,
     /// The call that suggested steps use for acknowledging a message.

@@ -9,11 +9,11 @@ use indexmap::{IndexMap, IndexSet};
 use super::placeholders::Placeholders;
 use super::query::Query;
 use super::tls::check_text;
-use crate::error::problem::{Defect, Mistake};
+use crate::error::problem::{ManifestErrorKind, ManifestProblem};
 use crate::protocol::Protocol;
 use crate::suggestion::nearest;
 use crate::values::noun::Noun;
-use crate::values::template::{Template, TemplateFault};
+use crate::values::template::{Template, TemplateError};
 use crate::yaml::source::{Source, Span};
 
 /// The state that all section readers share.
@@ -24,17 +24,17 @@ pub(crate) struct Context<'n> {
     pub(crate) source: &'n Source<'n>,
     pub(crate) root: PathBuf,
     pub(crate) names: DeclaredNames<'n>,
-    pub(crate) problems: Vec<Mistake>,
+    pub(crate) problems: Vec<ManifestProblem>,
     /// The warnings about old spellings, each with its location.
     pub(crate) rename_warnings: IndexSet<String>,
     /// The queries read so far.
     pub(crate) queries: Vec<Query>,
     /// The placeholders read so far.
-    pub(crate) used: BTreeSet<String>,
+    pub(crate) used_placeholders: BTreeSet<String>,
     /// The table queues that have no `insert` statement.
-    pub(crate) without_put: BTreeSet<String>,
+    pub(crate) queues_without_insert: BTreeSet<String>,
     /// Whether the manifest has build commands, in which case programs may not exist yet.
-    pub(crate) builds: bool,
+    pub(crate) has_build: bool,
 }
 
 /// The names that a manifest declares.
@@ -53,9 +53,9 @@ pub(crate) struct DeclaredNames<'n> {
     /// Each total, and whether it has an `observed` key.
     pub(crate) totals: IndexMap<&'n str, bool>,
     /// The stages that are defined with `before`.
-    pub(crate) passed_before: Vec<&'n str>,
+    pub(crate) before_stages: Vec<&'n str>,
     /// Each terminal state, with its stage if that is valid.
-    pub(crate) ends: IndexMap<&'n str, Option<&'n str>>,
+    pub(crate) terminals: IndexMap<&'n str, Option<&'n str>>,
 }
 
 /// The parts of a dependency that other sections can refer to.
@@ -83,7 +83,7 @@ impl<'n> Context<'n> {
         source: &'n Source<'n>,
         root: PathBuf,
         names: DeclaredNames<'n>,
-        builds: bool,
+        has_build: bool,
     ) -> Self {
         Self {
             source,
@@ -92,35 +92,35 @@ impl<'n> Context<'n> {
             problems: Vec::new(),
             rename_warnings: IndexSet::new(),
             queries: Vec::new(),
-            used: BTreeSet::new(),
-            without_put: BTreeSet::new(),
-            builds,
+            used_placeholders: BTreeSet::new(),
+            queues_without_insert: BTreeSet::new(),
+            has_build,
         }
     }
 
-    pub(crate) fn report(&mut self, span: Span, defect: Defect) {
-        let spot = self.source.spot(span);
-        self.problems.push(Mistake {
-            spot,
-            defect,
-            earlier: None,
+    pub(crate) fn report(&mut self, span: Span, kind: ManifestErrorKind) {
+        let location = self.source.locate(span);
+        self.problems.push(ManifestProblem {
+            location,
+            kind,
+            conflict: None,
         });
     }
 
-    pub(crate) fn report_clash(&mut self, span: Span, earlier: Span, defect: Defect) {
-        let spot = self.source.spot(span);
-        let earlier = Some(self.source.spot(earlier));
-        self.problems.push(Mistake {
-            spot,
-            defect,
-            earlier,
+    pub(crate) fn report_conflict(&mut self, span: Span, earlier: Span, kind: ManifestErrorKind) {
+        let location = self.source.locate(span);
+        let conflict = Some(self.source.locate(earlier));
+        self.problems.push(ManifestProblem {
+            location,
+            kind,
+            conflict,
         });
     }
 
     fn report_unknown_name(&mut self, span: Span, noun: Noun, name: &str, known: &[&str]) {
         self.report(
             span,
-            Defect::UnknownName {
+            ManifestErrorKind::UnknownName {
                 noun,
                 name: name.to_owned(),
                 nearest: nearest(name, known.iter().copied()),
@@ -140,7 +140,7 @@ impl<'n> Context<'n> {
     }
 
     /// Checks that a dependency exists and uses the `needed` protocol.
-    pub(crate) fn dependency_speaking(
+    pub(crate) fn check_protocol(
         &mut self,
         span: Span,
         name: &str,
@@ -152,7 +152,7 @@ impl<'n> Context<'n> {
                 let (key_path, dependency) = (key_path.to_owned(), name.to_owned());
                 self.report(
                     span,
-                    Defect::WrongProtocol {
+                    ManifestErrorKind::WrongProtocol {
                         key_path,
                         needed,
                         dependency,
@@ -176,12 +176,12 @@ impl<'n> Context<'n> {
     }
 
     /// Checks that a process exists and listens on a port.
-    pub(crate) fn listening(&mut self, span: Span, name: &str, key_path: &str) -> Option<()> {
+    pub(crate) fn check_listens(&mut self, span: Span, name: &str, key_path: &str) -> Option<()> {
         if self.process(span, name)?.listens {
             return Some(());
         }
         let (key_path, process) = (key_path.to_owned(), name.to_owned());
-        self.report(span, Defect::NotListening { key_path, process });
+        self.report(span, ManifestErrorKind::NotListening { key_path, process });
         None
     }
 
@@ -196,7 +196,7 @@ impl<'n> Context<'n> {
     }
 
     /// Checks that `name` is in `known`.
-    pub(crate) fn one_of(
+    pub(crate) fn check_name(
         &mut self,
         span: Span,
         noun: Noun,
@@ -221,14 +221,14 @@ impl<'n> Context<'n> {
             Ok(template) => template,
             Err(error) => {
                 let span = match error {
-                    TemplateFault::Unclosed | TemplateFault::Empty => {
+                    TemplateError::Unclosed | TemplateError::Empty => {
                         self.source.narrow(span, "${")
                     }
-                    TemplateFault::LoneDollar => span,
+                    TemplateError::LoneDollar => span,
                 };
                 self.report(
                     span,
-                    Defect::Template {
+                    ManifestErrorKind::Template {
                         written: text.to_owned(),
                         error,
                     },
@@ -239,10 +239,10 @@ impl<'n> Context<'n> {
         let before = self.problems.len();
         check_text(self, span, text, &template);
         for name in template.placeholders() {
-            self.used.insert(name.to_owned());
+            self.used_placeholders.insert(name.to_owned());
             if !placeholders.accepts(name) {
                 let span = self.source.narrow(span, name);
-                self.report(span, placeholders.refusal(name));
+                self.report(span, placeholders.error_for(name));
             }
         }
         (self.problems.len() == before).then_some(template)

@@ -1,7 +1,7 @@
 //! Defines which `${…}` placeholders are available in each part of a manifest.
 
 use super::context::DeclaredNames;
-use crate::error::problem::Defect;
+use crate::error::problem::ManifestErrorKind;
 use crate::protocol::Protocol;
 use crate::suggestion::nearest;
 
@@ -22,53 +22,53 @@ pub(crate) const RESERVED: &[&str] = &[
 pub(crate) struct Placeholders {
     known: Vec<String>,
     /// Prefixes that accept any name, because the dependency that defines them is invalid.
-    open: Vec<String>,
+    open_prefixes: Vec<String>,
     /// Placeholders that would be available if a process listened, each with that process.
-    deaf: Vec<(String, String)>,
+    unavailable: Vec<(String, String)>,
 }
 
 impl Placeholders {
-    pub(crate) fn of_build() -> Self {
-        Self::default().and(&["root"])
+    pub(crate) fn for_build() -> Self {
+        Self::default().with(&["root"])
     }
 
     /// Returns the placeholders for `prepare`, which runs before any rehearsal and can only reach
     /// databases.
-    pub(crate) fn of_prepare(names: &DeclaredNames<'_>) -> Self {
+    pub(crate) fn for_prepare(names: &DeclaredNames<'_>) -> Self {
         Self::default()
-            .and(&["root"])
+            .with(&["root"])
             .dependencies(names, |protocol| protocol.is_none_or(Protocol::is_database))
     }
 
-    pub(crate) fn of_process(names: &DeclaredNames<'_>, process: &str) -> Self {
+    pub(crate) fn for_process(names: &DeclaredNames<'_>, process: &str) -> Self {
         let listens = names
             .processes
             .get(process)
             .is_some_and(|process| process.listens);
-        let own: &[&str] = &["port", "listen"];
+        let entries: &[&str] = &["port", "listen"];
         let mut placeholders = Self::default()
-            .and(&["root", "checkpoint.url"])
-            .and(if listens { own } else { &[] })
+            .with(&["root", "checkpoint.url"])
+            .with(if listens { entries } else { &[] })
             .settings(names)
             .dependencies(names, |_| true)
             .processes(names);
         if !listens {
-            let deaf = own
+            let unavailable = entries
                 .iter()
                 .map(|&name| (name.to_owned(), process.to_owned()));
-            placeholders.deaf.extend(deaf);
+            placeholders.unavailable.extend(unavailable);
         }
         placeholders
     }
 
-    pub(crate) fn of_settings(names: &DeclaredNames<'_>) -> Self {
+    pub(crate) fn settings_only(names: &DeclaredNames<'_>) -> Self {
         Self::default().settings(names)
     }
 
     /// Returns the placeholders for `submit`. The message has no job ID yet.
-    pub(crate) fn of_submit(names: &DeclaredNames<'_>) -> Self {
+    pub(crate) fn for_submit(names: &DeclaredNames<'_>) -> Self {
         Self::default()
-            .and(&[
+            .with(&[
                 "message.name",
                 "message.key",
                 "message.uuid",
@@ -77,16 +77,16 @@ impl Placeholders {
             .settings(names)
     }
 
-    pub(crate) fn of_backlog(names: &DeclaredNames<'_>) -> Self {
+    pub(crate) fn for_backlog(names: &DeclaredNames<'_>) -> Self {
         Self::default()
-            .and(&["root"])
+            .with(&["root"])
             .settings(names)
             .processes(names)
     }
 
-    pub(crate) fn of_operator(names: &DeclaredNames<'_>) -> Self {
+    pub(crate) fn for_operator(names: &DeclaredNames<'_>) -> Self {
         Self::default()
-            .and(&[
+            .with(&[
                 "root",
                 "argument",
                 "message.job",
@@ -99,8 +99,8 @@ impl Placeholders {
             .processes(names)
     }
 
-    pub(crate) fn of_observation() -> Self {
-        Self::default().and(&[
+    pub(crate) fn for_observation() -> Self {
+        Self::default().with(&[
             "message.job",
             "message.name",
             "message.key",
@@ -109,7 +109,7 @@ impl Placeholders {
         ])
     }
 
-    fn and(mut self, known: &[&str]) -> Self {
+    fn with(mut self, known: &[&str]) -> Self {
         self.known.extend(known.iter().map(|&name| name.to_owned()));
         self
     }
@@ -130,23 +130,23 @@ impl Placeholders {
                 continue;
             }
             if dependency.protocol.is_none() {
-                self.open.push(format!("{name}."));
+                self.open_prefixes.push(format!("{name}."));
             }
             let grammar = dependency.protocol.map(Protocol::grammar);
-            let (more, of_queues) = grammar
+            let (more, queue_parts) = grammar
                 .map(|it| (it.placeholders, it.queue_placeholders))
                 .unwrap_or_default();
             let parts = ["url", "host", "port"].iter().chain(more);
-            let own = parts.map(|part| format!("{name}.{part}"));
-            self.known.extend(own);
+            let entries = parts.map(|part| format!("{name}.{part}"));
+            self.known.extend(entries);
             if dependency.tls {
                 self.known.push(format!("{name}.ca"));
             }
             for queue in &dependency.queues {
-                let own = of_queues
+                let entries = queue_parts
                     .iter()
                     .map(|part| format!("{name}.{queue}.{part}"));
-                self.known.extend(own);
+                self.known.extend(entries);
             }
         }
         self
@@ -159,8 +159,8 @@ impl Placeholders {
             if process.listens {
                 self.known.extend(parts);
             } else {
-                let deaf = parts.map(|part| (part, (*name).to_owned()));
-                self.deaf.extend(deaf);
+                let unavailable = parts.map(|part| (part, (*name).to_owned()));
+                self.unavailable.extend(unavailable);
             }
         }
         self
@@ -168,17 +168,24 @@ impl Placeholders {
 
     pub(crate) fn accepts(&self, name: &str) -> bool {
         self.known.iter().any(|known| known == name)
-            || self.open.iter().any(|open| name.starts_with(open))
+            || self
+                .open_prefixes
+                .iter()
+                .any(|open_prefixes| name.starts_with(open_prefixes))
     }
 
     /// Returns the error for an unavailable placeholder.
-    pub(crate) fn refusal(&self, name: &str) -> Defect {
-        match self.deaf.iter().find(|(deaf, _)| deaf == name) {
-            Some((_, process)) => Defect::PortWithoutListening {
+    pub(crate) fn error_for(&self, name: &str) -> ManifestErrorKind {
+        match self
+            .unavailable
+            .iter()
+            .find(|(unavailable, _)| unavailable == name)
+        {
+            Some((_, process)) => ManifestErrorKind::PortWithoutListening {
                 name: name.to_owned(),
                 process: process.clone(),
             },
-            None => Defect::UnknownPlaceholder {
+            None => ManifestErrorKind::UnknownPlaceholder {
                 name: name.to_owned(),
                 nearest: nearest(name, self.known.iter().map(String::as_str)),
                 known: self.known.clone(),

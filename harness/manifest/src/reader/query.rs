@@ -7,7 +7,7 @@ use rehearsal_core::ids::DependencyName;
 use rehearsal_core::sql::{Lexer, Token, split};
 
 use super::context::Context;
-use crate::error::problem::Defect;
+use crate::error::problem::ManifestErrorKind;
 use crate::yaml::source::{Source, Span};
 
 /// An SQL query and its location in the manifest.
@@ -19,51 +19,51 @@ pub struct Query {
     pub dependency: DependencyName,
     pub sql: String,
     /// The number of parameters: 1 (the job ID) if the query is about one message, otherwise 0.
-    pub given: usize,
+    pub parameter_count: usize,
     /// The maximum number of result columns.
-    pub columns: usize,
+    pub max_columns: usize,
     pub(crate) span: Span,
 }
 
 /// An error that the database found in a query.
 #[derive(Clone, Debug)]
-pub struct Refusal {
+pub struct QueryError {
     /// The predicate of the error message, which follows "the query in …".
-    pub fault: String,
+    pub message: String,
     /// A hint on how to fix the query.
     pub help: Option<String>,
     /// The one-based character position of the error in the query.
     pub position: Option<usize>,
     /// Whether the query refers to a missing object, which a process may still create at startup.
-    pub absent: bool,
+    pub is_missing_object: bool,
 }
 
 impl Query {
     pub(crate) fn new(
         (title, dependency): (&str, DependencyName),
         (sql, span): (&str, Span),
-        (given, columns): (usize, usize),
+        (parameter_count, max_columns): (usize, usize),
     ) -> Self {
         Self {
             title: title.to_owned(),
             dependency,
             sql: sql.to_owned(),
-            given,
-            columns,
+            parameter_count,
+            max_columns,
             span,
         }
     }
 
     /// Reports the errors that can be found without a database.
     pub(crate) fn check(&self, cx: &mut Context<'_>) {
-        if let Some((error, at)) = find_error(&self.sql, self.given) {
-            let span = at.map_or(self.span, |at| self.place(cx.source, at));
-            cx.report(span, self.defect(error.to_string(), None));
+        if let Some((error, at)) = find_error(&self.sql, self.parameter_count) {
+            let span = at.map_or(self.span, |at| self.span_at(cx.source, at));
+            cx.report(span, self.to_error_kind(error.to_string(), None));
         }
     }
 
-    pub(crate) fn defect(&self, error: String, help: Option<String>) -> Defect {
-        Defect::Query {
+    pub(crate) fn to_error_kind(&self, error: String, help: Option<String>) -> ManifestErrorKind {
+        ManifestErrorKind::Query {
             title: self.title.clone(),
             error,
             help,
@@ -72,7 +72,7 @@ impl Query {
 
     /// Returns the source span of the word at byte `at` of the query. The word is searched for,
     /// because YAML may have folded the lines.
-    pub(crate) fn place(&self, source: &Source<'_>, at: usize) -> Span {
+    pub(crate) fn span_at(&self, source: &Source<'_>, at: usize) -> Span {
         let Some(rest) = self.sql.get(at..) else {
             return self.span;
         };
@@ -95,13 +95,13 @@ impl Query {
 
 /// An error that can be found in a query without a database.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-enum QueryFault {
+enum QuerySyntaxError {
     #[error("is empty")]
     NoStatement,
     #[error("contains {0} statements, but only one is allowed")]
-    SeveralStatements(usize),
+    MultipleStatements(usize),
     #[error("must be read-only and start with `select`, `with`, `values`, `table` or `show`")]
-    NotARead,
+    NotReadOnly,
     #[error("has an unmatched `)`")]
     UnopenedParenthesis,
     #[error("has an unclosed `(`")]
@@ -111,7 +111,7 @@ enum QueryFault {
     #[error("uses `${0}`, but takes no parameters")]
     Parameter(String),
     #[error("uses `${0}`, but the only parameter is `$1`, the job ID")]
-    ParameterBesideJobId(String),
+    ExtraParameter(String),
     #[error("contains a placeholder, which queries do not support")]
     Placeholder,
     #[error("contains a placeholder, which queries do not support; use `$1` for the job ID")]
@@ -119,44 +119,46 @@ enum QueryFault {
 }
 
 /// Finds the first error in a query's tokens, with its byte offset if known.
-fn find_error(sql: &str, given: usize) -> Option<(QueryFault, Option<usize>)> {
+fn find_error(sql: &str, parameter_count: usize) -> Option<(QuerySyntaxError, Option<usize>)> {
     let statements = split(sql, true);
     let [statement] = statements.as_slice() else {
         let error = match statements.len() {
-            0 => QueryFault::NoStatement,
-            several => QueryFault::SeveralStatements(several),
+            0 => QuerySyntaxError::NoStatement,
+            several => QuerySyntaxError::MultipleStatements(several),
         };
         return Some((error, None));
     };
     let mut tokens = Lexer::new(sql);
-    let (first, at) = tokens.find(|(token, _)| !token.is_sign("("))?;
+    let (first, at) = tokens.find(|(token, _)| !token.is_symbol("("))?;
     let reads = ["select", "with", "values", "table", "show"];
     if !reads.iter().any(|word| first.is(word)) {
-        return Some((QueryFault::NotARead, Some(at.start)));
+        return Some((QuerySyntaxError::NotReadOnly, Some(at.start)));
     }
     let mut open = Vec::new();
     for (token, at) in Lexer::new(sql) {
         match token {
-            Token::Sign("(") => open.push(at.start),
-            Token::Sign(")") if open.pop().is_none() => {
-                return Some((QueryFault::UnopenedParenthesis, Some(at.start)));
+            Token::Symbol("(") => open.push(at.start),
+            Token::Symbol(")") if open.pop().is_none() => {
+                return Some((QuerySyntaxError::UnopenedParenthesis, Some(at.start)));
             }
-            Token::Parameter(number) if number.parse().is_ok_and(|n: usize| n > given) => {
-                let error = match given {
-                    0 => QueryFault::Parameter(number.to_owned()),
-                    _ => QueryFault::ParameterBesideJobId(number.to_owned()),
+            Token::Parameter(number)
+                if number.parse().is_ok_and(|n: usize| n > parameter_count) =>
+            {
+                let error = match parameter_count {
+                    0 => QuerySyntaxError::Parameter(number.to_owned()),
+                    _ => QuerySyntaxError::ExtraParameter(number.to_owned()),
                 };
                 return Some((error, Some(at.start)));
             }
-            Token::Sign("$") if sql[at.end..].starts_with('{') => {
-                let error = match given {
-                    0 => QueryFault::Placeholder,
-                    _ => QueryFault::PlaceholderForJobId,
+            Token::Symbol("$") if sql[at.end..].starts_with('{') => {
+                let error = match parameter_count {
+                    0 => QuerySyntaxError::Placeholder,
+                    _ => QuerySyntaxError::PlaceholderForJobId,
                 };
                 return Some((error, Some(at.start)));
             }
-            Token::Text { .. } | Token::Quoted(_) if !closes(sql, at.start, at.end) => {
-                return Some((QueryFault::UnclosedQuote, Some(at.start)));
+            Token::Text { .. } | Token::Quoted(_) if !is_closed(sql, at.start, at.end) => {
+                return Some((QuerySyntaxError::UnclosedQuote, Some(at.start)));
             }
             _ => {}
         }
@@ -164,11 +166,11 @@ fn find_error(sql: &str, given: usize) -> Option<(QueryFault, Option<usize>)> {
     let unclosed = open.pop();
     unclosed
         .filter(|_| !statement.is_empty())
-        .map(|at| (QueryFault::UnclosedParenthesis, Some(at)))
+        .map(|at| (QuerySyntaxError::UnclosedParenthesis, Some(at)))
 }
 
 /// Returns whether a string literal or quoted identifier has its closing quote.
-fn closes(sql: &str, start: usize, end: usize) -> bool {
+fn is_closed(sql: &str, start: usize, end: usize) -> bool {
     let written = sql.get(start..end).unwrap_or_default();
     let Some(begin) = written.find(['\'', '"', '$']) else {
         return true;
@@ -185,62 +187,70 @@ fn closes(sql: &str, start: usize, end: usize) -> bool {
 mod tests {
     use super::*;
 
-    fn fault_of(sql: &str, given: usize) -> Option<QueryFault> {
-        find_error(sql, given).map(|(error, _)| error)
+    fn error_in(sql: &str, parameter_count: usize) -> Option<QuerySyntaxError> {
+        find_error(sql, parameter_count).map(|(error, _)| error)
     }
 
     #[test]
-    fn what_a_query_cannot_be_is_told_without_a_database() {
-        for (sql, given, expected) in [
-            ("", 0, QueryFault::NoStatement),
-            ("-- nothing", 0, QueryFault::NoStatement),
-            ("select 1; select 2", 0, QueryFault::SeveralStatements(2)),
-            ("delete from jobs", 0, QueryFault::NotARead),
-            ("selct count(*) from jobs", 0, QueryFault::NotARead),
+    fn rejects_invalid_queries() {
+        for (sql, parameter_count, expected) in [
+            ("", 0, QuerySyntaxError::NoStatement),
+            ("-- nothing", 0, QuerySyntaxError::NoStatement),
+            (
+                "select 1; select 2",
+                0,
+                QuerySyntaxError::MultipleStatements(2),
+            ),
+            ("delete from jobs", 0, QuerySyntaxError::NotReadOnly),
+            ("selct count(*) from jobs", 0, QuerySyntaxError::NotReadOnly),
             (
                 "select count(* from jobs",
                 0,
-                QueryFault::UnclosedParenthesis,
+                QuerySyntaxError::UnclosedParenthesis,
             ),
             (
                 "select count(*)) from jobs",
                 0,
-                QueryFault::UnopenedParenthesis,
+                QuerySyntaxError::UnopenedParenthesis,
             ),
             (
                 "select count(*) from jobs where state = 'done",
                 0,
-                QueryFault::UnclosedQuote,
+                QuerySyntaxError::UnclosedQuote,
             ),
-            ("select count(*) from \"jobs", 0, QueryFault::UnclosedQuote),
+            (
+                "select count(*) from \"jobs",
+                0,
+                QuerySyntaxError::UnclosedQuote,
+            ),
             (
                 "select count(*) from jobs where state = $$done",
                 0,
-                QueryFault::UnclosedQuote,
+                QuerySyntaxError::UnclosedQuote,
             ),
             (
                 "select count(*) from jobs where id = $1",
                 0,
-                QueryFault::Parameter("1".to_owned()),
+                QuerySyntaxError::Parameter("1".to_owned()),
             ),
             (
                 "select state from jobs where id = $1 or id = $2",
                 1,
-                QueryFault::ParameterBesideJobId("2".to_owned()),
+                QuerySyntaxError::ExtraParameter("2".to_owned()),
             ),
             (
                 "select true from jobs where id = ${message.job}",
                 1,
-                QueryFault::PlaceholderForJobId,
+                QuerySyntaxError::PlaceholderForJobId,
             ),
         ] {
-            assert_eq!(fault_of(sql, given), Some(expected), "{sql}");
+            assert_eq!(error_in(sql, parameter_count), Some(expected), "{sql}");
         }
     }
 
     #[test]
-    fn what_may_be_right_is_left_to_the_database() {
-        for (sql, given) in [
+    fn accepts_plausible_queries() {
+        for (sql, parameter_count) in [
             ("select count(*) from jobs;", 0),
             ("(select 1) union all (select 2)", 0),
             ("with a as (select 1) select * from a", 0),
@@ -251,7 +261,7 @@ mod tests {
             ),
             ("select 'it''s' from jobs -- where (", 0),
         ] {
-            assert_eq!(fault_of(sql, given), None, "{sql}");
+            assert_eq!(error_in(sql, parameter_count), None, "{sql}");
         }
     }
 }

@@ -6,8 +6,8 @@ use indexmap::IndexMap;
 use rehearsal_core::duration::{DurationError, parse_nonzero};
 
 use super::context::Context;
-use super::value::{child_path, json_path, named, number, text, wrong_type};
-use crate::error::problem::{Defect, Expected};
+use super::value::{child_path, json_path, mapping, number, text, wrong_type};
+use crate::error::problem::{Expected, ManifestErrorKind};
 use crate::keys::Keys;
 use crate::values::json_path::PathStep;
 use crate::yaml::node::{Node, Value};
@@ -33,24 +33,24 @@ impl<'n> Table<'n> {
     ) -> Option<Self> {
         let title = title.into();
         let mut entries = IndexMap::new();
-        let mut meant = Vec::new();
-        for (name, key, value) in named(cx, node, &title)? {
+        let mut misspelled = Vec::new();
+        for (name, key, value) in mapping(cx, node, &title)? {
             if keys.names.contains(&name) {
                 entries.insert(name, value);
                 continue;
             }
             let nearest = keys.suggest(name);
-            meant.extend(nearest.map(|nearest| (nearest, value)));
-            let defect = Defect::UnknownKey {
+            misspelled.extend(nearest.map(|nearest| (nearest, value)));
+            let kind = ManifestErrorKind::UnknownKey {
                 key: name.to_owned(),
                 table: title.clone(),
                 nearest: nearest.map(str::to_owned),
                 known: keys.names,
             };
-            cx.report(key, defect);
+            cx.report(key, kind);
         }
         // Read a misspelled key as the intended one, so that one typo causes only one error.
-        for (name, value) in meant {
+        for (name, value) in misspelled {
             entries.entry(name).or_insert(value);
         }
         Some(Self {
@@ -66,12 +66,12 @@ impl<'n> Table<'n> {
     }
 
     /// Returns the value of a required key, and reports an error if it is missing.
-    pub(crate) fn need(&self, cx: &mut Context<'n>, key: &'static str) -> Option<&'n Node> {
+    pub(crate) fn require(&self, cx: &mut Context<'n>, key: &'static str) -> Option<&'n Node> {
         let found = self.get(key);
         if found.is_none() {
             cx.report(
                 self.anchor,
-                Defect::MissingKey {
+                ManifestErrorKind::MissingKey {
                     key,
                     table: self.title.clone(),
                 },
@@ -87,7 +87,7 @@ impl<'n> Table<'n> {
         key: &'static str,
         read: impl FnOnce(&mut Context<'n>, &'n Node) -> Option<T>,
     ) -> Option<T> {
-        let node = self.need(cx, key)?;
+        let node = self.require(cx, key)?;
         read(cx, node)
     }
 
@@ -129,20 +129,20 @@ impl<'n> Table<'n> {
         cx: &mut Context<'n>,
         keys: &[&'static str],
     ) -> Option<(&'static str, &'n Node)> {
-        let mut there = keys.iter().filter_map(|&key| Some((key, self.get(key)?)));
-        let Some(first) = there.next() else {
+        let mut present = keys.iter().filter_map(|&key| Some((key, self.get(key)?)));
+        let Some(first) = present.next() else {
             let (keys, table) = (keys.to_vec(), self.title.clone());
-            cx.report(self.anchor, Defect::MissingOneOf { keys, table });
+            cx.report(self.anchor, ManifestErrorKind::MissingOneOf { keys, table });
             return None;
         };
-        if let Some(second) = there.next() {
+        if let Some(second) = present.next() {
             let table = self.title.clone();
-            let defect = Defect::Excluding {
+            let kind = ManifestErrorKind::ConflictingKeys {
                 first: first.0,
                 second: second.0,
                 table,
             };
-            cx.report_clash(second.1.anchor(), first.1.anchor(), defect);
+            cx.report_conflict(second.1.anchor(), first.1.anchor(), kind);
             return None;
         }
         Some(first)
@@ -150,7 +150,7 @@ impl<'n> Table<'n> {
 
     /// Reports an error for each of `keys` that is set. `applies_to` describes where they are
     /// valid.
-    pub(crate) fn refuse(
+    pub(crate) fn reject(
         &self,
         cx: &mut Context<'n>,
         keys: &[&'static str],
@@ -161,7 +161,7 @@ impl<'n> Table<'n> {
                 let table = self.title.clone();
                 cx.report(
                     node.anchor(),
-                    Defect::KeyDoesNotFit {
+                    ManifestErrorKind::KeyNotAllowed {
                         key,
                         table,
                         applies_to,
@@ -172,12 +172,12 @@ impl<'n> Table<'n> {
     }
 
     /// Reads a required string.
-    pub(crate) fn need_text(
+    pub(crate) fn require_text(
         &self,
         cx: &mut Context<'n>,
         key: &'static str,
     ) -> Option<(&'n str, Span)> {
-        let node = self.need(cx, key)?;
+        let node = self.require(cx, key)?;
         Some((text(cx, node, &self.key_path(key))?, node.span))
     }
 
@@ -255,7 +255,7 @@ impl<'n> Table<'n> {
                 let error = if number { DurationError::NoUnit } else { error };
                 cx.report(
                     node.span,
-                    Defect::Duration {
+                    ManifestErrorKind::Duration {
                         written: written.clone(),
                         error,
                     },
@@ -266,12 +266,12 @@ impl<'n> Table<'n> {
     }
 
     /// Reads a required JSON path.
-    pub(crate) fn need_json_path(
+    pub(crate) fn require_json_path(
         &self,
         cx: &mut Context<'n>,
         key: &'static str,
     ) -> Option<Vec<PathStep>> {
-        let (written, span) = self.need_text(cx, key)?;
+        let (written, span) = self.require_text(cx, key)?;
         json_path(cx, span, written)
     }
 }

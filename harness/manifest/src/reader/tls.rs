@@ -4,8 +4,8 @@
 use reqwest::Url;
 
 use super::context::Context;
-use crate::error::problem::Defect;
-use crate::error::tls::TlsFault;
+use crate::error::problem::ManifestErrorKind;
+use crate::error::tls::TlsOptionError;
 use crate::values::template::Template;
 use crate::yaml::source::Span;
 
@@ -79,7 +79,7 @@ pub(crate) fn check_text(cx: &mut Context<'_>, span: Span, written: &str, templa
             if let Some((name, _)) =
                 plain.find(|(it, _)| authority.contains(&format!("${{{it}.host}}")))
             {
-                let error = TlsFault::NotOffered((*name).to_owned());
+                let error = TlsOptionError::NotEnabled((*name).to_owned());
                 report_tls_error::<()>(cx, span, option.clone(), error);
             }
         }
@@ -123,12 +123,16 @@ fn database<'n>(cx: &Context<'n>, among: impl Fn(&str) -> bool) -> Option<(&'n s
 }
 
 /// Returns the reason why a database's proxies cannot support a parameter, if there is one.
-fn check_support((database, offered): (&str, bool), name: &str, value: &str) -> Option<TlsFault> {
+fn check_support(
+    (database, offered): (&str, bool),
+    name: &str,
+    value: &str,
+) -> Option<TlsOptionError> {
     match parse_tls_request(name, value)? {
-        TlsRequest::EndToEnd => Some(TlsFault::EndToEnd),
-        _ if !offered => Some(TlsFault::NotOffered(database.to_owned())),
+        TlsRequest::EndToEnd => Some(TlsOptionError::EndToEnd),
+        _ if !offered => Some(TlsOptionError::NotEnabled(database.to_owned())),
         TlsRequest::TrustFile if !value.ends_with(".ca}") => {
-            Some(TlsFault::OtherAuthority(database.to_owned()))
+            Some(TlsOptionError::WrongAuthority(database.to_owned()))
         }
         _ => None,
     }
@@ -138,10 +142,10 @@ pub(crate) fn report_tls_error<T>(
     cx: &mut Context<'_>,
     span: Span,
     option: String,
-    error: TlsFault,
+    error: TlsOptionError,
 ) -> Option<T> {
     let span = cx.source.narrow(span, &option);
-    cx.report(span, Defect::Encryption { option, error });
+    cx.report(span, ManifestErrorKind::Encryption { option, error });
     None
 }
 
@@ -151,7 +155,7 @@ fn parameters(text: &str) -> Vec<(String, String)> {
     let spaced = text.replace(" =", "=").replace("= ", "=");
     let found = spaced.split(ends).filter_map(|piece| {
         let (name, value) = piece.split_once('=')?;
-        Some((decoded(name), decoded(value)))
+        Some((percent_decode(name), percent_decode(value)))
     });
     let quoted = spaced.split_once("sslmode='").map(|(_, rest)| {
         let value = rest.split('\'').next().unwrap_or_default();
@@ -161,7 +165,7 @@ fn parameters(text: &str) -> Vec<(String, String)> {
 }
 
 /// Decodes percent escapes.
-fn decoded(text: &str) -> String {
+fn percent_decode(text: &str) -> String {
     let query = format!("http://x/?{text}");
     let parsed = Url::parse(&query).ok();
     let pair = parsed.and_then(|url| Some(url.query_pairs().next()?.0.into_owned()));
@@ -179,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn every_mode_but_disable_asks_for_encryption() {
+    fn every_mode_except_disable_requests_tls() {
         for mode in [
             "allow",
             "prefer",
@@ -200,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn other_spellings_are_understood() {
+    fn accepts_other_parameter_names() {
         for text in [
             "jdbc:${d.url}?a=b&ssl=true",
             "Host=h;SSL Mode=x;SSLMode=Require",

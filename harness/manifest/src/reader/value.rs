@@ -4,9 +4,9 @@ use indexmap::IndexMap;
 
 use super::context::Context;
 use super::placeholders::Placeholders;
-use crate::error::problem::{Defect, Expected};
+use crate::error::problem::{Expected, ManifestErrorKind};
 use crate::suggestion::nearest;
-use crate::values::json_path::{JsonPathFault, PathStep, parse_json_path};
+use crate::values::json_path::{JsonPathError, PathStep, parse_json_path};
 use crate::values::noun::Noun;
 use crate::values::template::Template;
 use crate::yaml::node::{Node, Value};
@@ -28,7 +28,7 @@ pub(crate) fn item_path(list: &str, index: usize) -> String {
 }
 
 /// Reads a mapping with user-defined keys. Duplicate keys are reported and skipped.
-pub(crate) fn named<'n>(
+pub(crate) fn mapping<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
     title: &str,
@@ -45,7 +45,11 @@ pub(crate) fn named<'n>(
         };
         if let Some(&earlier) = seen.get(name.as_str()) {
             let (name, table) = (name.clone(), title.to_owned());
-            cx.report_clash(key.span, earlier, Defect::DuplicateKey { key: name, table });
+            cx.report_conflict(
+                key.span,
+                earlier,
+                ManifestErrorKind::DuplicateKey { key: name, table },
+            );
             continue;
         }
         seen.insert(name, key.span);
@@ -55,28 +59,28 @@ pub(crate) fn named<'n>(
 }
 
 /// Reads a mapping whose keys are names, and checks that each is a valid name for a `noun`.
-pub(crate) fn named_things<'n>(
+pub(crate) fn named_entries<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
     title: &str,
     noun: Noun,
     reserved: &[&str],
 ) -> Option<Vec<(&'n str, &'n Node)>> {
-    let entries = named(cx, node, title)?;
+    let entries = mapping(cx, node, title)?;
     for &(name, span, _) in &entries {
         if reserved.contains(&name) {
             cx.report(
                 span,
-                Defect::ReservedName {
+                ManifestErrorKind::ReservedName {
                     name: name.to_owned(),
                     noun,
                 },
             );
-        } else if !is_name(stem(name, noun), noun) {
-            let allows_spaces = noun.has_blanks();
+        } else if !is_valid_name(stem(name, noun), noun) {
+            let allows_spaces = noun.allows_spaces();
             cx.report(
                 span,
-                Defect::BadName {
+                ManifestErrorKind::InvalidName {
                     name: name.to_owned(),
                     noun,
                     allows_spaces,
@@ -100,18 +104,18 @@ fn stem(name: &str, noun: Noun) -> &str {
     }
 }
 
-fn is_name(name: &str, noun: Noun) -> bool {
-    let allows_spaces = noun.has_blanks();
+fn is_valid_name(name: &str, noun: Noun) -> bool {
+    let allows_spaces = noun.allows_spaces();
     // A stage can be named after a request path.
     let path = noun == Noun::Stage;
-    let inside = |c: char| {
+    let is_allowed = |c: char| {
         c.is_alphanumeric()
             || c == '-'
             || c == '_'
             || (allows_spaces && c == ' ')
             || (path && c == '/')
     };
-    let allowed = name.chars().all(inside) && !name.contains("  ");
+    let allowed = name.chars().all(is_allowed) && !name.contains("  ");
     let (first, last) = (name.chars().next(), name.chars().next_back());
     allowed
         && if allows_spaces {
@@ -135,7 +139,7 @@ pub(crate) fn wrong_type<T>(
     };
     cx.report(
         span,
-        Defect::WrongType {
+        ManifestErrorKind::WrongType {
             key_path,
             expected: expected.into(),
             found: node.kind(),
@@ -150,7 +154,7 @@ pub(crate) fn text<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> 
         Value::Text(text) if text.trim().is_empty() => {
             cx.report(
                 node.span,
-                Defect::Empty {
+                ManifestErrorKind::Empty {
                     key_path: key_path.to_owned(),
                 },
             );
@@ -196,7 +200,7 @@ pub(crate) fn number(
             let written = written.clone();
             cx.report(
                 node.span,
-                Defect::OutOfRange {
+                ManifestErrorKind::OutOfRange {
                     key_path,
                     written,
                     min,
@@ -220,7 +224,7 @@ pub(crate) fn json_path(cx: &mut Context<'_>, span: Span, written: &str) -> Opti
     let single = |steps: Vec<PathStep>| {
         let several = steps.contains(&PathStep::Each);
         if several {
-            Err(JsonPathFault::Several)
+            Err(JsonPathError::Wildcard)
         } else {
             Ok(steps)
         }
@@ -230,7 +234,7 @@ pub(crate) fn json_path(cx: &mut Context<'_>, span: Span, written: &str) -> Opti
         Err(error) => {
             cx.report(
                 span,
-                Defect::JsonPath {
+                ManifestErrorKind::JsonPath {
                     written: written.to_owned(),
                     error,
                 },
@@ -254,7 +258,7 @@ pub(crate) fn choice(
         let written = written.to_owned();
         cx.report(
             span,
-            Defect::UnknownChoice {
+            ManifestErrorKind::UnknownChoice {
                 key_path,
                 written,
                 nearest,

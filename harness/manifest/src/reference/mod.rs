@@ -8,18 +8,18 @@ pub use self::schema::schema;
 
 use std::collections::BTreeMap;
 
-use crate::keys::{Keys, Shape};
+use crate::keys::{Keys, ValueType};
 use crate::manifest::RootKeys;
 
 /// Returns every kind of table that a manifest can contain, by name.
 fn tables() -> BTreeMap<&'static str, &'static Keys> {
     let mut tables = BTreeMap::new();
-    let mut pending = vec![&Shape::Table(RootKeys::ALL)];
+    let mut pending = vec![&ValueType::Table(RootKeys::ALL)];
     while let Some(shape) = pending.pop() {
         match *shape {
-            Shape::List(item) | Shape::Map(item) => pending.push(item),
-            Shape::AnyOf(shapes) => pending.extend(shapes),
-            Shape::Table(table) => {
+            ValueType::List(item) | ValueType::Map(item) => pending.push(item),
+            ValueType::AnyOf(shapes) => pending.extend(shapes),
+            ValueType::Table(table) => {
                 tables.insert(table.table, table);
                 pending.extend(table.entries.iter().map(|key| &key.shape));
             }
@@ -34,7 +34,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::keys::Fallback;
+    use crate::keys::DefaultValue;
 
     /// Compares a file in `docs/` with its generated text, or rewrites it if `UPDATE_DOCS` is set.
     fn assert_up_to_date(name: &str, generated: &str) {
@@ -51,27 +51,27 @@ mod tests {
     }
 
     #[test]
-    fn the_checked_in_page_is_up_to_date() {
+    fn page_is_up_to_date() {
         assert_up_to_date("manifest.md", &page::render());
     }
 
     #[test]
-    fn the_checked_in_schema_is_up_to_date() {
+    fn schema_is_up_to_date() {
         let schema = serde_json::to_string_pretty(&schema()).unwrap() + "\n";
         assert_up_to_date("manifest.schema.json", &schema);
     }
 
     #[test]
-    fn every_literal_default_matches_its_shape() {
+    fn literal_defaults_match_their_types() {
         for key in tables().values().flat_map(|table| table.entries) {
-            let Fallback::Literal(value) = key.default else {
+            let DefaultValue::Literal(value) = key.default else {
                 continue;
             };
             let matches = match key.shape {
-                Shape::Flag => value.parse::<bool>().is_ok(),
-                Shape::Integer => value.parse::<u64>().is_ok(),
-                Shape::Duration => !key.default_duration().is_zero(),
-                Shape::Text | Shape::Scalar => true,
+                ValueType::Flag => value.parse::<bool>().is_ok(),
+                ValueType::Integer => value.parse::<u64>().is_ok(),
+                ValueType::Duration => !key.default_duration().is_zero(),
+                ValueType::Text | ValueType::Scalar => true,
                 _ => key.shape.words().contains(&value),
             };
             assert!(matches, "{}", key.name);

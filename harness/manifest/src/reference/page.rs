@@ -1,7 +1,7 @@
 //! The reference page: the prose of `docs/manifest.md` with generated key tables.
 
 use super::tables;
-use crate::keys::{Fallback, Key};
+use crate::keys::{DefaultValue, Key};
 
 /// The checked-in page. Only its prose is used; [`render`] replaces its key tables.
 const PAGE: &str = include_str!("../../reference/manifest.md");
@@ -44,10 +44,10 @@ fn row(key: &Key) -> String {
         _ => format!("`{text}`"),
     };
     let default = match key.default {
-        Fallback::Required => "required".to_owned(),
-        Fallback::Literal(value) => code(value),
-        Fallback::Described(text) => text.to_owned(),
-        Fallback::Unset => String::new(),
+        DefaultValue::Required => "required".to_owned(),
+        DefaultValue::Literal(value) => code(value),
+        DefaultValue::Described(text) => text.to_owned(),
+        DefaultValue::Unset => String::new(),
     };
     let description = key.description.to_owned();
     let cells = [code(key.name), description, default, code(key.example)];
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_table_is_on_the_page_under_its_title() {
+    fn every_table_has_a_section() {
         for (name, table) in tables() {
             let heading = format!("{}: `{name}`\n", table.title);
             let mut sections = PAGE.split("\n## ");

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::tables;
-use crate::keys::{Fallback, Key, Keys, Shape};
+use crate::keys::{DefaultValue, Key, Keys, ValueType};
 use crate::manifest::RootKeys;
 use crate::protocol::{self, Protocol};
 
@@ -35,7 +35,7 @@ fn table(keys: &Keys) -> Value {
     let required: Vec<&str> = keys
         .entries
         .iter()
-        .filter(|key| matches!(key.default, Fallback::Required))
+        .filter(|key| matches!(key.default, DefaultValue::Required))
         .map(|key| key.name)
         .collect();
     let mut table = json!({
@@ -54,35 +54,37 @@ fn property(key: &Key) -> Value {
     let description = key.description;
     let mut property = value(&key.shape);
     property["description"] = json!(match key.default {
-        Fallback::Required | Fallback::Unset => description.to_owned(),
-        Fallback::Literal(value) => format!("{description}\n\nDefault: `{value}`"),
-        Fallback::Described(text) => format!("{description}\n\nDefault: {text}"),
+        DefaultValue::Required | DefaultValue::Unset => description.to_owned(),
+        DefaultValue::Literal(value) => format!("{description}\n\nDefault: `{value}`"),
+        DefaultValue::Described(text) => format!("{description}\n\nDefault: {text}"),
     });
     property
 }
 
-fn value(shape: &Shape) -> Value {
+fn value(shape: &ValueType) -> Value {
     match shape {
-        Shape::Text => json!({ "type": "string" }),
-        Shape::Integer => json!({ "type": "integer", "minimum": 0 }),
-        Shape::Float => json!({ "type": "number" }),
-        Shape::Flag => json!({ "type": "boolean" }),
-        Shape::Scalar => json!({ "type": ["string", "number", "boolean"] }),
-        Shape::Duration => json!({ "type": "string", "pattern": DURATION_PATTERN }),
-        Shape::Protocol => {
+        ValueType::Text => json!({ "type": "string" }),
+        ValueType::Integer => json!({ "type": "integer", "minimum": 0 }),
+        ValueType::Float => json!({ "type": "number" }),
+        ValueType::Flag => json!({ "type": "boolean" }),
+        ValueType::Scalar => json!({ "type": ["string", "number", "boolean"] }),
+        ValueType::Duration => json!({ "type": "string", "pattern": DURATION_PATTERN }),
+        ValueType::Protocol => {
             json!({ "enum": protocol::all().map(Protocol::key).collect::<Vec<_>>() })
         }
-        Shape::Any => json!({}),
-        Shape::Null => json!({ "type": "null" }),
-        Shape::Word(word) => json!({ "const": word }),
-        Shape::Words(words) => json!({ "enum": words }),
-        Shape::List(item) => json!({ "type": "array", "items": value(item) }),
-        Shape::Map(item) => json!({ "type": "object", "additionalProperties": value(item) }),
+        ValueType::Any => json!({}),
+        ValueType::Null => json!({ "type": "null" }),
+        ValueType::Word(word) => json!({ "const": word }),
+        ValueType::Words(words) => json!({ "enum": words }),
+        ValueType::List(item) => json!({ "type": "array", "items": value(item) }),
+        ValueType::Map(item) => json!({ "type": "object", "additionalProperties": value(item) }),
         // Draft 7 ignores a `description` next to a `$ref`, so the reference is wrapped.
-        Shape::Table(keys) => {
+        ValueType::Table(keys) => {
             json!({ "allOf": [{ "$ref": format!("#/definitions/{}", definition_name(keys)) }] })
         }
-        Shape::AnyOf(shapes) => json!({ "anyOf": shapes.iter().map(value).collect::<Vec<_>>() }),
+        ValueType::AnyOf(shapes) => {
+            json!({ "anyOf": shapes.iter().map(value).collect::<Vec<_>>() })
+        }
     }
 }
 
@@ -93,16 +95,19 @@ mod tests {
     use super::*;
 
     /// Validates a value against the subset of JSON Schema that our schema uses.
-    fn fits(root: &Value, schema: &Value, value: &Value) -> Result<(), String> {
+    fn validate(root: &Value, schema: &Value, value: &Value) -> Result<(), String> {
         if let Some(name) = schema["$ref"].as_str() {
             let name = name.rsplit('/').next().unwrap();
-            return fits(root, &root["definitions"][name], value);
+            return validate(root, &root["definitions"][name], value);
         }
         for part in schema["allOf"].as_array().into_iter().flatten() {
-            fits(root, part, value)?;
+            validate(root, part, value)?;
         }
         if let Some(parts) = schema["anyOf"].as_array() {
-            let tried: Vec<_> = parts.iter().map(|part| fits(root, part, value)).collect();
+            let tried: Vec<_> = parts
+                .iter()
+                .map(|part| validate(root, part, value))
+                .collect();
             if tried.iter().all(Result::is_err) {
                 return Err(format!("{value} matches no alternative: {tried:?}"));
             }
@@ -122,7 +127,7 @@ mod tests {
             Value::Array(several) => several.iter().filter_map(Value::as_str).collect(),
             _ => Vec::new(),
         };
-        let is = |kind: &&str| match *kind {
+        let has_type = |kind: &&str| match *kind {
             "object" => value.is_object(),
             "array" => value.is_array(),
             "string" => value.is_string(),
@@ -131,19 +136,19 @@ mod tests {
             "integer" => value.is_i64() || value.is_u64(),
             _ => value.is_number(),
         };
-        if !types.is_empty() && !types.iter().any(is) {
+        if !types.is_empty() && !types.iter().any(has_type) {
             return Err(format!("{value} has none of the types {types:?}"));
         }
         for item in value.as_array().into_iter().flatten() {
-            fits(root, &schema["items"], item)?;
+            validate(root, &schema["items"], item)?;
         }
         let empty = Map::new();
         let entries = value.as_object().unwrap_or(&empty);
         for (key, value) in entries {
             match (&schema["properties"][key], &schema["additionalProperties"]) {
                 (Value::Null, Value::Bool(false)) => return Err(format!("unknown key `{key}`")),
-                (Value::Null, rest) => fits(root, rest, value)?,
-                (property, _) => fits(root, property, value)?,
+                (Value::Null, rest) => validate(root, rest, value)?,
+                (property, _) => validate(root, property, value)?,
             }
         }
         for key in schema["required"].as_array().into_iter().flatten() {
@@ -155,12 +160,12 @@ mod tests {
     }
 
     #[test]
-    fn every_key_is_described_and_every_reference_leads_somewhere() {
+    fn keys_are_described_and_references_resolve() {
         let schema = schema();
         for (name, table) in schema["definitions"].as_object().unwrap() {
             for (key, property) in table["properties"].as_object().unwrap() {
-                let told = property["description"].as_str().unwrap_or_default();
-                assert!(told.len() > 5, "{key} of {name}");
+                let description = property["description"].as_str().unwrap_or_default();
+                assert!(description.len() > 5, "{key} of {name}");
             }
         }
         let text = schema.to_string();
@@ -171,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn manifests_fit_the_schema_and_a_slip_of_the_pen_does_not() {
+    fn accepts_manifests_and_rejects_typos() {
         let schema = schema();
         let here = Path::new(env!("CARGO_MANIFEST_DIR"));
         for name in [
@@ -182,10 +187,10 @@ mod tests {
         ] {
             let text = std::fs::read_to_string(here.join(name)).unwrap();
             let value: Value = serde_yaml::from_str(&text).unwrap();
-            assert_eq!(fits(&schema, &schema, &value), Ok(()), "{name}");
-            let slip = text.replacen("\nprocesses:", "\nproceses:", 1);
-            let value: Value = serde_yaml::from_str(&slip).unwrap();
-            assert!(fits(&schema, &schema, &value).is_err(), "{name}");
+            assert_eq!(validate(&schema, &schema, &value), Ok(()), "{name}");
+            let misspelled = text.replacen("\nprocesses:", "\nproceses:", 1);
+            let value: Value = serde_yaml::from_str(&misspelled).unwrap();
+            assert!(validate(&schema, &schema, &value).is_err(), "{name}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Reads `attempts`: how attempts are counted, and what must be stored when a job runs out of them.
 
-use crate::error::problem::Defect;
+use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
@@ -21,7 +21,7 @@ pub struct Attempts {
 /// The expected outcome for a job that runs out of attempts.
 #[derive(Clone, Debug)]
 pub struct Exhausted {
-    pub end: String,
+    pub terminal: String,
     /// The name and value of the capture that distinguishes this outcome from others in the same
     /// terminal state.
     pub label: Option<(String, String)>,
@@ -71,10 +71,10 @@ fn read_started<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Option<St
         return Some(None);
     };
     let known: Vec<&str> = cx.names.totals.keys().copied().collect();
-    cx.one_of(span, Noun::Total, total, &known)?;
+    cx.check_name(span, Noun::Total, total, &known)?;
     if !cx.names.totals[total] {
         let total = total.to_owned();
-        cx.report(span, Defect::NotWitnessed { total });
+        cx.report(span, ManifestErrorKind::NotObserved { total });
         return None;
     }
     Some(Some(total.to_owned()))
@@ -116,24 +116,24 @@ keys! {
 
 fn read_exhausted<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Option<Exhausted> {
     let table = Table::read(cx, node, ExhaustedKeys::ALL, title)?;
-    let end = table
-        .need_text(cx, ExhaustedKeys::TERMINAL)
-        .and_then(|(end, span)| {
-            let known: Vec<&str> = cx.names.ends.keys().copied().collect();
-            cx.one_of(span, Noun::End, end, &known)?;
-            Some(end)
+    let terminal = table
+        .require_text(cx, ExhaustedKeys::TERMINAL)
+        .and_then(|(terminal, span)| {
+            let known: Vec<&str> = cx.names.terminals.keys().copied().collect();
+            cx.check_name(span, Noun::Terminal, terminal, &known)?;
+            Some(terminal)
         });
-    let label = read_label(cx, &table, end);
+    let label = read_label(cx, &table, terminal);
     let key_path = table.key_path(ExhaustedKeys::LIMIT);
-    let placeholders = Placeholders::of_settings(&cx.names);
+    let placeholders = Placeholders::settings_only(&cx.names);
     let limit = table
-        .need(cx, ExhaustedKeys::LIMIT)
+        .require(cx, ExhaustedKeys::LIMIT)
         .and_then(|node| template(cx, node, &key_path, &placeholders));
     let counted = observation(cx, &table, ExhaustedKeys::COUNTED);
     let content = observation(cx, &table, ExhaustedKeys::CONTENT);
     let last_stage = observation(cx, &table, ExhaustedKeys::LAST_STAGE);
     Some(Exhausted {
-        end: end?.to_owned(),
+        terminal: terminal?.to_owned(),
         label: label?,
         limit: limit?,
         counted: counted?,
@@ -150,7 +150,7 @@ fn read_exhausted<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Op
 fn read_label<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
-    end: Option<&'n str>,
+    terminal: Option<&'n str>,
 ) -> Option<Option<(String, String)>> {
     if table
         .get(ExhaustedKeys::BY)
@@ -159,20 +159,20 @@ fn read_label<'n>(
     {
         return Some(None);
     }
-    let by = table.need_text(cx, ExhaustedKeys::BY);
-    let label = table.need_text(cx, ExhaustedKeys::LABEL);
+    let by = table.require_text(cx, ExhaustedKeys::BY);
+    let label = table.require_text(cx, ExhaustedKeys::LABEL);
     let (by, span) = by?;
-    let stage = end.and_then(|end| cx.names.ends.get(end).copied().flatten());
+    let stage = terminal.and_then(|terminal| cx.names.terminals.get(terminal).copied().flatten());
     if let Some(stage) = stage
         && let Some(captured) = cx.names.stages.get(stage)
         && !captured.contains(&by)
     {
-        let defect = Defect::NotCaptured {
+        let kind = ManifestErrorKind::NotCaptured {
             stage: stage.to_owned(),
             name: by.to_owned(),
             captured: captured.iter().map(|&name| name.to_owned()).collect(),
         };
-        cx.report(span, defect);
+        cx.report(span, kind);
         return None;
     }
     Some(Some((by.to_owned(), label?.0.to_owned())))
@@ -191,6 +191,6 @@ fn observation<'n>(
         return Some(None);
     };
     let known = cx.names.observations.clone();
-    cx.one_of(span, Noun::Observation, name, &known)?;
+    cx.check_name(span, Noun::Observation, name, &known)?;
     Some(Some(name.to_owned()))
 }

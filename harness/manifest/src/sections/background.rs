@@ -6,15 +6,15 @@ use rehearsal_core::ids::{DependencyName, RoleName};
 
 use super::command::{Command, CommandKeys, read_command};
 use super::pattern::{CallKeys, Pattern, RowChange, read_calls};
-use super::totals::{Claim, QueryKeys, read_claim};
-use crate::error::problem::Defect;
+use super::totals::{QueryKeys, SqlQuery, read_query};
+use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
 use crate::reader::value::{item_path, list, wrong_type};
 use crate::values::json_path::PathStep;
-use crate::values::route::RouteFault;
+use crate::values::route::RouteError;
 use crate::yaml::node::{Node, Value};
 
 /// A background task, such as a timer or an outbox publisher.
@@ -39,7 +39,7 @@ pub struct Tick {
 #[derive(Clone, Debug)]
 pub enum Backlog {
     /// A query that returns one number.
-    Query(Claim),
+    Query(SqlQuery),
     /// A command that prints one number.
     Command(Command),
     /// A GET request to a listening process.
@@ -51,7 +51,7 @@ pub enum Backlog {
     },
 }
 
-const CALLS: &[&str] = &[
+const CALL_KEYS: &[&str] = &[
     BackgroundKeys::DEPENDENCY,
     BackgroundKeys::STATEMENT,
     BackgroundKeys::TRANSACTION,
@@ -62,7 +62,7 @@ const CALLS: &[&str] = &[
 
 /// The `background` section.
 #[derive(Default)]
-pub(crate) struct Doings {
+pub(crate) struct BackgroundSection {
     pub(crate) timers: Vec<Background>,
     pub(crate) settle: Option<Duration>,
 }
@@ -112,12 +112,15 @@ keys! {
 }
 
 /// Reads a list of entries or a single one. Each entry is a task or a `settle` time.
-pub(crate) fn read_background<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Doings> {
+pub(crate) fn read_background<'n>(
+    cx: &mut Context<'n>,
+    node: &'n Node,
+) -> Option<BackgroundSection> {
     let items = match &node.value {
         Value::Table(_) => std::slice::from_ref(node),
         _ => list(cx, node, "`background`")?,
     };
-    let mut doings = Doings::default();
+    let mut section = BackgroundSection::default();
     let mut is_valid = true;
     for (index, node) in items.iter().enumerate() {
         let title = item_path("`background`", index);
@@ -126,36 +129,36 @@ pub(crate) fn read_background<'n>(cx: &mut Context<'n>, node: &'n Node) -> Optio
             continue;
         };
         if let Some(settle) = table.get(BackgroundKeys::SETTLE) {
-            table.refuse(
+            table.reject(
                 cx,
                 &[BackgroundKeys::PROCESS, BackgroundKeys::BACKLOG],
                 "an entry without `settle`",
             );
-            table.refuse(cx, CALLS, "an entry without `settle`");
-            if doings.settle.is_some() {
-                cx.report(settle.anchor(), Defect::SettleTwice);
+            table.reject(cx, CALL_KEYS, "an entry without `settle`");
+            if section.settle.is_some() {
+                cx.report(settle.anchor(), ManifestErrorKind::DuplicateSettle);
                 is_valid = false;
             }
-            doings.settle = table.duration(cx, BackgroundKeys::SETTLE);
-            is_valid &= doings.settle.is_some();
+            section.settle = table.duration(cx, BackgroundKeys::SETTLE);
+            is_valid &= section.settle.is_some();
             continue;
         }
         match read_timer(cx, &table) {
-            Some(timer) => doings.timers.push(timer),
+            Some(timer) => section.timers.push(timer),
             None => is_valid = false,
         }
     }
-    is_valid.then_some(doings)
+    is_valid.then_some(section)
 }
 
 fn read_timer<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Background> {
     let role = table
-        .need_text(cx, BackgroundKeys::PROCESS)
+        .require_text(cx, BackgroundKeys::PROCESS)
         .and_then(|(name, span)| {
             cx.process(span, name)?;
             Some(RoleName::new(name))
         });
-    let calls = CALLS.iter().any(|key| table.get(key).is_some());
+    let calls = CALL_KEYS.iter().any(|key| table.get(key).is_some());
     let backlog = match table.get(BackgroundKeys::BACKLOG) {
         None => Some(None),
         Some(node) => read_backlog(cx, node, table.key_path(BackgroundKeys::BACKLOG)).map(Some),
@@ -238,43 +241,43 @@ fn read_backlog<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Opti
         ],
     )?;
     if key != BacklogKeys::QUERY {
-        table.refuse(cx, &[BacklogKeys::DEPENDENCY], "a backlog with `query`");
+        table.reject(cx, &[BacklogKeys::DEPENDENCY], "a backlog with `query`");
     }
     if key != BacklogKeys::COMMAND {
-        table.refuse(cx, &[BacklogKeys::ENVIRONMENT], "a backlog with `command`");
+        table.reject(cx, &[BacklogKeys::ENVIRONMENT], "a backlog with `command`");
     }
     if key != BacklogKeys::PROCESS {
-        table.refuse(
+        table.reject(
             cx,
             &[BacklogKeys::REQUEST, BacklogKeys::JSON],
             "a backlog with `process`",
         );
     }
     match key {
-        BacklogKeys::QUERY => read_claim(cx, &table, (0, 2)).map(Backlog::Query),
+        BacklogKeys::QUERY => read_query(cx, &table, (0, 2)).map(Backlog::Query),
         BacklogKeys::COMMAND => {
-            let placeholders = Placeholders::of_backlog(&cx.names);
+            let placeholders = Placeholders::for_backlog(&cx.names);
             read_command(cx, &table, &placeholders).map(Backlog::Command)
         }
         _ => {
             let role = table
-                .need_text(cx, BacklogKeys::PROCESS)
+                .require_text(cx, BacklogKeys::PROCESS)
                 .and_then(|(role, span)| {
-                    cx.listening(span, role, &table.title)?;
+                    cx.check_listens(span, role, &table.title)?;
                     Some(RoleName::new(role))
                 });
             let path = table
-                .need_text(cx, BacklogKeys::REQUEST)
+                .require_text(cx, BacklogKeys::REQUEST)
                 .and_then(|(written, span)| {
                     let path = written.strip_prefix("GET ").unwrap_or(written).trim_start();
                     if path.starts_with('/') {
                         return Some(path.to_owned());
                     }
-                    let (written, error) = (written.to_owned(), RouteFault::NoSlash);
-                    cx.report(span, Defect::Route { written, error });
+                    let (written, error) = (written.to_owned(), RouteError::NoSlash);
+                    cx.report(span, ManifestErrorKind::Route { written, error });
                     None
                 });
-            let json = table.need_json_path(cx, BacklogKeys::JSON);
+            let json = table.require_json_path(cx, BacklogKeys::JSON);
             Some(Backlog::Request {
                 role: role?,
                 path: path?,

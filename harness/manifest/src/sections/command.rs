@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::error::problem::Defect;
-use crate::keys::{Shape, keys};
+use crate::error::problem::ManifestErrorKind;
+use crate::keys::{ValueType, keys};
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
 use crate::reader::tls::check_variable;
-use crate::reader::value::{child_path, item_path, list, named, template, wrong_type};
-use crate::values::command_line::{CommandLineFault, split_command_line};
+use crate::reader::value::{child_path, item_path, list, mapping, template, wrong_type};
+use crate::values::command_line::{CommandLineError, split_command_line};
 use crate::values::template::{Lookup, Template, TemplatePart, UnknownPlaceholder, render_table};
 use crate::yaml::node::{Node, Value};
 
@@ -108,10 +108,10 @@ pub(crate) fn read_command<'n>(
 ) -> Option<Command> {
     let key_path = table.key_path(CommandKeys::COMMAND);
     let words = table
-        .need(cx, CommandKeys::COMMAND)
+        .require(cx, CommandKeys::COMMAND)
         .and_then(|node| Some((read_words(cx, node, &key_path, placeholders)?, node)));
     if let Some((words, node)) = &words
-        && !cx.builds
+        && !cx.has_build
     {
         check_program(cx, node, words);
     }
@@ -146,7 +146,7 @@ fn read_words<'n>(
                 words.into_iter().collect()
             }
             Err(error) => {
-                cx.report(node.span, Defect::CommandLine { error });
+                cx.report(node.span, ManifestErrorKind::CommandLine { error });
                 None
             }
         },
@@ -159,8 +159,8 @@ fn read_words<'n>(
             if words.first().is_none_or(|program| program.parts.is_empty()) {
                 cx.report(
                     node.span,
-                    Defect::CommandLine {
-                        error: CommandLineFault::Empty,
+                    ManifestErrorKind::CommandLine {
+                        error: CommandLineError::Empty,
                     },
                 );
                 return None;
@@ -186,7 +186,7 @@ fn check_program(cx: &mut Context<'_>, node: &Node, words: &[Template]) {
     if program.contains('/') && !path.is_file() {
         let path = path.components().collect();
         let span = cx.source.narrow(node.span, program);
-        cx.report(span, Defect::NoProgram { path });
+        cx.report(span, ManifestErrorKind::ProgramNotFound { path });
     }
 }
 
@@ -198,15 +198,15 @@ fn read_environment<'n>(
 ) -> Option<BTreeMap<String, Template>> {
     let mut is_valid = true;
     let mut environment = BTreeMap::new();
-    for (name, key, value) in named(cx, node, title)? {
-        let starts = name
+    for (name, key, value) in mapping(cx, node, title)? {
+        let has_valid_start = name
             .chars()
             .next()
             .is_some_and(|c| c.is_ascii_alphabetic() || c == '_');
-        if !starts || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
+        if !has_valid_start || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
             cx.report(
                 key,
-                Defect::VariableName {
+                ManifestErrorKind::VariableName {
                     name: name.to_owned(),
                 },
             );
@@ -224,8 +224,8 @@ fn read_environment<'n>(
 }
 
 /// The type of value that [`read_commands`] accepts.
-pub(crate) const COMMAND_LIST: Shape = Shape::List(&Shape::AnyOf(&[
-    Shape::Text,
-    Shape::List(&Shape::Scalar),
-    Shape::Table(CommandKeys::ALL),
+pub(crate) const COMMAND_LIST: ValueType = ValueType::List(&ValueType::AnyOf(&[
+    ValueType::Text,
+    ValueType::List(&ValueType::Scalar),
+    ValueType::Table(CommandKeys::ALL),
 ]));

@@ -2,7 +2,7 @@
 
 use rehearsal_core::ids::{RoleName, StageName};
 
-use super::totals::{Claim, QueryKeys, read_claim, read_stage_name};
+use super::totals::{QueryKeys, SqlQuery, read_query, read_stage_name};
 use crate::error::problem::Expected;
 use crate::keys::keys;
 use crate::reader::context::Context;
@@ -18,16 +18,16 @@ pub struct Consumption {
     /// The consumer process.
     pub role: RoleName,
     /// The query that returns the current mode as a single string.
-    pub mode: Claim,
+    pub mode: SqlQuery,
     /// The query that counts open attempts whose worker has exited. It must return 0 when the
     /// system is idle in normal mode.
-    pub ownerless: Option<Claim>,
+    pub orphaned_attempts: Option<SqlQuery>,
     /// The number of messages that one instance has in flight in normal mode.
-    pub in_hand: Template,
+    pub in_flight: Template,
     /// The name of the normal mode.
     pub normal: String,
     /// The modes that only an operator can end. Messages may stay in their queues in these modes.
-    pub rests: Vec<String>,
+    pub paused_modes: Vec<String>,
     /// The stage that starts a pause.
     pub paused: Option<StageName>,
     /// The stages that end a pause.
@@ -78,21 +78,21 @@ keys! {
 pub(crate) fn read_consumption<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Consumption> {
     let table = Table::read(cx, node, ConsumptionKeys::ALL, "`consumption`")?;
     let role = table
-        .need_text(cx, ConsumptionKeys::PROCESS)
+        .require_text(cx, ConsumptionKeys::PROCESS)
         .and_then(|(role, span)| {
             cx.process(span, role)?;
             Some(RoleName::new(role))
         });
-    let mode = table.need(cx, ConsumptionKeys::MODE).and_then(|node| {
+    let mode = table.require(cx, ConsumptionKeys::MODE).and_then(|node| {
         let table = Table::read(
             cx,
             node,
             QueryKeys::ALL,
             table.key_path(ConsumptionKeys::MODE),
         )?;
-        read_claim(cx, &table, (0, 1))
+        read_query(cx, &table, (0, 1))
     });
-    let ownerless = match table.get(ConsumptionKeys::ORPHANED_ATTEMPTS) {
+    let orphaned_attempts = match table.get(ConsumptionKeys::ORPHANED_ATTEMPTS) {
         None => Some(None),
         Some(node) => Table::read(
             cx,
@@ -100,19 +100,19 @@ pub(crate) fn read_consumption<'n>(cx: &mut Context<'n>, node: &'n Node) -> Opti
             QueryKeys::ALL,
             table.key_path(ConsumptionKeys::ORPHANED_ATTEMPTS),
         )
-        .and_then(|table| read_claim(cx, &table, (0, 2)))
+        .and_then(|table| read_query(cx, &table, (0, 2)))
         .map(Some),
     };
     let key_path = table.key_path(ConsumptionKeys::IN_FLIGHT);
-    let placeholders = Placeholders::of_settings(&cx.names);
-    let in_hand = table
-        .need(cx, ConsumptionKeys::IN_FLIGHT)
+    let placeholders = Placeholders::settings_only(&cx.names);
+    let in_flight = table
+        .require(cx, ConsumptionKeys::IN_FLIGHT)
         .and_then(|node| template(cx, node, &key_path, &placeholders));
     let normal = table
-        .need_text(cx, ConsumptionKeys::NORMAL)
+        .require_text(cx, ConsumptionKeys::NORMAL)
         .map(|(normal, _)| normal.to_owned());
     let key_path = table.key_path(ConsumptionKeys::PAUSED_MODES);
-    let rests = match table.get(ConsumptionKeys::PAUSED_MODES) {
+    let paused_modes = match table.get(ConsumptionKeys::PAUSED_MODES) {
         None => Some(Vec::new()),
         Some(node) => list(cx, node, &key_path).and_then(|items| {
             let modes: Vec<_> = items
@@ -146,10 +146,10 @@ pub(crate) fn read_consumption<'n>(cx: &mut Context<'n>, node: &'n Node) -> Opti
     Some(Consumption {
         role: role?,
         mode: mode?,
-        ownerless: ownerless?,
-        in_hand: in_hand?,
+        orphaned_attempts: orphaned_attempts?,
+        in_flight: in_flight?,
         normal: normal?,
-        rests: rests?,
+        paused_modes: paused_modes?,
         paused: paused?,
         resumed: resumed?,
         stopped: stopped?,

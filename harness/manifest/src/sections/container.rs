@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use rehearsal_core::driver::Room;
+use rehearsal_core::driver::ContainerSettings;
 
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, choice, named, scalar, wrong_type};
+use crate::reader::value::{child_path, choice, mapping, scalar, wrong_type};
 use crate::yaml::node::{Node, Value};
 
 /// The settings that apply when a process runs in a container.
 #[derive(Clone, Debug, Default)]
 pub struct Container {
     /// The image and the resource limits.
-    pub room: Room,
+    pub settings: ContainerSettings,
     pub address: Address,
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn read_container<'n>(
     let image = table.text(cx, ContainerKeys::IMAGE);
     let cpus = match table.get(ContainerKeys::CPUS) {
         None => Some(None),
-        Some(node) => read_processors(cx, node, table.key_path(ContainerKeys::CPUS)).map(Some),
+        Some(node) => read_cpus(cx, node, table.key_path(ContainerKeys::CPUS)).map(Some),
     };
     let address = match table.text(cx, ContainerKeys::ADDRESS) {
         None => None,
@@ -73,7 +73,7 @@ pub(crate) fn read_container<'n>(
         }
     };
     Some(Container {
-        room: Room {
+        settings: ContainerSettings {
             image: image?.map(|(image, _)| image.to_owned()),
             cpus: cpus?,
         },
@@ -86,7 +86,7 @@ pub(crate) fn read_plain_environment<'n>(
     node: &'n Node,
     title: &str,
 ) -> Option<BTreeMap<String, String>> {
-    let variables: Vec<_> = named(cx, node, title)?
+    let variables: Vec<_> = mapping(cx, node, title)?
         .into_iter()
         .map(|(name, _, value)| {
             let value = scalar(cx, value, &child_path(title, name))?;
@@ -125,7 +125,7 @@ fn parse_size(written: &str) -> Option<u64> {
 }
 
 /// Reads a CPU limit such as `0.5`.
-fn read_processors(cx: &mut Context<'_>, node: &Node, key_path: String) -> Option<f64> {
+fn read_cpus(cx: &mut Context<'_>, node: &Node, key_path: String) -> Option<f64> {
     let expected = "a number of CPUs from 0.01 to 1024";
     let Value::Number(written) = &node.value else {
         return wrong_type(cx, node, key_path, expected);
@@ -141,11 +141,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_size_has_a_unit() {
+    fn size_requires_unit() {
         assert_eq!(parse_size("256MiB"), Some(256 << 20));
         assert_eq!(parse_size("2 GiB"), Some(2 << 30));
-        for wrong in ["256", "256M", "MiB", "0MiB", "1.5GiB", "99999999999GiB", ""] {
-            assert_eq!(parse_size(wrong), None, "{wrong}");
+        for invalid in ["256", "256M", "MiB", "0MiB", "1.5GiB", "99999999999GiB", ""] {
+            assert_eq!(parse_size(invalid), None, "{invalid}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Reads `explore`: the differences that `rehearse explore` should accept.
 
-use crate::error::problem::Defect;
+use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::table::Table;
@@ -36,17 +36,17 @@ keys! {
 
 pub(crate) fn read_explore<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Explore> {
     let table = Table::read(cx, node, ExploreKeys::ALL, "`explore`")?;
-    let allowed = read_texts(cx, &table, ExploreKeys::ALLOWED, |cx, node, end| {
-        if cx.names.ends.contains_key(end) {
+    let allowed = read_texts(cx, &table, ExploreKeys::ALLOWED, |cx, node, terminal| {
+        if cx.names.terminals.contains_key(terminal) {
             return Some(());
         }
-        let known: Vec<&str> = cx.names.ends.keys().copied().collect();
+        let known: Vec<&str> = cx.names.terminals.keys().copied().collect();
         cx.report(
             node.span,
-            Defect::UnknownName {
-                noun: Noun::End,
-                name: end.to_owned(),
-                nearest: nearest(end, known.iter().copied()),
+            ManifestErrorKind::UnknownName {
+                noun: Noun::Terminal,
+                name: terminal.to_owned(),
+                nearest: nearest(terminal, known.iter().copied()),
                 known: known.iter().map(|&name| name.to_owned()).collect(),
             },
         );

@@ -21,7 +21,7 @@ pub struct Findings {
 
 impl Default for Findings {
     fn default() -> Self {
-        let default = |key| Level::named(FindingsKeys::ALL.key(key).default_literal());
+        let default = |key| Level::from_name(FindingsKeys::ALL.key(key).default_literal());
         Self {
             two_owners: default(FindingsKeys::TWO_OWNERS),
             redelivery: default(FindingsKeys::REDELIVERY),
@@ -46,7 +46,7 @@ impl Level {
     const ALL: &'static [&'static str] = &["off", "warn", "fail"];
 
     /// Converts one of [`Self::ALL`].
-    fn named(word: &str) -> Self {
+    fn from_name(word: &str) -> Self {
         match word {
             "off" => Self::Off,
             "fail" => Self::Fail,
@@ -87,21 +87,21 @@ keys! {
 
 pub(crate) fn read_findings<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Findings> {
     let table = Table::read(cx, node, FindingsKeys::ALL, "`findings`")?;
-    let mut level = |key: &'static str, usual: Level| {
+    let mut level = |key: &'static str, default: Level| {
         let Some(node) = table.get(key) else {
-            return Some(usual);
+            return Some(default);
         };
         let key_path = table.key_path(key);
         let written = text(cx, node, &key_path)?;
-        choice(cx, node.span, key_path, written, Level::ALL).map(Level::named)
+        choice(cx, node.span, key_path, written, Level::ALL).map(Level::from_name)
     };
-    let usual = Findings::default();
-    let early_delete = level(FindingsKeys::EARLY_DELETE, usual.early_delete);
-    let two_owners = level(FindingsKeys::TWO_OWNERS, usual.two_owners);
-    let redelivery = level(FindingsKeys::REDELIVERY, usual.redelivery);
+    let default = Findings::default();
+    let early_delete = level(FindingsKeys::EARLY_DELETE, default.early_delete);
+    let two_owners = level(FindingsKeys::TWO_OWNERS, default.two_owners);
+    let redelivery = level(FindingsKeys::REDELIVERY, default.redelivery);
     let finished_dead_letter = level(
         FindingsKeys::FINISHED_DEAD_LETTER,
-        usual.finished_dead_letter,
+        default.finished_dead_letter,
     );
     Some(Findings {
         early_delete: early_delete?,

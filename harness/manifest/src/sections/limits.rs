@@ -15,13 +15,13 @@ pub struct Limits {
     /// The timeout for one scenario.
     pub scenario: Duration,
     /// The timeout for the system to become idle.
-    pub quiet: Duration,
+    pub idle: Duration,
     /// The length of the observation period, which starts after the system is idle and the totals
     /// are counted.
-    pub linger: Duration,
+    pub observe: Duration,
     /// The longest time a message may stay invisible after its worker exits, if that exceeds the
     /// queue's visibility timeout.
-    pub hidden: Option<Duration>,
+    pub visibility: Option<Duration>,
     /// The timeout for all build commands together.
     pub build: Duration,
 }
@@ -32,9 +32,9 @@ impl Default for Limits {
         Self {
             step: default(LimitsKeys::STEP),
             scenario: default(LimitsKeys::SCENARIO),
-            quiet: default(LimitsKeys::IDLE),
-            linger: default(LimitsKeys::OBSERVE),
-            hidden: None,
+            idle: default(LimitsKeys::IDLE),
+            observe: default(LimitsKeys::OBSERVE),
+            visibility: None,
             build: default(LimitsKeys::BUILD),
         }
     }
@@ -68,13 +68,13 @@ pub(crate) fn read_limits<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Li
     let table = Table::read(cx, node, LimitsKeys::ALL, "`limits`")?;
     let step = table.duration(cx, LimitsKeys::STEP);
     let scenario = table.duration(cx, LimitsKeys::SCENARIO);
-    let quiet = table.duration(cx, LimitsKeys::IDLE);
+    let idle = table.duration(cx, LimitsKeys::IDLE);
     // Unlike the other limits, this one may be zero.
-    let linger = match table.get(LimitsKeys::OBSERVE).map(|node| &node.value) {
+    let observe = match table.get(LimitsKeys::OBSERVE).map(|node| &node.value) {
         Some(Value::Text(written)) if written.trim() == "0s" => Some(Duration::ZERO),
         _ => table.duration(cx, LimitsKeys::OBSERVE),
     };
-    let hidden = match table.get(LimitsKeys::VISIBILITY) {
+    let visibility = match table.get(LimitsKeys::VISIBILITY) {
         Some(_) => table.duration(cx, LimitsKeys::VISIBILITY).map(Some),
         None => Some(None),
     };
@@ -82,9 +82,9 @@ pub(crate) fn read_limits<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Li
     Some(Limits {
         step: step?,
         scenario: scenario?,
-        quiet: quiet?,
-        linger: linger?,
-        hidden: hidden?,
+        idle: idle?,
+        observe: observe?,
+        visibility: visibility?,
         build: build?,
     })
 }

@@ -6,22 +6,24 @@ use std::path::PathBuf;
 use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, RoleName, StageName};
 
-use super::place::{
-    BindKeys, BindPlace, SelectorKeys, check_header, read_bind, read_list, read_place,
-    read_single_place,
-};
 use super::processes::read_queue;
+use super::selector::{
+    BindKeys, BindSelector, SelectorKeys, check_header, read_bind, read_list, read_selector,
+    read_single_selector,
+};
 use super::totals::read_stage_name;
-use crate::error::problem::Defect;
+use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
-use crate::protocol::Receiving;
+use crate::protocol::ReceiveMode;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, choice, named, named_things, template, text, wrong_type};
+use crate::reader::value::{
+    child_path, choice, mapping, named_entries, template, text, wrong_type,
+};
 use crate::values::noun::Noun;
-use crate::values::place::{Holder, Place};
-use crate::values::route::{RouteFault, split_request};
+use crate::values::route::{RouteError, split_request};
+use crate::values::selector::{Selector, SelectorTarget};
 use crate::values::template::Template;
 use crate::yaml::node::{Node, Value};
 
@@ -31,7 +33,7 @@ pub enum Submit {
     /// An HTTP request to one of the system's processes.
     Request(SubmitRequest),
     /// A direct send to a queue.
-    Put(SubmitPut),
+    Queue(SubmitToQueue),
 }
 
 impl Submit {
@@ -39,7 +41,7 @@ impl Submit {
     pub fn role(&self) -> Option<&RoleName> {
         match self {
             Self::Request(request) => Some(&request.role),
-            Self::Put(_) => None,
+            Self::Queue(_) => None,
         }
     }
 
@@ -47,7 +49,7 @@ impl Submit {
     pub fn durable(&self) -> Option<&StageName> {
         match self {
             Self::Request(request) => request.durable.as_ref(),
-            Self::Put(_) => None,
+            Self::Queue(_) => None,
         }
     }
 }
@@ -55,7 +57,7 @@ impl Submit {
 /// A submission that is sent directly to a queue. The job ID is `${message.key}` or
 /// `${message.uuid}`.
 #[derive(Clone, Debug)]
-pub struct SubmitPut {
+pub struct SubmitToQueue {
     pub dependency: DependencyName,
     /// The queue's manifest name.
     pub queue: String,
@@ -74,7 +76,7 @@ pub struct SubmitRequest {
     /// The JSON body. Its strings are templates.
     pub body: serde_json::Value,
     /// The selector for the job ID in a 2xx response.
-    pub job: Place,
+    pub job: Selector,
     /// The stage at which the job becomes durable. The API must not return the job ID before this
     /// stage.
     pub durable: Option<StageName>,
@@ -82,11 +84,11 @@ pub struct SubmitRequest {
 
 /// The rule for finding job IDs in the calls to one dependency.
 #[derive(Clone, Debug)]
-pub enum Recognise {
+pub enum CorrelationRule {
     /// Tries each of these selectors on a request or queue message.
-    Places(Vec<Place>),
+    Selectors(Vec<Selector>),
     /// Reads these PostgreSQL bind values.
-    Binds(Vec<BindPlace>),
+    Binds(Vec<BindSelector>),
     /// Accepts any PostgreSQL bind value that equals a known ID. This needs globally unique IDs,
     /// such as UUIDs.
     AnyBind,
@@ -99,7 +101,7 @@ pub enum Recognise {
 pub struct Messages {
     pub submit: Submit,
     /// The rule for finding the job ID or message name in each dependency's calls.
-    pub recognise: IndexMap<DependencyName, Recognise>,
+    pub correlate: IndexMap<DependencyName, CorrelationRule>,
     /// The message kinds, by name. The first is the default.
     pub kinds: IndexMap<String, MessageKind>,
 }
@@ -146,11 +148,11 @@ keys! {
 pub(crate) fn read_messages<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Messages> {
     let table = Table::read(cx, node, MessagesKeys::ALL, "`messages`")?;
     let submit = table
-        .need(cx, MessagesKeys::SUBMIT)
+        .require(cx, MessagesKeys::SUBMIT)
         .and_then(|node| read_submit(cx, node));
-    let recognise = match table.get(MessagesKeys::CORRELATE) {
+    let correlate = match table.get(MessagesKeys::CORRELATE) {
         None => Some(IndexMap::new()),
-        Some(node) => read_recognise(cx, node),
+        Some(node) => read_correlate(cx, node),
     };
     let kinds = match table.get(MessagesKeys::KINDS) {
         None => Some(IndexMap::from([(PLAIN.to_owned(), plain())])),
@@ -158,7 +160,7 @@ pub(crate) fn read_messages<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<
     };
     Some(Messages {
         submit: submit?,
-        recognise: recognise?,
+        correlate: correlate?,
         kinds: kinds?,
     })
 }
@@ -220,32 +222,32 @@ fn read_submit<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Submit> {
             SubmitKeys::JOB,
             SubmitKeys::DURABLE,
         ];
-        table.refuse(cx, &others, "a `submit` with `process`");
-        return read_put(cx, &table, node, &table.key_path(key)).map(Submit::Put);
+        table.reject(cx, &others, "a `submit` with `process`");
+        return read_queue_submit(cx, &table, node, &table.key_path(key)).map(Submit::Queue);
     }
     read_request(cx, &table).map(Submit::Request)
 }
 
 /// Reads a `submit` that sends directly to a queue.
-fn read_put<'n>(
+fn read_queue_submit<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
     node: &'n Node,
     key_path: &str,
-) -> Option<SubmitPut> {
+) -> Option<SubmitToQueue> {
     let (dependency, queue) = read_queue(cx, node, key_path)?;
     let is_table = cx.names.dependencies.get(dependency.as_str());
     let is_table =
-        is_table.and_then(|names| names.protocol?.receiving()) == Some(Receiving::Claimed);
-    if is_table && cx.without_put.contains(&queue) {
-        cx.report(node.span, Defect::NoPut { queue });
+        is_table.and_then(|names| names.protocol?.receive_mode()) == Some(ReceiveMode::Claimed);
+    if is_table && cx.queues_without_insert.contains(&queue) {
+        cx.report(node.span, ManifestErrorKind::MissingInsert { queue });
         return None;
     }
-    let placeholders = Placeholders::of_submit(&cx.names);
+    let placeholders = Placeholders::for_submit(&cx.names);
     let body = table
-        .need(cx, SubmitKeys::BODY)
+        .require(cx, SubmitKeys::BODY)
         .and_then(|node| read_json(cx, node, &table.key_path(SubmitKeys::BODY), &placeholders));
-    Some(SubmitPut {
+    Some(SubmitToQueue {
         dependency,
         queue,
         body: body?,
@@ -253,23 +255,23 @@ fn read_put<'n>(
 }
 
 fn read_request<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<SubmitRequest> {
-    let placeholders = Placeholders::of_submit(&cx.names);
+    let placeholders = Placeholders::for_submit(&cx.names);
     let role = table
-        .need_text(cx, SubmitKeys::PROCESS)
+        .require_text(cx, SubmitKeys::PROCESS)
         .and_then(|(name, span)| {
-            cx.listening(span, name, "`messages.submit`")?;
+            cx.check_listens(span, name, "`messages.submit`")?;
             Some(RoleName::new(name))
         });
     let request = table
-        .need_text(cx, SubmitKeys::REQUEST)
+        .require_text(cx, SubmitKeys::REQUEST)
         .and_then(|(written, span)| {
             let (method, path) = match split_request(written) {
-                Ok(("*", _)) => Err(RouteFault::Method("*".to_owned())),
+                Ok(("*", _)) => Err(RouteError::Method("*".to_owned())),
                 other => other,
             }
             .map_err(|error| {
                 let written = written.to_owned();
-                cx.report(span, Defect::Route { written, error });
+                cx.report(span, ManifestErrorKind::Route { written, error });
             })
             .ok()?;
             Some((method.to_owned(), cx.template(span, path, &placeholders)?))
@@ -289,8 +291,8 @@ fn read_request<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<SubmitReq
     };
     let key_path = table.key_path(SubmitKeys::JOB);
     let job = table
-        .need(cx, SubmitKeys::JOB)
-        .and_then(|node| read_single_place(cx, node, &key_path, Holder::Answer));
+        .require(cx, SubmitKeys::JOB)
+        .and_then(|node| read_single_selector(cx, node, &key_path, SelectorTarget::Response));
     let durable = match table.get(SubmitKeys::DURABLE) {
         None => Some(None),
         Some(node) => read_stage_name(cx, node, &table.key_path(SubmitKeys::DURABLE)).map(Some),
@@ -315,7 +317,7 @@ fn read_headers<'n>(
 ) -> Option<BTreeMap<String, Template>> {
     let mut is_valid = true;
     let mut headers = BTreeMap::new();
-    for (name, key, value) in named(cx, node, title)? {
+    for (name, key, value) in mapping(cx, node, title)? {
         is_valid &= check_header(cx, key, name).is_some();
         match template(cx, value, &child_path(title, name), placeholders) {
             Some(value) => _ = headers.insert(name.to_owned(), value),
@@ -352,7 +354,7 @@ fn read_json<'n>(
             items.into_iter().collect::<Option<_>>().map(Json::Array)
         }
         Value::Table(_) => {
-            let members: Vec<_> = named(cx, node, title)?
+            let members: Vec<_> = mapping(cx, node, title)?
                 .into_iter()
                 .map(|(name, _, value)| {
                     Some((name.to_owned(), read_json(cx, value, title, placeholders)?))
@@ -363,13 +365,13 @@ fn read_json<'n>(
     }
 }
 
-fn read_recognise<'n>(
+fn read_correlate<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
-) -> Option<IndexMap<DependencyName, Recognise>> {
+) -> Option<IndexMap<DependencyName, CorrelationRule>> {
     let mut is_valid = true;
-    let mut recognise = IndexMap::new();
-    for (name, key, node) in named(cx, node, "`messages.correlate`")? {
+    let mut correlate = IndexMap::new();
+    for (name, key, node) in mapping(cx, node, "`messages.correlate`")? {
         let Some(names) = cx.dependency(key, name) else {
             is_valid = false;
             continue;
@@ -378,57 +380,60 @@ fn read_recognise<'n>(
         // An unknown protocol is reported when the dependency is read.
         let read = names
             .protocol
-            .and_then(|protocol| match protocol.grammar().holder {
+            .and_then(|protocol| match protocol.grammar().selector_target {
                 None => read_binds(cx, node, &title),
-                Some(Holder::Request) => read_places(cx, node, &title, Holder::Request)
-                    .and_then(|places| check_segments(cx, node, name, &names.routes, places)),
-                Some(holder) => read_values(cx, node, &title, holder),
+                Some(SelectorTarget::Request) => {
+                    read_selectors(cx, node, &title, SelectorTarget::Request).and_then(
+                        |selectors| check_segments(cx, node, name, &names.routes, selectors),
+                    )
+                }
+                Some(target) => read_values(cx, node, &title, target),
             });
         match read {
-            Some(read) => _ = recognise.insert(name.into(), read),
+            Some(read) => _ = correlate.insert(name.into(), read),
             None => is_valid = false,
         }
     }
-    is_valid.then_some(recognise)
+    is_valid.then_some(correlate)
 }
 
-fn read_binds<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<Recognise> {
+fn read_binds<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<CorrelationRule> {
     if let Value::Text(written) = &node.value {
         choice(cx, node.span, title.to_owned(), written, &["any-bind"])?;
-        return Some(Recognise::AnyBind);
+        return Some(CorrelationRule::AnyBind);
     }
     let expected = "`any-bind` or a list such as `[{ statement: …, bind: 1 }]`";
-    read_list(cx, node, title, expected, read_bind).map(Recognise::Binds)
+    read_list(cx, node, title, expected, read_bind).map(CorrelationRule::Binds)
 }
 
 fn read_values<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
     title: &str,
-    holder: Holder,
-) -> Option<Recognise> {
+    target: SelectorTarget,
+) -> Option<CorrelationRule> {
     if let Value::Text(written) = &node.value {
         choice(cx, node.span, title.to_owned(), written, &["any-value"])?;
-        return Some(Recognise::AnyValue);
+        return Some(CorrelationRule::AnyValue);
     }
     let expected = "`any-value` or a list of selectors such as `[{ body: $.id }]`";
     read_list(cx, node, title, expected, |cx, node, title| {
-        read_place(cx, node, title, holder)
+        read_selector(cx, node, title, target)
     })
-    .map(Recognise::Places)
+    .map(CorrelationRule::Selectors)
 }
 
-fn read_places<'n>(
+fn read_selectors<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
     title: &str,
-    holder: Holder,
-) -> Option<Recognise> {
+    target: SelectorTarget,
+) -> Option<CorrelationRule> {
     let expected = "a list of selectors such as `[{ body: $.id }]`";
     read_list(cx, node, title, expected, |cx, node, title| {
-        read_place(cx, node, title, holder)
+        read_selector(cx, node, title, target)
     })
-    .map(Recognise::Places)
+    .map(CorrelationRule::Selectors)
 }
 
 /// Checks that each `path` selector names a segment that appears in a route.
@@ -437,13 +442,13 @@ fn check_segments(
     node: &Node,
     dependency: &str,
     routes: &[&str],
-    recognise: Recognise,
-) -> Option<Recognise> {
-    let Recognise::Places(places) = &recognise else {
-        return Some(recognise);
+    correlate: CorrelationRule,
+) -> Option<CorrelationRule> {
+    let CorrelationRule::Selectors(selectors) = &correlate else {
+        return Some(correlate);
     };
-    for place in places {
-        if let Place::Path(segment) = place
+    for selector in selectors {
+        if let Selector::Path(segment) = selector
             && !routes
                 .iter()
                 .any(|route| route.contains(&format!("{{{segment}}}")))
@@ -452,7 +457,7 @@ fn check_segments(
             let (dependency, segment) = (dependency.to_owned(), segment.clone());
             cx.report(
                 span,
-                Defect::SegmentNowhere {
+                ManifestErrorKind::UnknownSegment {
                     dependency,
                     segment,
                 },
@@ -460,15 +465,15 @@ fn check_segments(
             return None;
         }
     }
-    Some(recognise)
+    Some(correlate)
 }
 
 fn read_kinds<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<IndexMap<String, MessageKind>> {
-    let entries = named_things(cx, node, "`messages.kinds`", Noun::Kind, &[])?;
+    let entries = named_entries(cx, node, "`messages.kinds`", Noun::Kind, &[])?;
     if entries.is_empty() {
         cx.report(
             node.anchor(),
-            Defect::Empty {
+            ManifestErrorKind::Empty {
                 key_path: "`messages.kinds`".to_owned(),
             },
         );
@@ -500,28 +505,28 @@ fn read_kind<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Mes
         child_path("`messages.kinds`", name),
     )?;
     let key_path = table.key_path(KindKeys::CONTENT);
-    let content = table.need(cx, KindKeys::CONTENT).and_then(|node| {
+    let content = table.require(cx, KindKeys::CONTENT).and_then(|node| {
         let written = text(cx, node, &key_path)?;
         let path = cx.root.join(written);
         if !path.is_file() {
-            cx.report(node.span, Defect::NoFile { path });
+            cx.report(node.span, ManifestErrorKind::FileNotFound { path });
             return None;
         }
         Some(PathBuf::from(written))
     });
     let media_type = table
-        .need_text(cx, KindKeys::TYPE)
+        .require_text(cx, KindKeys::TYPE)
         .and_then(|(written, span)| {
-            let shaped = written.split_once('/').is_some_and(|(kind, rest)| {
+            let is_well_formed = written.split_once('/').is_some_and(|(kind, rest)| {
                 !kind.is_empty()
                     && !rest.is_empty()
                     && written.is_ascii()
                     && !written.contains('\n')
             });
-            if !shaped {
+            if !is_well_formed {
                 cx.report(
                     span,
-                    Defect::MediaType {
+                    ManifestErrorKind::MediaType {
                         written: written.to_owned(),
                     },
                 );

@@ -5,16 +5,16 @@ use indexmap::IndexMap;
 use rehearsal_core::ids::RoleName;
 
 use super::command::{Command, CommandKeys, read_command};
-use super::totals::{Claim, QueryKeys, read_claim};
-use crate::error::problem::Defect;
+use super::totals::{QueryKeys, SqlQuery, read_query};
+use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, named_things};
+use crate::reader::value::{child_path, named_entries};
 use crate::values::json_path::PathStep;
 use crate::values::noun::Noun;
-use crate::values::route::{RouteFault, split_request};
+use crate::values::route::{RouteError, split_request};
 use crate::values::template::Template;
 use crate::yaml::node::Node;
 
@@ -33,7 +33,7 @@ pub struct OperatorCommand {
 pub enum Observation {
     /// An SQL query that takes the job ID as `$1` and returns one value.
     Query {
-        claim: Claim,
+        query: SqlQuery,
         /// Whether the value must be decoded from base64.
         base64: bool,
     },
@@ -60,8 +60,8 @@ pub(crate) fn read_operator<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
 ) -> Option<IndexMap<String, OperatorCommand>> {
-    let entries = named_things(cx, node, "`operator`", Noun::OperatorCommand, &[])?;
-    let placeholders = Placeholders::of_operator(&cx.names);
+    let entries = named_entries(cx, node, "`operator`", Noun::OperatorCommand, &[])?;
+    let placeholders = Placeholders::for_operator(&cx.names);
     let commands: Vec<_> = entries
         .into_iter()
         .map(|(name, node)| {
@@ -77,7 +77,7 @@ pub(crate) fn read_observations<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
 ) -> Option<IndexMap<String, Observation>> {
-    let entries = named_things(cx, node, "`observations`", Noun::Observation, &[])?;
+    let entries = named_entries(cx, node, "`observations`", Noun::Observation, &[])?;
     let observations: Vec<_> = entries
         .into_iter()
         .map(|(name, node)| Some((name.to_owned(), read_observation(cx, name, node)?)))
@@ -135,43 +135,43 @@ fn read_observation<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opt
     )?;
     match key {
         ObservationKeys::QUERY => {
-            table.refuse(
+            table.reject(
                 cx,
                 &[ObservationKeys::PATH],
                 "an observation with `operator`",
             );
-            table.refuse(
+            table.reject(
                 cx,
                 &[ObservationKeys::REQUEST, ObservationKeys::JSON],
                 "an observation with `process`",
             );
-            let claim = read_claim(cx, &table, (1, 1));
+            let query = read_query(cx, &table, (1, 1));
             let base64 = table.flag(cx, ObservationKeys::BASE64);
             Some(Observation::Query {
-                claim: claim?,
+                query: query?,
                 base64: base64?,
             })
         }
         ObservationKeys::OPERATOR => {
-            table.refuse(
+            table.reject(
                 cx,
                 &[ObservationKeys::DEPENDENCY],
                 "an observation with `query`",
             );
-            table.refuse(
+            table.reject(
                 cx,
                 &[ObservationKeys::REQUEST, ObservationKeys::JSON],
                 "an observation with `process`",
             );
             let command =
                 table
-                    .need_text(cx, ObservationKeys::OPERATOR)
+                    .require_text(cx, ObservationKeys::OPERATOR)
                     .and_then(|(command, span)| {
                         let known = cx.names.operator.clone();
-                        cx.one_of(span, Noun::OperatorCommand, command, &known)?;
+                        cx.check_name(span, Noun::OperatorCommand, command, &known)?;
                         Some(command.to_owned())
                     });
-            let path = table.need_json_path(cx, ObservationKeys::PATH);
+            let path = table.require_json_path(cx, ObservationKeys::PATH);
             let base64 = table.flag(cx, ObservationKeys::BASE64);
             Some(Observation::Operator {
                 command: command?,
@@ -180,12 +180,12 @@ fn read_observation<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opt
             })
         }
         _ => {
-            table.refuse(
+            table.reject(
                 cx,
                 &[ObservationKeys::DEPENDENCY],
                 "an observation with `query`",
             );
-            table.refuse(
+            table.reject(
                 cx,
                 &[ObservationKeys::PATH, ObservationKeys::BASE64],
                 "an observation with `operator`",
@@ -198,28 +198,28 @@ fn read_observation<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opt
 /// Reads an observation that sends a GET request to a process.
 fn read_request_observation<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Observation> {
     let role = table
-        .need_text(cx, ObservationKeys::PROCESS)
+        .require_text(cx, ObservationKeys::PROCESS)
         .and_then(|(role, span)| {
-            cx.listening(span, role, &table.title)?;
+            cx.check_listens(span, role, &table.title)?;
             Some(RoleName::new(role))
         });
     let path = table
-        .need_text(cx, ObservationKeys::REQUEST)
+        .require_text(cx, ObservationKeys::REQUEST)
         .and_then(|(written, span)| {
             let path = match written.strip_prefix('/') {
                 Some(_) => Ok(written),
                 None => match split_request(written) {
                     Ok(("GET", path)) => Ok(path),
-                    Ok((method, _)) => Err(RouteFault::NotGet(method.to_owned())),
+                    Ok((method, _)) => Err(RouteError::NotGet(method.to_owned())),
                     Err(error) => Err(error),
                 },
             };
             match path {
-                Ok(path) => cx.template(span, path, &Placeholders::of_observation()),
+                Ok(path) => cx.template(span, path, &Placeholders::for_observation()),
                 Err(error) => {
                     cx.report(
                         span,
-                        Defect::Route {
+                        ManifestErrorKind::Route {
                             written: written.to_owned(),
                             error,
                         },
@@ -228,7 +228,7 @@ fn read_request_observation<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Opti
                 }
             }
         });
-    let json = table.need_json_path(cx, ObservationKeys::JSON);
+    let json = table.require_json_path(cx, ObservationKeys::JSON);
     Some(Observation::Request {
         role: role?,
         path: path?,

@@ -3,10 +3,10 @@
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::sql::Sql;
 
-use super::place::read_key;
-use crate::error::problem::Defect;
+use super::selector::read_key;
+use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
-use crate::protocol::{self, Movement, Protocol, redis};
+use crate::protocol::{self, Protocol, QueueOperation, redis};
 use crate::reader::context::Context;
 use crate::reader::table::Table;
 use crate::reader::value::{choice, text};
@@ -75,7 +75,7 @@ impl RowChange {
 
     const ALL: [Self; 4] = [Self::Added, Self::Claimed, Self::Released, Self::Finished];
 
-    fn named(key: &str) -> Option<Self> {
+    fn from_key(key: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|change| change.key() == key)
     }
 
@@ -147,25 +147,25 @@ keys! {
 /// Reads `dependency` and exactly one of the pattern keys, with its modifiers.
 pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Calls> {
     let dependency = table
-        .need_text(cx, CallKeys::DEPENDENCY)
+        .require_text(cx, CallKeys::DEPENDENCY)
         .and_then(|(name, span)| {
             let names = cx.dependency(span, name)?;
             Some((name, names))
         });
     let protocol = dependency.as_ref().and_then(|(_, names)| names.protocol);
-    let sought = protocol.map_or(PATTERNS, |protocol| protocol.grammar().patterns);
-    let there = PATTERNS.iter().any(|&key| table.get(key).is_some());
-    if let ([only], false) = (sought, there) {
-        table.need(cx, only)?;
+    let allowed = protocol.map_or(PATTERNS, |protocol| protocol.grammar().patterns);
+    let has_pattern = PATTERNS.iter().any(|&key| table.get(key).is_some());
+    if let ([only], false) = (allowed, has_pattern) {
+        table.require(cx, only)?;
     }
-    let (key, node) = table.exactly_one(cx, if there { PATTERNS } else { sought })?;
+    let (key, node) = table.exactly_one(cx, if has_pattern { PATTERNS } else { allowed })?;
     let (name, names) = dependency?;
     let protocol = protocol?;
     if !protocol.grammar().patterns.contains(&key) {
         let dependency = name.to_owned();
         cx.report(
             node.anchor(),
-            Defect::PatternDoesNotFit {
+            ManifestErrorKind::UnsupportedPattern {
                 key,
                 dependency,
                 protocol,
@@ -173,12 +173,12 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
         );
         return None;
     }
-    refuse_strays(cx, table, key);
+    reject_unrelated_keys(cx, table, key);
     let pattern = match key {
         CallKeys::COMMAND => {
             let written = text(cx, node, &table.key_path(key))?;
             let command = written.to_ascii_uppercase();
-            cx.one_of(node.span, Noun::Command, &command, &redis::known())?;
+            cx.check_name(node.span, Noun::Command, &command, &redis::known())?;
             let key = match table.get(CallKeys::KEY) {
                 None => None,
                 Some(node) => Some(read_key(cx, node, &table.key_path(CallKeys::KEY))?),
@@ -191,7 +191,7 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
         CallKeys::ACTION => {
             let key_path = table.key_path(key);
             let action = text(cx, node, &key_path).and_then(|action| {
-                cx.one_of(
+                cx.check_name(
                     node.span,
                     protocol.grammar().action,
                     action,
@@ -202,7 +202,7 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
             let queue = match table.text(cx, CallKeys::QUEUE)? {
                 None => None,
                 Some((queue, span)) => {
-                    cx.one_of(span, Noun::Queue, queue, &names.queues)?;
+                    cx.check_name(span, Noun::Queue, queue, &names.queues)?;
                     Some(queue.to_owned())
                 }
             };
@@ -226,15 +226,15 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
 }
 
 /// Reports the modifier keys that do not apply to this kind of pattern.
-fn refuse_strays<'n>(cx: &mut Context<'n>, table: &Table<'n>, key: &str) {
+fn reject_unrelated_keys<'n>(cx: &mut Context<'n>, table: &Table<'n>, key: &str) {
     if !matches!(key, CallKeys::ACTION | CallKeys::ROW) {
-        table.refuse(cx, &[CallKeys::QUEUE], "an `action` or a `row`");
+        table.reject(cx, &[CallKeys::QUEUE], "an `action` or a `row`");
     }
     if key != CallKeys::ROW {
-        table.refuse(cx, &[CallKeys::BECOMES], "a `row`");
+        table.reject(cx, &[CallKeys::BECOMES], "a `row`");
     }
     if key != CallKeys::COMMAND {
-        table.refuse(cx, &[CallKeys::KEY], "a `command`");
+        table.reject(cx, &[CallKeys::KEY], "a `command`");
     }
 }
 
@@ -248,21 +248,21 @@ fn read_row<'n>(
     let key_path = table.key_path(CallKeys::ROW);
     let written = text(cx, node, &key_path)?;
     let written = choice(cx, node.span, key_path, written, RowChange::KEYS)?;
-    let change = RowChange::named(written)?;
+    let change = RowChange::from_key(written)?;
     let queue = match table.text(cx, CallKeys::QUEUE)? {
         Some((queue, span)) => {
-            cx.one_of(span, Noun::Queue, queue, queues)?;
+            cx.check_name(span, Noun::Queue, queue, queues)?;
             queue.to_owned()
         }
         None if queues.len() == 1 => queues[0].to_owned(),
-        None => table.need_text(cx, CallKeys::QUEUE)?.0.to_owned(),
+        None => table.require_text(cx, CallKeys::QUEUE)?.0.to_owned(),
     };
     let becomes = match table.text(cx, CallKeys::BECOMES)? {
         None => None,
         Some((written, span)) => {
             let Some((column, value)) = written.split_once('=') else {
                 let written = written.to_owned();
-                cx.report(span, Defect::Becomes { written });
+                cx.report(span, ManifestErrorKind::Becomes { written });
                 return None;
             };
             let value = value.trim().trim_matches('\'');
@@ -295,7 +295,7 @@ pub(crate) fn read_request_pattern(
         Ok(request) => Some(request),
         Err(error) => {
             let written = written.to_owned();
-            cx.report(node.span, Defect::Route { written, error });
+            cx.report(node.span, ManifestErrorKind::Route { written, error });
             None
         }
     }
@@ -305,14 +305,16 @@ impl Pattern {
     /// Returns whether the matching calls receive messages from a queue.
     pub fn is_receive(&self) -> bool {
         match self {
-            Self::Action { action, .. } => protocol::movement(action) == Some(Movement::Receive),
+            Self::Action { action, .. } => {
+                protocol::queue_operation(action) == Some(QueueOperation::Receive)
+            }
             Self::Command { command, .. } => redis::is_receive(command),
             _ => false,
         }
     }
 
     /// Formats the pattern in step syntax, such as `insert into jobs` or `SendMessage jobs`.
-    pub fn written(&self) -> String {
+    pub fn to_step_syntax(&self) -> String {
         let with = |first: &str, rest: Option<String>| match rest {
             Some(rest) => format!("{first} {rest}"),
             None => first.to_owned(),
@@ -366,7 +368,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_are_said_in_words() {
+    fn describes_patterns() {
         let action = |queue: Option<&str>| Pattern::Action {
             action: "SendMessage".to_owned(),
             queue: queue.map(str::to_owned),
@@ -375,7 +377,7 @@ mod tests {
             method: method.to_owned(),
             path: "/orders/*".to_owned(),
         };
-        let said = [
+        let descriptions = [
             Pattern::Transaction("INSERT  into Orders".into()).describe(),
             action(None).describe(),
             action(Some("jobs")).describe(),
@@ -383,7 +385,7 @@ mod tests {
             request("*").describe(),
         ];
         assert_eq!(
-            said,
+            descriptions,
             [
                 "a transaction with `insert into orders`",
                 "SendMessage on any queue",

@@ -8,14 +8,14 @@ use rehearsal_core::ids::{DependencyName, RoleName};
 use super::command::{Command, CommandKeys, read_command};
 use super::container::{Container, ContainerKeys, read_container, read_size};
 use super::pattern::{CallKeys, Pattern, read_calls};
-use crate::error::problem::Defect;
+use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, choice, named_things, text, wrong_type};
+use crate::reader::value::{child_path, choice, named_entries, text, wrong_type};
 use crate::values::noun::Noun;
-use crate::values::route::RouteFault;
+use crate::values::route::RouteError;
 use crate::yaml::node::{Node, Value};
 
 /// One process of the system.
@@ -83,17 +83,17 @@ pub enum Restart {
 }
 
 /// The maximum number of instances of one process. A larger value is probably a typo.
-pub const MOST_INSTANCES: u32 = 100;
+pub const MAX_INSTANCES: u32 = 100;
 
 pub(crate) fn read_processes<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
 ) -> Option<IndexMap<RoleName, Process>> {
-    let entries = named_things(cx, node, "`processes`", Noun::Process, &["client"])?;
+    let entries = named_entries(cx, node, "`processes`", Noun::Process, &["client"])?;
     if entries.is_empty() {
         cx.report(
             node.anchor(),
-            Defect::Empty {
+            ManifestErrorKind::Empty {
                 key_path: "`processes`".to_owned(),
             },
         );
@@ -169,9 +169,9 @@ keys! {
 
 fn read_process<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Process> {
     let table = Table::read(cx, node, ProcessKeys::ALL, child_path("`processes`", name))?;
-    let placeholders = Placeholders::of_process(&cx.names, name);
+    let placeholders = Placeholders::for_process(&cx.names, name);
     let command = read_command(cx, &table, &placeholders);
-    let instances = table.number(cx, ProcessKeys::INSTANCES, (0, MOST_INSTANCES.into()));
+    let instances = table.number(cx, ProcessKeys::INSTANCES, (0, MAX_INSTANCES.into()));
     let listens = table.flag(cx, ProcessKeys::LISTENS);
     let restart = match table.get(ProcessKeys::RESTART) {
         None => Some(Restart::After(Duration::ZERO)),
@@ -234,7 +234,7 @@ fn read_restart<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: String) -> O
         }
         Value::Table(_) => {
             let table = Table::read(cx, node, RestartKeys::ALL, key_path)?;
-            table.need(cx, RestartKeys::AFTER)?;
+            table.require(cx, RestartKeys::AFTER)?;
             let after = table.duration(cx, RestartKeys::AFTER)?;
             Some(Restart::After(after))
         }
@@ -272,7 +272,7 @@ pub(crate) fn read_consumed<'n>(
     };
     if items.is_empty() {
         let key_path = key_path.to_owned();
-        cx.report(node.anchor(), Defect::Empty { key_path });
+        cx.report(node.anchor(), ManifestErrorKind::Empty { key_path });
         return None;
     }
     let queues: Vec<_> = items
@@ -305,7 +305,7 @@ fn read_ready<'n>(cx: &mut Context<'n>, node: &'n Node, process: &str) -> Option
         if choice(cx, node.span, title.clone(), written, known)? == "started" {
             return Some(Ready::Started);
         }
-        cx.listening(node.anchor(), process, &title)?;
+        cx.check_listens(node.anchor(), process, &title)?;
         return Some(Ready::Listening);
     }
     if !matches!(node.value, Value::Table(_)) {
@@ -319,12 +319,12 @@ fn read_ready<'n>(cx: &mut Context<'n>, node: &'n Node, process: &str) -> Option
     match key {
         ReadyKeys::HTTP => {
             let path = text(cx, node, &key_path)?;
-            cx.listening(node.anchor(), process, &key_path)?;
+            cx.check_listens(node.anchor(), process, &key_path)?;
             if !path.starts_with('/') {
-                let error = RouteFault::NoSlash;
+                let error = RouteError::NoSlash;
                 cx.report(
                     node.span,
-                    Defect::Route {
+                    ManifestErrorKind::Route {
                         written: path.to_owned(),
                         error,
                     },
@@ -357,7 +357,7 @@ pub(crate) fn read_queue<'n>(
     let Some((dependency, queue)) = written.split_once('/') else {
         cx.report(
             node.span,
-            Defect::Consumes {
+            ManifestErrorKind::Consumes {
                 written: written.to_owned(),
             },
         );
@@ -369,7 +369,7 @@ pub(crate) fn read_queue<'n>(
         let needed = crate::protocol::sqs::SQS;
         cx.report(
             node.span,
-            Defect::WrongProtocol {
+            ManifestErrorKind::WrongProtocol {
                 key_path,
                 needed,
                 dependency,
@@ -378,6 +378,6 @@ pub(crate) fn read_queue<'n>(
         );
         return None;
     }
-    cx.one_of(node.span, Noun::Queue, queue, &names.queues)?;
+    cx.check_name(node.span, Noun::Queue, queue, &names.queues)?;
     Some((dependency.into(), queue.to_owned()))
 }

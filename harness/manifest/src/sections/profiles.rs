@@ -3,10 +3,10 @@
 use rehearsal_core::driver::DRIVERS;
 
 use crate::error::problem::Expected;
-use crate::keys::{Shape, keys};
+use crate::keys::{ValueType, keys};
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, choice, list, named_things, number, scalar, wrong_type};
+use crate::reader::value::{child_path, choice, list, named_entries, number, scalar, wrong_type};
 use crate::values::noun::Noun;
 use crate::yaml::node::{Node, Value};
 
@@ -26,7 +26,7 @@ const COUNTS: [&str; 3] = [
 ];
 
 /// The upper limit for counts. A larger value is probably a typo.
-const MOST: u64 = 100_000;
+const MAX_COUNT: u64 = 100_000;
 
 keys! {
     ProfileKeys: "profile", "Profiles";
@@ -90,7 +90,7 @@ keys! {
 }
 
 pub(crate) fn read_profiles<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec<Profile>> {
-    let entries = named_things(cx, node, "`profiles`", Noun::Profile, &[])?;
+    let entries = named_entries(cx, node, "`profiles`", Noun::Profile, &[])?;
     let profiles: Vec<_> = entries
         .into_iter()
         .map(|(name, node)| {
@@ -119,23 +119,25 @@ fn read_option<'n>(
 ) -> Option<Vec<String>> {
     let key_path = table.key_path(key);
     let shape = &ProfileKeys::ALL.key(key).shape;
-    if matches!(shape, Shape::Flag) {
+    if matches!(shape, ValueType::Flag) {
         return match node.value {
             Value::Flag(flag, _) => Some(vec![flag.to_string()]),
             _ => wrong_type(cx, node, key_path, Expected::Boolean),
         };
     }
     if COUNTS.contains(&key) {
-        return Some(vec![number(cx, node, key_path, (1, MOST))?.to_string()]);
+        return Some(vec![
+            number(cx, node, key_path, (1, MAX_COUNT))?.to_string(),
+        ]);
     }
-    if matches!(shape, Shape::AnyOf(_)) && matches!(node.value, Value::List(_)) {
+    if matches!(shape, ValueType::AnyOf(_)) && matches!(node.value, Value::List(_)) {
         let items = list(cx, node, &key_path)?.iter();
         let values: Vec<_> = items.map(|item| scalar(cx, item, &key_path)).collect();
         let values: Option<Vec<_>> = values.into_iter().collect();
         return Some(values?.into_iter().map(str::to_owned).collect());
     }
     let written = scalar(cx, node, &key_path)?;
-    let Shape::Words(known) = shape else {
+    let ValueType::Words(known) = shape else {
         return Some(vec![written.to_owned()]);
     };
     choice(cx, node.span, key_path, written, known).map(|choice| vec![choice.to_owned()])

@@ -3,32 +3,35 @@
 use std::collections::BTreeMap;
 
 use indexmap::IndexMap;
-use rehearsal_core::boundary::Side;
+use rehearsal_core::call::Side;
 use rehearsal_core::ids::{DependencyName, RoleName, StageName};
-use rehearsal_core::shape::Shape;
+use rehearsal_core::normalized::NormalizedCall;
 
 use super::operator::OPERATOR;
 use super::pattern::{CallKeys, Pattern, RowChange, read_calls};
-use super::place::{CaptureKeys, CapturePlace, read_capture};
-use crate::error::problem::Defect;
+use super::selector::{CaptureKeys, CaptureSource, read_capture};
+use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
-use crate::protocol::Wanted;
+use crate::protocol::CallPattern;
 use crate::reader::context::Context;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, named, named_things, scalar, text};
+use crate::reader::value::{child_path, mapping, named_entries, scalar, text};
 use crate::values::noun::Noun;
-use crate::values::place::Holder;
+use crate::values::selector::SelectorTarget;
 use crate::yaml::node::{Node, Value};
 
 /// The maximum number of similar calls to suggest.
-const SHOWN: usize = 3;
+const MAX_SUGGESTIONS: usize = 3;
 
 /// Describes the observed calls that are most similar to a stage's pattern, as a hint for a stage
 /// that was never reached.
 ///
 /// Returns `None` if the stage is a checkpoint or its dependency was never called.
-pub fn instead<'s>(stage: &Stage, shapes: impl Iterator<Item = &'s Shape>) -> Option<String> {
-    let Binding::Boundary {
+pub fn similar_calls_hint<'s>(
+    stage: &Stage,
+    calls: impl Iterator<Item = &'s NormalizedCall>,
+) -> Option<String> {
+    let Binding::Call {
         dependency,
         pattern,
         ..
@@ -36,12 +39,12 @@ pub fn instead<'s>(stage: &Stage, shapes: impl Iterator<Item = &'s Shape>) -> Op
     else {
         return None;
     };
-    let wanted = Wanted::parse(&pattern.written()).ok()?;
-    let there = shapes.filter(|shape| shape.dependency == *dependency);
-    let nearest: Vec<String> = wanted
-        .nearest(there, SHOWN)
+    let call_pattern = CallPattern::parse(&pattern.to_step_syntax()).ok()?;
+    let candidates = calls.filter(|call| call.dependency == *dependency);
+    let nearest: Vec<String> = call_pattern
+        .nearest(candidates, MAX_SUGGESTIONS)
         .into_iter()
-        .map(|shape| format!("\"{shape}\""))
+        .map(|call| format!("\"{call}\""))
         .collect();
     (!nearest.is_empty()).then(|| {
         format!(
@@ -58,13 +61,13 @@ pub struct Stage {
     pub roles: Vec<RoleName>,
     pub binding: Binding,
     /// Whether the stage belongs to no message. Its calls are not searched for IDs.
-    pub fleet: bool,
+    pub global: bool,
     /// The values to capture from the call, by name.
-    pub capture: BTreeMap<String, CapturePlace>,
+    pub capture: BTreeMap<String, CaptureSource>,
     /// The values that the captures must have for the stage to be reached.
     pub when: BTreeMap<String, String>,
     /// The capture that holds the ID of a new job that the system creates at this stage.
-    pub makes: Option<String>,
+    pub creates: Option<String>,
     /// The description that `rehearse steps` shows.
     pub doc: Option<String>,
 }
@@ -73,7 +76,7 @@ pub struct Stage {
 #[derive(Clone, Debug)]
 pub enum Binding {
     /// One side of a matching call.
-    Boundary {
+    Call {
         side: Side,
         dependency: DependencyName,
         pattern: Pattern,
@@ -86,7 +89,7 @@ pub(crate) fn read_stages<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
 ) -> Option<IndexMap<StageName, Stage>> {
-    let entries = named_things(cx, node, "`stages`", Noun::Stage, &[])?;
+    let entries = named_entries(cx, node, "`stages`", Noun::Stage, &[])?;
     let stages: Vec<_> = entries
         .into_iter()
         .map(|(name, node)| Some((name.into(), read_stage(cx, name, node)?)))
@@ -143,7 +146,7 @@ keys! {
 fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Stage> {
     let table = Table::read(cx, node, StageKeys::ALL, child_path("`stages`", name))?;
     let roles = table
-        .need(cx, StageKeys::PROCESS)
+        .require(cx, StageKeys::PROCESS)
         .and_then(|node| read_roles(cx, node, &table.key_path(StageKeys::PROCESS)));
     let bound = table
         .exactly_one(
@@ -153,29 +156,29 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
         .map(|(key, node)| (key, read_binding(cx, &table, key, node)));
     let capture = match (&bound, table.get(StageKeys::CAPTURE)) {
         (Some((StageKeys::CHECKPOINT, _)), Some(_)) => {
-            table.refuse(
+            table.reject(
                 cx,
                 &[StageKeys::CAPTURE],
                 "a stage with `before` or `after`",
             );
             None
         }
-        (Some((_, Some((binding, holder)))), Some(node)) => read_captures(
+        (Some((_, Some((binding, target)))), Some(node)) => read_captures(
             cx,
             node,
             &table.key_path(StageKeys::CAPTURE),
-            *holder,
+            *target,
             has_rows(binding),
         ),
         // The binding is invalid, so the captures cannot be checked.
         (_, Some(_)) => None,
         (_, None) => Some(BTreeMap::new()),
     };
-    let makes = match (table.get(StageKeys::CREATES), &capture) {
+    let creates = match (table.get(StageKeys::CREATES), &capture) {
         (Some(node), Some(capture)) => {
             let names: Vec<&str> = capture.keys().map(String::as_str).collect();
             text(cx, node, &table.key_path(StageKeys::CREATES)).and_then(|name| {
-                cx.one_of(node.span, Noun::Capture, name, &names)?;
+                cx.check_name(node.span, Noun::Capture, name, &names)?;
                 Some(Some(name.to_owned()))
             })
         }
@@ -188,17 +191,17 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
         }
         _ => Some(BTreeMap::new()),
     };
-    let fleet = table.flag(cx, StageKeys::GLOBAL);
+    let global = table.flag(cx, StageKeys::GLOBAL);
     let doc = table.text(cx, StageKeys::DOC);
     let (binding, _) = bound?.1?;
     let doc = doc?.map(|(doc, _)| doc.to_owned());
     Some(Stage {
         roles: roles?,
         binding,
-        fleet: fleet?,
+        global: global?,
         capture: capture?,
         when: when?,
-        makes: makes?,
+        creates: creates?,
         doc,
     })
 }
@@ -206,12 +209,12 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
 /// Returns whether a stage with this binding has rows to capture columns from.
 fn has_rows(binding: &Binding) -> bool {
     match binding {
-        Binding::Boundary {
+        Binding::Call {
             side: Side::After,
             pattern: Pattern::Transaction(_),
             ..
         } => true,
-        Binding::Boundary {
+        Binding::Call {
             pattern: Pattern::Row { change, .. },
             ..
         } => *change != RowChange::Released,
@@ -223,44 +226,46 @@ fn read_when<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
     title: &str,
-    capture: &BTreeMap<String, CapturePlace>,
+    capture: &BTreeMap<String, CaptureSource>,
 ) -> Option<BTreeMap<String, String>> {
     let known: Vec<&str> = capture.keys().map(String::as_str).collect();
-    let wanted: Vec<_> = named(cx, node, title)?
+    let expected: Vec<_> = mapping(cx, node, title)?
         .into_iter()
         .map(|(name, span, value)| {
-            cx.one_of(span, Noun::Capture, name, &known)?;
+            cx.check_name(span, Noun::Capture, name, &known)?;
             let value = scalar(cx, value, &child_path(title, name))?;
             Some((name.to_owned(), value.to_owned()))
         })
         .collect();
-    wanted.into_iter().collect()
+    expected.into_iter().collect()
 }
 
 impl Stage {
     /// Returns the capture name and column name of each captured column.
     pub fn columns(&self) -> impl Iterator<Item = (&String, &String)> {
-        self.capture.iter().filter_map(|(name, place)| match place {
-            CapturePlace::Column(column) => Some((name, column)),
-            CapturePlace::Bind(_) | CapturePlace::Place(_) => None,
-        })
+        self.capture
+            .iter()
+            .filter_map(|(name, source)| match source {
+                CaptureSource::Column(column) => Some((name, column)),
+                CaptureSource::Bind(_) | CaptureSource::Selector(_) => None,
+            })
     }
 
     /// Returns whether the stage is reached without a message. This includes stages before a
     /// receive, when the message is not known yet.
-    pub fn is_nobodys(&self) -> bool {
-        self.fleet || self.is_at_receive(Side::Before)
+    pub fn is_global(&self) -> bool {
+        self.global || self.is_at_receive(Side::Before)
     }
 
     /// Returns whether the stage's calls receive messages from a queue.
     pub fn is_bound_to_receive(&self) -> bool {
-        matches!(&self.binding, Binding::Boundary { pattern, .. } if pattern.is_receive())
+        matches!(&self.binding, Binding::Call { pattern, .. } if pattern.is_receive())
     }
 
     /// Returns whether the stage is on the given side of a receive call.
-    pub fn is_at_receive(&self, wanted: Side) -> bool {
-        matches!(&self.binding, Binding::Boundary { side, pattern, .. }
-            if *side == wanted && pattern.is_receive())
+    pub fn is_at_receive(&self, expected: Side) -> bool {
+        matches!(&self.binding, Binding::Call { side, pattern, .. }
+            if *side == expected && pattern.is_receive())
     }
 }
 
@@ -290,7 +295,7 @@ fn read_binding<'n>(
     table: &Table<'n>,
     key: &'static str,
     node: &'n Node,
-) -> Option<(Binding, Option<Holder>)> {
+) -> Option<(Binding, Option<SelectorTarget>)> {
     let side = match key {
         StageKeys::BEFORE => Side::Before,
         StageKeys::AFTER => Side::After,
@@ -301,19 +306,19 @@ fn read_binding<'n>(
     };
     let calls = Table::read(cx, node, CallKeys::ALL, table.key_path(key))?;
     let calls = read_calls(cx, &calls)?;
-    let holder = calls.protocol.grammar().holder;
+    let target = calls.protocol.grammar().selector_target;
     let (dependency, pattern) = (calls.dependency, calls.pattern);
     if side == Side::Before && matches!(pattern, Pattern::Row { .. }) {
-        cx.report(node.anchor(), Defect::RowBefore);
+        cx.report(node.anchor(), ManifestErrorKind::RowBefore);
         return None;
     }
     Some((
-        Binding::Boundary {
+        Binding::Call {
             side,
             dependency,
             pattern,
         },
-        holder,
+        target,
     ))
 }
 
@@ -321,15 +326,15 @@ fn read_captures<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
     title: &str,
-    holder: Option<Holder>,
+    target: Option<SelectorTarget>,
     has_rows: bool,
-) -> Option<BTreeMap<String, CapturePlace>> {
-    let entries = named_things(cx, node, title, Noun::Capture, &[])?;
+) -> Option<BTreeMap<String, CaptureSource>> {
+    let entries = named_entries(cx, node, title, Noun::Capture, &[])?;
     let captures: Vec<_> = entries
         .into_iter()
         .map(|(name, node)| {
-            let place = read_capture(cx, node, child_path(title, name), holder, has_rows)?;
-            Some((name.to_owned(), place))
+            let source = read_capture(cx, node, child_path(title, name), target, has_rows)?;
+            Some((name.to_owned(), source))
         })
         .collect();
     captures.into_iter().collect()

@@ -9,7 +9,7 @@ use indexmap::IndexMap;
 use rehearsal_core::ids::DependencyName;
 
 use super::totals::Terminal;
-use crate::error::problem::Defect;
+use crate::error::problem::ManifestErrorKind;
 use crate::reader::context::Context;
 use crate::yaml::source::Span;
 
@@ -37,10 +37,10 @@ pub(crate) fn subscribe(
     let shared = others.find_map(|it| it.queues.iter().find(|queue| queues.contains(queue)));
     if let Some((dependency, queue)) = shared {
         let key_path = format!("queue `{dependency}/{queue}`");
-        cx.report(span, Defect::OfTwoSubscribers { key_path });
+        cx.report(span, ManifestErrorKind::SharedBySubscribers { key_path });
         return None;
     }
-    let place = known.unwrap_or_else(|| {
+    let index = known.unwrap_or_else(|| {
         all.push(Subscriber {
             name: format!("{}/{}", first.0, first.1),
             queues: Vec::new(),
@@ -48,23 +48,23 @@ pub(crate) fn subscribe(
         });
         all.len() - 1
     });
-    all[place].queues.extend(queues);
-    all[place].every_job &= every_job;
-    Some(place)
+    all[index].queues.extend(queues);
+    all[index].every_job &= every_job;
+    Some(index)
 }
 
 /// Rejects a terminal state whose stage is already terminal for another subscriber.
-pub(crate) fn keep_apart(
+pub(crate) fn check_stage_not_shared(
     cx: &mut Context<'_>,
     span: Span,
     earlier: &IndexMap<String, Terminal>,
-    end: Terminal,
+    terminal: Terminal,
 ) -> Option<Terminal> {
-    let mut same = earlier.values().filter(|it| it.stage == end.stage);
-    if same.any(|it| it.subscriber != end.subscriber) {
-        let key_path = format!("stage `{}`", end.stage);
-        cx.report(span, Defect::OfTwoSubscribers { key_path });
+    let mut same = earlier.values().filter(|it| it.stage == terminal.stage);
+    if same.any(|it| it.subscriber != terminal.subscriber) {
+        let key_path = format!("stage `{}`", terminal.stage);
+        cx.report(span, ManifestErrorKind::SharedBySubscribers { key_path });
         return None;
     }
-    Some(end)
+    Some(terminal)
 }

@@ -4,13 +4,13 @@ use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, StageName};
 
 use super::processes::read_consumed;
-use super::subscribers::{Subscriber, keep_apart, subscribe};
-use crate::error::problem::Defect;
+use super::subscribers::{Subscriber, check_stage_not_shared, subscribe};
+use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
 use crate::reader::context::Context;
 use crate::reader::query::Query;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, item_path, list, named_things, number, text};
+use crate::reader::value::{child_path, item_path, list, named_entries, number, text};
 use crate::values::noun::Noun;
 use crate::yaml::node::Node;
 use crate::yaml::source::Span;
@@ -22,15 +22,15 @@ pub mod built_in_totals {
     /// The messages in dead-letter queues.
     pub const DEAD_LETTERS: &str = "dead letters";
     /// The writes that stubs performed.
-    pub const OUTSIDE_REQUESTS: &str = "outside requests";
+    pub const EXTERNAL_REQUESTS: &str = "outside requests";
     /// The writes that stubs skipped because of a repeated idempotency key.
-    pub const OUTSIDE_REPETITIONS: &str = "outside repetitions";
+    pub const EXTERNAL_REPETITIONS: &str = "outside repetitions";
 
     pub const ALL: &[&str] = &[
         LEFT_IN_QUEUE,
         DEAD_LETTERS,
-        OUTSIDE_REQUESTS,
-        OUTSIDE_REPETITIONS,
+        EXTERNAL_REQUESTS,
+        EXTERNAL_REPETITIONS,
     ];
 }
 
@@ -38,9 +38,9 @@ pub mod built_in_totals {
 #[derive(Clone, Debug)]
 pub struct Total {
     /// The stage hits that the harness counts.
-    pub witness: Option<Witness>,
+    pub observed: Option<StageCount>,
     /// The query that returns the system's own count.
-    pub claim: Option<Claim>,
+    pub reported: Option<SqlQuery>,
     /// The labels that the total is split by. Empty for a single number.
     pub labels: Vec<String>,
     /// The value that the total must have whenever the system is idle.
@@ -49,7 +49,7 @@ pub struct Total {
 
 /// A count of stage hits in the history.
 #[derive(Clone, Debug)]
-pub struct Witness {
+pub struct StageCount {
     /// The stages whose hits add one.
     pub add: Vec<StageName>,
     /// The stages whose hits subtract one.
@@ -60,16 +60,16 @@ pub struct Witness {
     pub by: Option<String>,
 }
 
-impl Witness {
+impl StageCount {
     /// Returns the amount that one hit of `stage` adds to the count.
-    pub fn step(&self, stage: &StageName) -> i64 {
+    pub fn delta(&self, stage: &StageName) -> i64 {
         i64::from(self.add.contains(stage)) - i64::from(self.subtract.contains(stage))
     }
 }
 
 /// A query against a PostgreSQL dependency.
 #[derive(Clone, Debug)]
-pub struct Claim {
+pub struct SqlQuery {
     pub dependency: DependencyName,
     /// The SQL text. A query for a split total returns rows of label and number. A query about one
     /// message takes the job ID as `$1`.
@@ -91,23 +91,23 @@ pub struct Terminal {
     /// The routes that the job must have written to, such as `POST /parcels`.
     pub writes: Vec<String>,
     /// The check to run for each message that reaches this state.
-    pub observed: Option<Observed>,
+    pub expectation: Option<Expectation>,
 }
 
 /// An observation and the value that it must return for a finished message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Observed {
+pub struct Expectation {
     pub observation: String,
     /// The expected value. If unset, any non-empty value is accepted.
-    pub reads: Option<String>,
+    pub expected: Option<String>,
 }
 
-impl Observed {
+impl Expectation {
     /// Returns whether an observed value meets the expectation.
     pub fn is_met_by(&self, value: Option<&str>) -> bool {
         let value = value.map(str::trim).unwrap_or_default();
-        match &self.reads {
-            Some(reads) => value == reads,
+        match &self.expected {
+            Some(expected) => value == expected,
             None => !value.is_empty(),
         }
     }
@@ -123,13 +123,13 @@ pub struct Order {
 }
 
 /// The upper limit for `always`, far above any realistic total.
-const LARGEST: u64 = 1_000_000_000;
+const MAX_TOTAL: u64 = 1_000_000_000;
 
 pub(crate) fn read_totals<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
 ) -> Option<IndexMap<String, Total>> {
-    let entries = named_things(cx, node, "`totals`", Noun::Total, built_in_totals::ALL)?;
+    let entries = named_entries(cx, node, "`totals`", Noun::Total, built_in_totals::ALL)?;
     let totals: Vec<_> = entries
         .into_iter()
         .map(|(name, node)| Some((name.to_owned(), read_total(cx, name, node)?)))
@@ -163,11 +163,11 @@ keys! {
 
 fn read_total<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<Total> {
     let table = Table::read(cx, node, TotalKeys::ALL, child_path("`totals`", name))?;
-    let witness = match table.get(TotalKeys::OBSERVED) {
+    let observed = match table.get(TotalKeys::OBSERVED) {
         None => Some(None),
-        Some(node) => read_witness(cx, node, table.key_path(TotalKeys::OBSERVED)).map(Some),
+        Some(node) => read_stage_count(cx, node, table.key_path(TotalKeys::OBSERVED)).map(Some),
     };
-    let claim = match table.get(TotalKeys::REPORTED) {
+    let reported = match table.get(TotalKeys::REPORTED) {
         None => Some(None),
         Some(node) => Table::read(
             cx,
@@ -175,7 +175,7 @@ fn read_total<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<To
             QueryKeys::ALL,
             table.key_path(TotalKeys::REPORTED),
         )
-        .and_then(|table| read_claim(cx, &table, (0, 2)))
+        .and_then(|table| read_query(cx, &table, (0, 2)))
         .map(Some),
     };
     if table
@@ -186,25 +186,25 @@ fn read_total<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<To
         let keys = vec![TotalKeys::OBSERVED, TotalKeys::REPORTED];
         cx.report(
             table.anchor,
-            Defect::MissingOneOf {
+            ManifestErrorKind::MissingOneOf {
                 keys,
                 table: table.title.clone(),
             },
         );
         return None;
     }
-    let (witness, claim) = (witness?, claim?);
-    let labels = read_labels(cx, &table, witness.as_ref())?;
+    let (observed, reported) = (observed?, reported?);
+    let labels = read_labels(cx, &table, observed.as_ref())?;
     let always = match table.get(TotalKeys::ALWAYS) {
         None => None,
         Some(node) => {
-            let figure = number(cx, node, table.key_path(TotalKeys::ALWAYS), (0, LARGEST))?;
-            Some(i64::try_from(figure).ok()?)
+            let value = number(cx, node, table.key_path(TotalKeys::ALWAYS), (0, MAX_TOTAL))?;
+            Some(i64::try_from(value).ok()?)
         }
     };
     Some(Total {
-        witness,
-        claim,
+        observed,
+        reported,
         labels,
         always,
     })
@@ -215,16 +215,16 @@ fn read_total<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<To
 fn read_labels<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
-    witness: Option<&Witness>,
+    observed: Option<&StageCount>,
 ) -> Option<Vec<String>> {
-    let by = witness.map(|witness| witness.by.is_some());
+    let by = observed.map(|observed| observed.by.is_some());
     let node = match (table.get(TotalKeys::LABELS), by) {
-        (None, Some(true)) => table.need(cx, TotalKeys::LABELS)?,
+        (None, Some(true)) => table.require(cx, TotalKeys::LABELS)?,
         (None, _) => return Some(Vec::new()),
         (Some(node), Some(false)) => {
             cx.report(
                 node.span,
-                Defect::KeyDoesNotFit {
+                ManifestErrorKind::KeyNotAllowed {
                     key: TotalKeys::LABELS,
                     table: table.title.clone(),
                     applies_to: "a total with `observed.by`, or with only `reported`",
@@ -241,7 +241,7 @@ fn read_labels<'n>(
         .collect();
     let labels = labels?;
     if labels.is_empty() {
-        cx.report(node.span, Defect::Empty { key_path });
+        cx.report(node.span, ManifestErrorKind::Empty { key_path });
         return None;
     }
     Some(labels)
@@ -260,15 +260,15 @@ keys! {
     BY("by") { shape: Text, default: Described("not split"), example: "label" }
 }
 
-fn read_witness<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Option<Witness> {
+fn read_stage_count<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Option<StageCount> {
     let table = Table::read(cx, node, ObservedKeys::ALL, title)?;
     let key_path = table.key_path(ObservedKeys::ADD);
-    let add = table.need(cx, ObservedKeys::ADD).and_then(|node| {
+    let add = table.require(cx, ObservedKeys::ADD).and_then(|node| {
         let stages = read_stage_names(cx, node, &key_path)?;
         if stages.is_empty() {
             cx.report(
                 node.span,
-                Defect::Empty {
+                ManifestErrorKind::Empty {
                     key_path: key_path.clone(),
                 },
             );
@@ -290,7 +290,7 @@ fn read_witness<'n>(cx: &mut Context<'n>, node: &'n Node, title: String) -> Opti
         by.to_owned()
     });
     let names = |stages: Vec<NamedStage<'n>>| stages.into_iter().map(|stage| stage.name).collect();
-    Some(Witness {
+    Some(StageCount {
         add: names(add),
         subtract: names(subtract),
         distinct: distinct?,
@@ -327,7 +327,7 @@ fn check_captured(cx: &mut Context<'_>, span: Span, stage: &NamedStage<'_>, by: 
     if !stage.captured.contains(&by) {
         cx.report(
             span,
-            Defect::NotCaptured {
+            ManifestErrorKind::NotCaptured {
                 stage: stage.name.to_string(),
                 name: by.to_owned(),
                 captured: stage.captured.iter().map(|&name| name.to_owned()).collect(),
@@ -363,10 +363,10 @@ pub(crate) fn read_order<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec
         .map(|(index, item)| {
             let table = Table::read(cx, item, OrderKeys::ALL, item_path("`order`", index))?;
             let stage = table
-                .need(cx, OrderKeys::STAGE)
+                .require(cx, OrderKeys::STAGE)
                 .and_then(|node| read_stage_name(cx, node, &table.key_path(OrderKeys::STAGE)));
             let after = table
-                .need(cx, OrderKeys::AFTER)
+                .require(cx, OrderKeys::AFTER)
                 .and_then(|node| read_stage_name(cx, node, &table.key_path(OrderKeys::AFTER)));
             Some(Order {
                 stage: stage?,
@@ -377,7 +377,7 @@ pub(crate) fn read_order<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec
     orders.into_iter().collect()
 }
 
-pub(crate) fn read_resting<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec<StageName>> {
+pub(crate) fn read_parked<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Vec<StageName>> {
     let stages = read_stage_names(cx, node, "`parked`")?;
     Some(stages.into_iter().map(|stage| stage.name).collect())
 }
@@ -393,15 +393,15 @@ keys! {
 
 /// Reads `dependency` and `query`. `limits` holds the number of parameters and the maximum number
 /// of columns.
-pub(crate) fn read_claim<'n>(
+pub(crate) fn read_query<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
-    shape: (usize, usize),
-) -> Option<Claim> {
+    limits: (usize, usize),
+) -> Option<SqlQuery> {
     let dependency = table
-        .need_text(cx, QueryKeys::DEPENDENCY)
+        .require_text(cx, QueryKeys::DEPENDENCY)
         .and_then(|(name, span)| {
-            cx.dependency_speaking(
+            cx.check_protocol(
                 span,
                 name,
                 crate::protocol::postgres::POSTGRES,
@@ -409,12 +409,12 @@ pub(crate) fn read_claim<'n>(
             )?;
             Some(name.into())
         });
-    let written = table.need_text(cx, QueryKeys::QUERY);
+    let written = table.require_text(cx, QueryKeys::QUERY);
     let (dependency, written): (DependencyName, _) = (dependency?, written?);
-    let query = Query::new((&table.title, dependency.clone()), written, shape);
+    let query = Query::new((&table.title, dependency.clone()), written, limits);
     query.check(cx);
     cx.queries.push(query);
-    Some(Claim {
+    Some(SqlQuery {
         dependency,
         query: written.0.to_owned(),
     })
@@ -425,13 +425,13 @@ pub(crate) fn read_claim<'n>(
     clippy::option_option,
     reason = "distinguishes an invalid key from an absent one"
 )]
-fn read_observed<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Option<Observed>> {
-    let reads = table.text(cx, TerminalKeys::EXPECTED)?;
+fn read_expectation<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Option<Expectation>> {
+    let expected = table.text(cx, TerminalKeys::EXPECTED)?;
     let Some((name, span)) = table.text(cx, TerminalKeys::OBSERVATION)? else {
-        if let Some((_, span)) = reads {
+        if let Some((_, span)) = expected {
             cx.report(
                 span,
-                Defect::KeyDoesNotFit {
+                ManifestErrorKind::KeyNotAllowed {
                     key: TerminalKeys::EXPECTED,
                     table: table.title.clone(),
                     applies_to: "a terminal state with `observation`",
@@ -442,10 +442,10 @@ fn read_observed<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Option<O
         return Some(None);
     };
     let known = cx.names.observations.clone();
-    cx.one_of(span, Noun::Observation, name, &known)?;
-    Some(Some(Observed {
+    cx.check_name(span, Noun::Observation, name, &known)?;
+    Some(Some(Expectation {
         observation: name.to_owned(),
-        reads: reads.map(|(reads, _)| reads.to_owned()),
+        expected: expected.map(|(expected, _)| expected.to_owned()),
     }))
 }
 
@@ -457,7 +457,7 @@ fn read_writes<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Opti
         .iter()
         .map(|item| {
             let route = text(cx, item, key_path)?;
-            cx.one_of(item.span, Noun::WriteRoute, route, &known)?;
+            cx.check_name(item.span, Noun::WriteRoute, route, &known)?;
             let (method, path) = route.trim().split_once(char::is_whitespace)?;
             Some(format!("{} {}", method.to_ascii_uppercase(), path.trim()))
         })
@@ -469,33 +469,35 @@ pub(crate) fn read_terminal<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
 ) -> Option<(IndexMap<String, Terminal>, Vec<Subscriber>)> {
-    let entries = named_things(cx, node, "`terminal`", Noun::End, &[])?;
+    let entries = named_entries(cx, node, "`terminal`", Noun::Terminal, &[])?;
     if entries.is_empty() {
         cx.report(
             node.anchor(),
-            Defect::Empty {
+            ManifestErrorKind::Empty {
                 key_path: "`terminal`".to_owned(),
             },
         );
         return None;
     }
-    let (mut ends, mut subscribers) = (IndexMap::new(), Vec::new());
+    let (mut terminals, mut subscribers) = (IndexMap::new(), Vec::new());
     let count = entries.len();
     for (name, node) in entries {
-        let end = read_end(cx, name, node, &mut subscribers);
-        if let Some(end) = end.and_then(|end| keep_apart(cx, node.anchor(), &ends, end)) {
-            ends.insert(name.to_owned(), end);
+        let terminal = read_terminal_state(cx, name, node, &mut subscribers);
+        if let Some(terminal) = terminal
+            .and_then(|terminal| check_stage_not_shared(cx, node.anchor(), &terminals, terminal))
+        {
+            terminals.insert(name.to_owned(), terminal);
         }
     }
-    if ends.len() < count {
+    if terminals.len() < count {
         return None;
     }
     if let [only] = &subscribers[..] {
         let name = only.name.clone();
-        cx.report(node.anchor(), Defect::OnlySubscriber { name });
+        cx.report(node.anchor(), ManifestErrorKind::SingleSubscriber { name });
         return None;
     }
-    Some((ends, subscribers))
+    Some((terminals, subscribers))
 }
 
 keys! {
@@ -535,7 +537,7 @@ keys! {
     EVERY_JOB("every_job") { shape: Flag, default: Literal("true"), example: "false" }
 }
 
-fn read_end<'n>(
+fn read_terminal_state<'n>(
     cx: &mut Context<'n>,
     name: &str,
     node: &'n Node,
@@ -543,12 +545,12 @@ fn read_end<'n>(
 ) -> Option<Terminal> {
     let table = Table::read(cx, node, TerminalKeys::ALL, child_path("`terminal`", name))?;
     let stage = table
-        .need_text(cx, TerminalKeys::STAGE)
+        .require_text(cx, TerminalKeys::STAGE)
         .and_then(|(stage, span)| {
             cx.stage(span, stage)?;
-            if cx.names.passed_before.contains(&stage) {
+            if cx.names.before_stages.contains(&stage) {
                 let stage = stage.to_owned();
-                cx.report(span, Defect::EndBefore { stage });
+                cx.report(span, ManifestErrorKind::TerminalBeforeCall { stage });
                 return None;
             }
             Some(StageName::new(stage))
@@ -561,18 +563,18 @@ fn read_end<'n>(
             .values()
             .any(|dependency| !dependency.writes.is_empty())
     {
-        cx.report(node.anchor(), Defect::NoWriteRoute);
+        cx.report(node.anchor(), ManifestErrorKind::NoWriteRoute);
     }
     let writes = table.optional(cx, TerminalKeys::WRITES, |cx, node| {
         read_writes(cx, node, &table.key_path(TerminalKeys::WRITES))
     });
-    let observed = read_observed(cx, &table);
+    let expectation = read_expectation(cx, &table);
     let subscriber = if let Some(node) = table.get(TerminalKeys::SUBSCRIBER) {
         let queues = read_consumed(cx, node, &table.key_path(TerminalKeys::SUBSCRIBER));
-        let said = queues.zip(table.flag(cx, TerminalKeys::EVERY_JOB))?;
-        Some(subscribe(cx, node.anchor(), subscribers, said)?)
+        let declaration = queues.zip(table.flag(cx, TerminalKeys::EVERY_JOB))?;
+        Some(subscribe(cx, node.anchor(), subscribers, declaration)?)
     } else {
-        table.refuse(
+        table.reject(
             cx,
             &[TerminalKeys::EVERY_JOB],
             "a terminal state with `subscriber`",
@@ -584,6 +586,6 @@ fn read_end<'n>(
         subscriber,
         requires_write: requires_write?,
         writes: writes?,
-        observed: observed?,
+        expectation: expectation?,
     })
 }

@@ -2,11 +2,11 @@
 
 /// The error returned when a command line cannot be split.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CommandLineFault {
+pub enum CommandLineError {
     #[error("no program is given")]
     Empty,
     #[error("unclosed quote")]
-    OpenQuote,
+    UnclosedQuote,
     #[error("`{0}` requires a shell")]
     Shell(String),
 }
@@ -15,7 +15,7 @@ const SHELL_WORDS: &[&str] = &["&&", "||", "|", ";", "&", ">", ">>", "<", "2>", 
 
 /// Splits a command line at whitespace, respecting quotes. Placeholders are never split, even if
 /// their name contains a space.
-pub fn split_command_line(line: &str) -> Result<Vec<String>, CommandLineFault> {
+pub fn split_command_line(line: &str) -> Result<Vec<String>, CommandLineError> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut quoted = false;
@@ -24,7 +24,7 @@ pub fn split_command_line(line: &str) -> Result<Vec<String>, CommandLineFault> {
         let plain = !std::mem::take(quoted);
         match word.take() {
             Some(done) if plain && SHELL_WORDS.contains(&done.as_str()) => {
-                return Err(CommandLineFault::Shell(done));
+                return Err(CommandLineError::Shell(done));
             }
             Some(done) => words.push(done),
             None => {}
@@ -38,10 +38,10 @@ pub fn split_command_line(line: &str) -> Result<Vec<String>, CommandLineFault> {
                 quoted = true;
                 let word = word.get_or_insert_default();
                 loop {
-                    match chars.next().ok_or(CommandLineFault::OpenQuote)? {
+                    match chars.next().ok_or(CommandLineError::UnclosedQuote)? {
                         end if end == c => break,
                         '\\' if c == '"' => {
-                            let escaped = chars.next().ok_or(CommandLineFault::OpenQuote)?;
+                            let escaped = chars.next().ok_or(CommandLineError::UnclosedQuote)?;
                             if !matches!(escaped, '"' | '\\') {
                                 word.push('\\');
                             }
@@ -70,7 +70,7 @@ pub fn split_command_line(line: &str) -> Result<Vec<String>, CommandLineFault> {
     }
     finish(&mut word, &mut quoted)?;
     if words.first().is_none_or(String::is_empty) {
-        Err(CommandLineFault::Empty)
+        Err(CommandLineError::Empty)
     } else {
         Ok(words)
     }
@@ -82,7 +82,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn words_are_split_at_blanks_and_kept_together_by_quotes() {
+    fn splits_at_spaces_outside_quotes() {
         let words = split_command_line(r#"run  "two words" 'it''s "so"' a\ b "" x"y"z"#).unwrap();
         assert_eq!(words, ["run", "two words", r#"its "so""#, "a b", "", "xyz"]);
         assert_eq!(
@@ -92,26 +92,29 @@ mod tests {
     }
 
     #[test]
-    fn a_placeholder_with_a_blank_stays_whole() {
+    fn keeps_placeholder_with_space() {
         let words = split_command_line("run ${setting.attempt limit} now").unwrap();
         assert_eq!(words, ["run", "${setting.attempt limit}", "now"]);
     }
 
     #[test]
-    fn what_needs_a_shell_or_is_unfinished_is_refused() {
-        assert_eq!(split_command_line("  "), Err(CommandLineFault::Empty));
-        assert_eq!(split_command_line("'' x"), Err(CommandLineFault::Empty));
-        assert_eq!(split_command_line("a 'b"), Err(CommandLineFault::OpenQuote));
+    fn rejects_shell_syntax_and_open_quotes() {
+        assert_eq!(split_command_line("  "), Err(CommandLineError::Empty));
+        assert_eq!(split_command_line("'' x"), Err(CommandLineError::Empty));
+        assert_eq!(
+            split_command_line("a 'b"),
+            Err(CommandLineError::UnclosedQuote)
+        );
         assert_eq!(
             split_command_line("a && b"),
-            Err(CommandLineFault::Shell("&&".to_owned()))
+            Err(CommandLineError::Shell("&&".to_owned()))
         );
         assert!(split_command_line("a '&&' b").is_ok());
     }
 
     proptest! {
         #[test]
-        fn quoted_words_come_back_as_they_were(words in prop::collection::vec("\\PC{1,8}", 1..5)) {
+        fn quoted_words_round_trip(words in prop::collection::vec("\\PC{1,8}", 1..5)) {
             let line: Vec<_> = words
                 .iter()
                 .map(|word| format!("\"{}\"", word.replace('\\', "\\\\").replace('"', "\\\"")))

@@ -15,7 +15,7 @@ pub enum PathStep {
 
 /// The error returned when a JSON path cannot be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum JsonPathFault {
+pub enum JsonPathError {
     #[error("expected `$` at the start")]
     NoRoot,
     #[error("expected a name after `.`")]
@@ -25,18 +25,18 @@ pub enum JsonPathFault {
     #[error("expected `.name` or `[0]`")]
     Unexpected,
     #[error("`[*]` is not allowed because a single value is required")]
-    Several,
+    Wildcard,
 }
 
-pub(crate) fn parse_json_path(text: &str) -> Result<Vec<PathStep>, JsonPathFault> {
-    let mut rest = text.strip_prefix('$').ok_or(JsonPathFault::NoRoot)?;
+pub(crate) fn parse_json_path(text: &str) -> Result<Vec<PathStep>, JsonPathError> {
+    let mut rest = text.strip_prefix('$').ok_or(JsonPathError::NoRoot)?;
     let mut steps = Vec::new();
     while !rest.is_empty() {
         if let Some(member) = rest.strip_prefix('.') {
             let is_name = |c: char| c.is_alphanumeric() || c == '_' || c == '-';
             let end = member.find(|c| !is_name(c)).unwrap_or(member.len());
             if end == 0 {
-                return Err(JsonPathFault::NoName);
+                return Err(JsonPathError::NoName);
             }
             steps.push(PathStep::Member(member[..end].to_owned()));
             rest = &member[end..];
@@ -45,35 +45,35 @@ pub(crate) fn parse_json_path(text: &str) -> Result<Vec<PathStep>, JsonPathFault
             steps.push(step);
             rest = after;
         } else {
-            return Err(JsonPathFault::Unexpected);
+            return Err(JsonPathError::Unexpected);
         }
     }
     Ok(steps)
 }
 
-fn parse_bracket(bracket: &str) -> Result<(PathStep, &str), JsonPathFault> {
+fn parse_bracket(bracket: &str) -> Result<(PathStep, &str), JsonPathError> {
     for quote in ['\'', '"'] {
         if let Some(quoted) = bracket.strip_prefix(quote) {
-            let end = quoted.find(quote).ok_or(JsonPathFault::Bracket)?;
+            let end = quoted.find(quote).ok_or(JsonPathError::Bracket)?;
             let after = quoted[end + 1..]
                 .strip_prefix(']')
-                .ok_or(JsonPathFault::Bracket)?;
+                .ok_or(JsonPathError::Bracket)?;
             return Ok((PathStep::Member(quoted[..end].to_owned()), after));
         }
     }
-    let (inside, after) = bracket.split_once(']').ok_or(JsonPathFault::Bracket)?;
+    let (inside, after) = bracket.split_once(']').ok_or(JsonPathError::Bracket)?;
     if inside == "*" {
         return Ok((PathStep::Each, after));
     }
     if !inside.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(JsonPathFault::Bracket);
+        return Err(JsonPathError::Bracket);
     }
-    let element = inside.parse().map_err(|_| JsonPathFault::Bracket)?;
+    let element = inside.parse().map_err(|_| JsonPathError::Bracket)?;
     Ok((PathStep::Element(element), after))
 }
 
 /// Formats a path in manifest syntax.
-pub fn show_json_path(path: &[PathStep]) -> String {
+pub fn format_json_path(path: &[PathStep]) -> String {
     let mut text = "$".to_owned();
     for step in path {
         let _ = match step {
@@ -99,22 +99,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_is_shown_as_it_is_written() {
+    fn path_round_trips() {
         for text in ["$", "$.a['odd name'][1]", "$.jobs[*].id"] {
-            assert_eq!(show_json_path(&parse_json_path(text).unwrap()), text);
+            assert_eq!(format_json_path(&parse_json_path(text).unwrap()), text);
         }
     }
 
     #[test]
-    fn a_faulty_path_says_what_is_wrong() {
+    fn rejects_invalid_paths() {
         for (text, error) in [
-            ("id", JsonPathFault::NoRoot),
-            ("$.", JsonPathFault::NoName),
-            ("$..a", JsonPathFault::NoName),
-            ("$.a[x]", JsonPathFault::Bracket),
-            ("$.a[-1]", JsonPathFault::Bracket),
-            ("$.a[0", JsonPathFault::Bracket),
-            ("$a", JsonPathFault::Unexpected),
+            ("id", JsonPathError::NoRoot),
+            ("$.", JsonPathError::NoName),
+            ("$..a", JsonPathError::NoName),
+            ("$.a[x]", JsonPathError::Bracket),
+            ("$.a[-1]", JsonPathError::Bracket),
+            ("$.a[0", JsonPathError::Bracket),
+            ("$a", JsonPathError::Unexpected),
         ] {
             assert_eq!(parse_json_path(text), Err(error), "{text}");
         }

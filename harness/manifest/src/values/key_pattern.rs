@@ -66,7 +66,7 @@ impl KeyPattern {
         let mut glob = String::new();
         for piece in &self.pieces {
             match piece {
-                KeyPiece::Literal(text) => glob.push_str(&Self::escaped(text)),
+                KeyPiece::Literal(text) => glob.push_str(&Self::escape(text)),
                 KeyPiece::Anything | KeyPiece::Id => glob.push('*'),
             }
         }
@@ -74,7 +74,7 @@ impl KeyPattern {
     }
 
     /// Escapes text so that it matches literally in a Redis glob.
-    pub fn escaped(text: &str) -> String {
+    pub fn escape(text: &str) -> String {
         let mut glob = String::new();
         for character in text.chars() {
             if "?*[]^\\".contains(character) {
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_takes_whole_keys_and_names_the_id() {
+    fn matches_whole_key_and_extracts_id() {
         assert_eq!(found("jobs", "jobs"), Some(None));
         assert_eq!(found("jobs", "jobs2"), None);
         assert_eq!(
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_says_which_key_it_stands_for() {
+    fn builds_key_from_id() {
         let pattern = KeyPattern::parse("in-progress:{job}").unwrap();
         assert!(pattern.has_id());
         assert_eq!(pattern.with_id("7"), "in-progress:7");

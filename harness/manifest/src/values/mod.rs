@@ -5,6 +5,6 @@ pub(crate) mod json_path;
 pub(crate) mod key_pattern;
 pub(crate) mod noun;
 pub(crate) mod pipeline;
-pub(crate) mod place;
 pub(crate) mod route;
+pub(crate) mod selector;
 pub(crate) mod template;

@@ -12,7 +12,7 @@ pub enum Noun {
     Setting,
     Kind,
     Total,
-    End,
+    Terminal,
     OperatorCommand,
     Observation,
     Profile,
@@ -33,7 +33,7 @@ impl fmt::Display for Noun {
             Self::Setting => "setting",
             Self::Kind => "message kind",
             Self::Total => "total",
-            Self::End => "terminal state",
+            Self::Terminal => "terminal state",
             Self::OperatorCommand => "operator command",
             Self::Observation => "observation",
             Self::Profile => "profile",
@@ -48,7 +48,7 @@ impl fmt::Display for Noun {
 
 impl Noun {
     /// Returns whether names of this kind may contain spaces.
-    pub(crate) fn has_blanks(self) -> bool {
+    pub(crate) fn allows_spaces(self) -> bool {
         !matches!(self, Self::Process | Self::Dependency | Self::Queue)
     }
 }

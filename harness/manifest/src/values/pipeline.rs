@@ -2,16 +2,16 @@
 
 use std::fmt;
 
-use super::json_path::{JsonPathFault, PathStep, parse_json_path, show_json_path};
+use super::json_path::{JsonPathError, PathStep, format_json_path, parse_json_path};
 use crate::suggestion::nearest;
 
 /// A sequence of decoding and selection steps.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Pipeline(pub Vec<Reading>);
+pub struct Pipeline(pub Vec<PipelineStep>);
 
 /// One step of a [`Pipeline`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Reading {
+pub enum PipelineStep {
     /// Applies a JSON path. `$` selects the whole content.
     Select(Vec<PathStep>),
     /// Decodes standard or URL-safe base64, with or without padding.
@@ -29,7 +29,7 @@ pub const DECODERS: &[&str] = &["base64", "json", "gzip", "zlib", "form"];
 
 /// The error returned when a pipeline is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PipelineFault {
+pub enum PipelineError {
     #[error("`|` needs a step on each side")]
     Empty,
     #[error("unknown decoder `{written}`")]
@@ -39,7 +39,7 @@ pub enum PipelineFault {
         nearest: Option<String>,
     },
     #[error("`{part}` is not a valid JSON path: {error}")]
-    JsonPath { part: String, error: JsonPathFault },
+    JsonPath { part: String, error: JsonPathError },
     #[error("cannot apply `{path}` to the bytes that `{decoder}` returns")]
     NotJson { path: String, decoder: String },
     #[error("cannot apply `{path}` to a string")]
@@ -50,41 +50,41 @@ pub enum PipelineFault {
 
 impl Pipeline {
     /// Parses the steps that follow a header or attribute name.
-    pub(crate) fn parse_tail(parts: &[&str]) -> Result<Self, PipelineFault> {
-        let readings = parts.iter().map(|part| Reading::parse(part));
-        let pipeline = Self(readings.collect::<Result<_, _>>()?);
-        if let Some(Reading::Select(path)) = pipeline.0.first() {
-            let path = show_json_path(path);
-            return Err(PipelineFault::Text { path });
+    pub(crate) fn parse_tail(parts: &[&str]) -> Result<Self, PipelineError> {
+        let steps = parts.iter().map(|part| PipelineStep::parse(part));
+        let pipeline = Self(steps.collect::<Result<_, _>>()?);
+        if let Some(PipelineStep::Select(path)) = pipeline.0.first() {
+            let path = format_json_path(path);
+            return Err(PipelineError::Text { path });
         }
-        pipeline.checked()
+        pipeline.validate()
     }
 
     /// Parses a pipeline that starts with a JSON path.
-    pub(crate) fn parse(parts: &[&str]) -> Result<Self, PipelineFault> {
+    pub(crate) fn parse(parts: &[&str]) -> Result<Self, PipelineError> {
         let first = parts.first().copied().unwrap_or_default();
-        let path = parse_json_path(first).map_err(|error| PipelineFault::JsonPath {
+        let path = parse_json_path(first).map_err(|error| PipelineError::JsonPath {
             part: first.to_owned(),
             error,
         })?;
-        let mut readings = vec![Reading::Select(path)];
+        let mut steps = vec![PipelineStep::Select(path)];
         for part in &parts[1..] {
-            readings.push(Reading::parse(part)?);
+            steps.push(PipelineStep::parse(part)?);
         }
-        Self(readings).checked()
+        Self(steps).validate()
     }
 
-    fn checked(self) -> Result<Self, PipelineFault> {
+    fn validate(self) -> Result<Self, PipelineError> {
         for pair in self.0.windows(2) {
             match pair {
-                [before, Reading::Select(path)] if before.leaves_bytes() => {
-                    return Err(PipelineFault::NotJson {
-                        path: show_json_path(path),
+                [before, PipelineStep::Select(path)] if before.returns_bytes() => {
+                    return Err(PipelineError::NotJson {
+                        path: format_json_path(path),
                         decoder: before.to_string(),
                     });
                 }
-                [Reading::Form, decoder] if !matches!(decoder, Reading::Select(_)) => {
-                    return Err(PipelineFault::Table {
+                [PipelineStep::Form, decoder] if !matches!(decoder, PipelineStep::Select(_)) => {
+                    return Err(PipelineError::Table {
                         decoder: decoder.to_string(),
                     });
                 }
@@ -95,15 +95,15 @@ impl Pipeline {
     }
 
     /// Returns whether the pipeline contains `[*]`.
-    pub fn finds_several(&self) -> bool {
+    pub fn has_wildcard(&self) -> bool {
         self.0.iter().any(
-            |reading| matches!(reading, Reading::Select(path) if path.contains(&PathStep::Each)),
+            |step| matches!(step, PipelineStep::Select(path) if path.contains(&PathStep::Each)),
         )
     }
 }
 
 /// Splits a pipeline at each `|` that is not inside quotes.
-pub(crate) fn split_pipeline(text: &str) -> Result<Vec<&str>, PipelineFault> {
+pub(crate) fn split_pipeline(text: &str) -> Result<Vec<&str>, PipelineError> {
     let (mut parts, mut start, mut quote) = (Vec::new(), 0, None);
     for (at, character) in text.char_indices() {
         match (quote, character) {
@@ -118,17 +118,17 @@ pub(crate) fn split_pipeline(text: &str) -> Result<Vec<&str>, PipelineFault> {
     }
     parts.push(text[start..].trim());
     if parts.len() > 1 && parts.iter().any(|part| part.is_empty()) {
-        return Err(PipelineFault::Empty);
+        return Err(PipelineError::Empty);
     }
     Ok(parts)
 }
 
-impl Reading {
-    fn parse(part: &str) -> Result<Self, PipelineFault> {
+impl PipelineStep {
+    fn parse(part: &str) -> Result<Self, PipelineError> {
         if part.starts_with('$') {
             return match parse_json_path(part) {
                 Ok(path) => Ok(Self::Select(path)),
-                Err(error) => Err(PipelineFault::JsonPath {
+                Err(error) => Err(PipelineError::JsonPath {
                     part: part.to_owned(),
                     error,
                 }),
@@ -141,7 +141,7 @@ impl Reading {
             "zlib" => Self::Zlib,
             "form" => Self::Form,
             _ => {
-                return Err(PipelineFault::Unknown {
+                return Err(PipelineError::Unknown {
                     written: part.to_owned(),
                     nearest: nearest(part, DECODERS.iter().copied()),
                 });
@@ -149,15 +149,15 @@ impl Reading {
         })
     }
 
-    fn leaves_bytes(&self) -> bool {
+    fn returns_bytes(&self) -> bool {
         matches!(self, Self::Base64 | Self::Gzip | Self::Zlib)
     }
 }
 
-impl fmt::Display for Reading {
+impl fmt::Display for PipelineStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Select(path) => return f.write_str(&show_json_path(path)),
+            Self::Select(path) => return f.write_str(&format_json_path(path)),
             Self::Base64 => "base64",
             Self::Json => "json",
             Self::Gzip => "gzip",
@@ -169,9 +169,9 @@ impl fmt::Display for Reading {
 
 impl fmt::Display for Pipeline {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, reading) in self.0.iter().enumerate() {
+        for (index, step) in self.0.iter().enumerate() {
             let bar = if index == 0 { "" } else { " | " };
-            write!(f, "{bar}{reading}")?;
+            write!(f, "{bar}{step}")?;
         }
         Ok(())
     }
@@ -181,12 +181,12 @@ impl fmt::Display for Pipeline {
 mod tests {
     use super::*;
 
-    fn parse(text: &str) -> Result<Pipeline, PipelineFault> {
+    fn parse(text: &str) -> Result<Pipeline, PipelineError> {
         Pipeline::parse(&split_pipeline(text)?)
     }
 
     #[test]
-    fn a_pipeline_reads_as_it_is_written() {
+    fn pipeline_round_trips() {
         for text in [
             "$.job",
             "$.Message | json | $.job",
@@ -197,35 +197,35 @@ mod tests {
         ] {
             assert_eq!(parse(text).unwrap().to_string(), text);
         }
-        assert!(parse("$.jobs[*]").unwrap().finds_several());
+        assert!(parse("$.jobs[*]").unwrap().has_wildcard());
     }
 
     #[test]
-    fn a_faulty_pipeline_says_what_is_wrong() {
-        assert_eq!(parse("$.a | | json"), Err(PipelineFault::Empty));
-        assert_eq!(parse("$.a |"), Err(PipelineFault::Empty));
+    fn rejects_invalid_pipelines() {
+        assert_eq!(parse("$.a | | json"), Err(PipelineError::Empty));
+        assert_eq!(parse("$.a |"), Err(PipelineError::Empty));
         assert!(matches!(
             parse("$.a | jsn | $.b"),
-            Err(PipelineFault::Unknown { nearest: Some(nearest), .. }) if nearest == "json"
+            Err(PipelineError::Unknown { nearest: Some(nearest), .. }) if nearest == "json"
         ));
         assert!(matches!(
             parse("$ | base64 | $.b"),
-            Err(PipelineFault::NotJson { .. })
+            Err(PipelineError::NotJson { .. })
         ));
         assert!(matches!(
             parse("$ | form | base64"),
-            Err(PipelineFault::Table { .. })
+            Err(PipelineError::Table { .. })
         ));
         assert!(matches!(
             parse("id | json"),
-            Err(PipelineFault::JsonPath {
-                error: JsonPathFault::NoRoot,
+            Err(PipelineError::JsonPath {
+                error: JsonPathError::NoRoot,
                 ..
             })
         ));
         assert!(matches!(
             Pipeline::parse_tail(&["$.id"]),
-            Err(PipelineFault::Text { .. })
+            Err(PipelineError::Text { .. })
         ));
     }
 }

@@ -2,9 +2,9 @@
 
 /// The error returned when a request pattern is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RouteFault {
+pub enum RouteError {
     #[error("expected a method and a path")]
-    Shape,
+    Format,
     #[error("`{0}` is not a valid method")]
     Method(String),
     #[error("expected `GET`, found `{0}`")]
@@ -18,34 +18,34 @@ pub enum RouteFault {
 }
 
 /// Splits `METHOD /path` without validating the path's segments.
-pub(crate) fn split_request(text: &str) -> Result<(&str, &str), RouteFault> {
+pub(crate) fn split_request(text: &str) -> Result<(&str, &str), RouteError> {
     let (method, path) = text
         .trim()
         .split_once(char::is_whitespace)
-        .ok_or(RouteFault::Shape)?;
+        .ok_or(RouteError::Format)?;
     let path = path.trim_start();
     let is_method = |c: char| c.is_ascii_uppercase() || c == '-';
     if method != "*" && !method.chars().all(is_method) {
-        return Err(RouteFault::Method(method.to_owned()));
+        return Err(RouteError::Method(method.to_owned()));
     }
     if !path.starts_with('/') {
-        return Err(RouteFault::NoSlash);
+        return Err(RouteError::NoSlash);
     }
     Ok((method, path))
 }
 
 /// Checks that each path segment is literal text, `{message}`, `{job}` or `*`.
-pub(crate) fn check_path_pattern(path: &str) -> Result<(), RouteFault> {
+pub(crate) fn check_path_pattern(path: &str) -> Result<(), RouteError> {
     if path.contains(char::is_whitespace) {
-        return Err(RouteFault::Shape);
+        return Err(RouteError::Format);
     }
     if path.contains(['?', '#']) {
-        return Err(RouteFault::Query);
+        return Err(RouteError::Query);
     }
     for segment in path.split('/') {
         let known = matches!(segment, "{message}" | "{job}" | "*");
         if !known && segment.contains(['{', '}', '*']) {
-            return Err(RouteFault::Segment(segment.to_owned()));
+            return Err(RouteError::Segment(segment.to_owned()));
         }
     }
     Ok(())
@@ -56,23 +56,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn faulty_requests_say_what_is_wrong() {
+    fn rejects_invalid_requests() {
         let check = |text| {
             let (_, path) = split_request(text)?;
             check_path_pattern(path)
         };
-        assert_eq!(check("GET"), Err(RouteFault::Shape));
-        assert_eq!(check("GET /a b"), Err(RouteFault::Shape));
-        assert_eq!(check("get /a"), Err(RouteFault::Method("get".to_owned())));
-        assert_eq!(check("GET a"), Err(RouteFault::NoSlash));
-        assert_eq!(check("GET /a?b=1"), Err(RouteFault::Query));
+        assert_eq!(check("GET"), Err(RouteError::Format));
+        assert_eq!(check("GET /a b"), Err(RouteError::Format));
+        assert_eq!(check("get /a"), Err(RouteError::Method("get".to_owned())));
+        assert_eq!(check("GET a"), Err(RouteError::NoSlash));
+        assert_eq!(check("GET /a?b=1"), Err(RouteError::Query));
         assert_eq!(
             check("GET /a/{id}"),
-            Err(RouteFault::Segment("{id}".to_owned()))
+            Err(RouteError::Segment("{id}".to_owned()))
         );
         assert_eq!(
             check("GET /a/x*"),
-            Err(RouteFault::Segment("x*".to_owned()))
+            Err(RouteError::Segment("x*".to_owned()))
         );
         assert_eq!(check("* /a/*/{job}"), Ok(()));
     }

@@ -28,7 +28,7 @@ pub type Lookup<'l> = dyn Fn(&str) -> Option<String> + 'l;
 
 /// The error returned when a template cannot be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TemplateFault {
+pub enum TemplateError {
     #[error("unclosed `${{`")]
     Unclosed,
     #[error("empty placeholder `${{}}`")]
@@ -53,7 +53,7 @@ pub enum BodyError {
     Placeholder(#[from] UnknownPlaceholder),
     /// A string is not a valid template. This cannot happen for a validated manifest.
     #[error("invalid string `{text}` in a JSON body: {error}")]
-    Template { text: String, error: TemplateFault },
+    Template { text: String, error: TemplateError },
 }
 
 impl Template {
@@ -65,7 +65,7 @@ impl Template {
     }
 
     /// Parses a template.
-    pub fn parse(text: &str) -> Result<Self, TemplateFault> {
+    pub fn parse(text: &str) -> Result<Self, TemplateError> {
         let mut parts = Vec::new();
         let mut literal = String::new();
         let mut rest = text;
@@ -76,13 +76,13 @@ impl Template {
                 literal.push('$');
                 rest = after;
             } else if let Some(inside) = rest.strip_prefix('{') {
-                let (name, after) = inside.split_once('}').ok_or(TemplateFault::Unclosed)?;
+                let (name, after) = inside.split_once('}').ok_or(TemplateError::Unclosed)?;
                 let name = name.trim();
                 if name.is_empty() {
-                    return Err(TemplateFault::Empty);
+                    return Err(TemplateError::Empty);
                 }
                 if name.contains("${") {
-                    return Err(TemplateFault::Unclosed);
+                    return Err(TemplateError::Unclosed);
                 }
                 if !literal.is_empty() {
                     parts.push(TemplatePart::Text(std::mem::take(&mut literal)));
@@ -90,7 +90,7 @@ impl Template {
                 parts.push(TemplatePart::Placeholder(name.to_owned()));
                 rest = after;
             } else {
-                return Err(TemplateFault::LoneDollar);
+                return Err(TemplateError::LoneDollar);
             }
         }
         literal.push_str(rest);
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn placeholders_are_filled_in_and_two_dollars_are_one() {
+    fn renders_placeholders_and_escapes() {
         let template = Template::parse("$$${port}/${setting.attempt limit}$$").unwrap();
         assert_eq!(template.render(&lookup).unwrap(), "$8081/3$");
         let names: Vec<_> = template.placeholders().collect();
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_placeholder_without_a_value_is_named() {
+    fn reports_unknown_placeholder() {
         let error = Template::parse("${host}")
             .unwrap()
             .render(&lookup)
@@ -205,15 +205,15 @@ mod tests {
     }
 
     #[test]
-    fn faulty_templates_say_what_is_wrong() {
-        assert_eq!(Template::parse("${port"), Err(TemplateFault::Unclosed));
-        assert_eq!(Template::parse("${port ${x}"), Err(TemplateFault::Unclosed));
-        assert_eq!(Template::parse("${ }"), Err(TemplateFault::Empty));
-        assert_eq!(Template::parse("$HOME"), Err(TemplateFault::LoneDollar));
+    fn rejects_invalid_templates() {
+        assert_eq!(Template::parse("${port"), Err(TemplateError::Unclosed));
+        assert_eq!(Template::parse("${port ${x}"), Err(TemplateError::Unclosed));
+        assert_eq!(Template::parse("${ }"), Err(TemplateError::Empty));
+        assert_eq!(Template::parse("$HOME"), Err(TemplateError::LoneDollar));
     }
 
     #[test]
-    fn strings_anywhere_in_a_json_body_are_filled_in() {
+    fn renders_nested_json_strings() {
         let body = json!({ "a": ["${port}", 1], "b": { "c": "x" }, "${port}": null });
         let rendered = render_json(&body, &lookup).unwrap();
         assert_eq!(
@@ -225,7 +225,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_template_prints_as_it_is_read(text in "[a-z${} .]{0,30}") {
+        fn template_round_trips(text in "[a-z${} .]{0,30}") {
             if let Ok(template) = Template::parse(&text) {
                 let printed = template.to_string();
                 prop_assert_eq!(Template::parse(&printed).unwrap(), template);
@@ -233,7 +233,7 @@ mod tests {
         }
 
         #[test]
-        fn a_text_whose_dollars_are_doubled_renders_as_itself(text in "\\PC*") {
+        fn escaped_text_renders_unchanged(text in "\\PC*") {
             let template = Template::parse(&text.replace('$', "$$")).unwrap();
             prop_assert_eq!(template.render(&|_| None).unwrap(), text);
         }

@@ -11,10 +11,10 @@ use super::source::{Source, Span};
 
 /// The maximum nesting depth. Each level uses tens of kilobytes of stack in a debug build. A
 /// manifest needs at most seven levels, apart from the submitted body.
-const DEEPEST: usize = 16;
+const MAX_DEPTH: usize = 16;
 
 /// The maximum number of nodes after aliases are expanded.
-const MOST: usize = 50_000;
+const MAX_NODES: usize = 50_000;
 
 /// A YAML value and its location.
 #[derive(Debug)]
@@ -90,9 +90,9 @@ impl Node {
             non_finite_float_policy: serde_yaml::NonFiniteFloatPolicy::AsString,
             with_snippet: false,
             budget: serde_yaml::budget! {
-                max_depth: DEEPEST,
-                max_nodes: MOST,
-                flow_nesting_limit: DEEPEST,
+                max_depth: MAX_DEPTH,
+                max_nodes: MAX_NODES,
+                flow_nesting_limit: MAX_DEPTH,
             },
         };
         match serde_yaml::from_str_with_options::<Spanned<Raw>>(text, options) {
@@ -114,8 +114,8 @@ impl Node {
         let written = source.slice(span(raw.defined.span()));
         let value = match raw.value {
             Raw::Null => Value::Null,
-            Raw::Flag(flag) => Value::Flag(flag, spelling(written, || flag.to_string())),
-            Raw::Number(number) => Value::Number(spelling(written, || number)),
+            Raw::Flag(flag) => Value::Flag(flag, source_text(written, || flag.to_string())),
+            Raw::Number(number) => Value::Number(source_text(written, || number)),
             Raw::Text(text) => Value::Text(text),
             Raw::List(items) => Value::List(
                 items
@@ -144,7 +144,7 @@ impl Node {
 
 /// Returns the source text of a plain scalar, so that `1.10` stays `1.10`. Falls back to `parsed`
 /// if it has quotes or a tag.
-fn spelling(written: &str, parsed: impl FnOnce() -> String) -> String {
+fn source_text(written: &str, parsed: impl FnOnce() -> String) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '+' | '-' | '_');
     if !written.is_empty() && written.chars().all(plain) {
         written.to_owned()

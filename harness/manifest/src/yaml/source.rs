@@ -9,7 +9,7 @@ pub struct Span {
 
 /// A span with its one-based line and column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Spot {
+pub struct SourceLocation {
     pub line: usize,
     /// The column, in characters.
     pub column: usize,
@@ -67,7 +67,7 @@ impl<'t> Source<'t> {
     }
 
     /// Returns the location of a span, truncated to its first line.
-    pub(crate) fn spot(&self, span: Span) -> Spot {
+    pub(crate) fn locate(&self, span: Span) -> SourceLocation {
         let mut offset = span.offset.min(self.text.len());
         while !self.text.is_char_boundary(offset) {
             offset -= 1;
@@ -81,7 +81,7 @@ impl<'t> Source<'t> {
         while !rest.is_char_boundary(length) {
             length -= 1;
         }
-        Spot {
+        SourceLocation {
             line,
             column: self.text[line_start..offset].chars().count() + 1,
             span: Span { offset, length },
@@ -197,24 +197,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_spot_counts_lines_and_characters_from_one() {
+    fn line_and_column_are_one_based() {
         let source = Source::new("a: 1\nwörter: zwei\n");
-        let spot = source.spot(Span {
+        let location = source.locate(Span {
             offset: 14,
             length: 200,
         });
-        assert_eq!((spot.line, spot.column), (2, 9));
-        assert_eq!(source.slice(spot.span), "zwei");
+        assert_eq!((location.line, location.column), (2, 9));
+        assert_eq!(source.slice(location.span), "zwei");
     }
 
     #[test]
-    fn a_span_past_the_end_is_moved_to_the_end() {
+    fn clamps_span_to_end_of_text() {
         let source = Source::new("ab");
-        let spot = source.spot(Span {
+        let location = source.locate(Span {
             offset: 70,
             length: 3,
         });
-        assert_eq!((spot.line, spot.column, spot.span.offset), (1, 3, 2));
+        assert_eq!(
+            (location.line, location.column, location.span.offset),
+            (1, 3, 2)
+        );
     }
 
     #[test]
@@ -234,9 +237,9 @@ mod tests {
     fn masking_hides_passwords_and_keeps_the_length() {
         let text = "url: postgres://me:s3cr:et@db.example/x\nother: http://h/a:b@c?password=ö&x\n";
         let masked = Source::new(text).masked(&["environment"]);
-        let misspelt = "u\u{3000}postgres:/me:secret@h\n";
+        let misspelled = "u\u{3000}postgres:/me:secret@h\n";
         assert_eq!(
-            Source::new(misspelt).masked(&["environment"]),
+            Source::new(misspelled).masked(&["environment"]),
             "u\u{3000}postgres:/me:******@h\n"
         );
         assert_eq!(

@@ -9,35 +9,39 @@ use rehearsal_process::Account;
 use super::error::DatabaseError;
 
 /// Creates an empty directory that only its owner can enter.
-pub(super) fn make_private(path: &Path, owner: Option<Account>) -> Result<(), DatabaseError> {
+pub(super) fn create_private_dir(path: &Path, owner: Option<Account>) -> Result<(), DatabaseError> {
     fs::DirBuilder::new()
         .mode(0o700)
         .create(path)
         .map_err(DatabaseError::file("create", path))?;
-    own(path, owner)
+    set_owner(path, owner)
 }
 
 /// Recursively copies `from` to `to`, which must not exist yet.
-pub(super) fn tree(from: &Path, to: &Path, owner: Option<Account>) -> Result<(), DatabaseError> {
-    make_private(to, None)?;
-    let read = || DatabaseError::file("read", from);
-    for entry in fs::read_dir(from).map_err(read())? {
-        let entry = entry.map_err(read())?;
+pub(super) fn copy_tree(
+    from: &Path,
+    to: &Path,
+    owner: Option<Account>,
+) -> Result<(), DatabaseError> {
+    create_private_dir(to, None)?;
+    let read_error = || DatabaseError::file("read", from);
+    for entry in fs::read_dir(from).map_err(read_error())? {
+        let entry = entry.map_err(read_error())?;
         let (source, target) = (entry.path(), to.join(entry.file_name()));
-        let kind = entry.file_type().map_err(read())?;
+        let kind = entry.file_type().map_err(read_error())?;
         if kind.is_dir() {
-            tree(&source, &target, owner)?;
+            copy_tree(&source, &target, owner)?;
         } else if kind.is_file() {
             fs::copy(&source, &target).map_err(DatabaseError::file("write", &target))?;
-            own(&target, owner)?;
+            set_owner(&target, owner)?;
         }
     }
     // Change the owner last, so that it cannot plant symlinks during the copy.
-    own(to, owner)
+    set_owner(to, owner)
 }
 
 /// Changes a file's owner to the server's account.
-pub(super) fn own(path: &Path, owner: Option<Account>) -> Result<(), DatabaseError> {
+pub(super) fn set_owner(path: &Path, owner: Option<Account>) -> Result<(), DatabaseError> {
     let Some(Account { user, group }) = owner else {
         return Ok(());
     };

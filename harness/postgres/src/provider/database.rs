@@ -15,30 +15,30 @@ use rehearsal_proxy::dependency::Expiry;
 use rehearsal_proxy::dependency::ProtocolRuntime;
 use rehearsal_proxy::dependency::server::read_log;
 use rehearsal_proxy::dependency::{
-    Lease, ProvideError, QueryFailure, QueueCounts, QueueFailure, Queues, Server, SqlDatabase,
-    TableContents, Tenancy, VisitorLog, Visitors,
+    ClientPorts, ConnectionLog, Lease, LeaseRequest, ProvideError, QueryFailure, QueueCounts,
+    QueueFailure, Queues, Server, SqlDatabase, TableContents,
 };
-use rehearsal_proxy::tap::{Tap, TapContext};
+use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 use sqlx::Connection as _;
 use sqlx::postgres::{PgConnection, PgPool, PgPoolOptions};
 
-use super::error::why_of_database;
-use super::queries::as_json;
-use super::template_database::{TemplateDatabase, own_session, quoted};
-use super::visitors::Visitor;
-use crate::proxy::table::Watch;
-use crate::proxy::{PreparedTransactions, Shared, open_before};
+use super::connection_log::LoggedConnection;
+use super::error::describe_error;
+use super::queries::wrap_as_json;
+use super::template_database::{TemplateDatabase, application_name, quote_identifier};
+use crate::proxy::table::TableWatcher;
+use crate::proxy::{DatabaseState, PreparedTransactions, open_for_database};
 
 /// The time allowed for a container engine to relay the server's log output.
-const LAG: Duration = Duration::from_secs(10);
+const LOG_RELAY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Selects the quoted names of all user tables.
-const TABLES: &str = "select format('%I.%I', n.nspname, c.relname) from pg_class c \
+const TABLES_SQL: &str = "select format('%I.%I', n.nspname, c.relname) from pg_class c \
     join pg_namespace n on n.oid = c.relnamespace \
     where c.relkind in ('r', 'p') and not c.relispartition \
     and n.nspname <> 'information_schema' and n.nspname not like 'pg\\_%' order by 1";
 
-const SEQUENCES: &str = "select format('%I.%I', schemaname, sequencename)::regclass as name, \
+const SEQUENCES_SQL: &str = "select format('%I.%I', schemaname, sequencename)::regclass as name, \
     max_value - 1000 as most, coalesce(last_value, start_value) as last \
     from pg_sequences where increment_by > 0";
 
@@ -52,73 +52,77 @@ pub(super) struct Database {
     /// query.
     pool: PgPool,
     /// The pool for [`Self::watcher`], which runs concurrently with those queries.
-    watching: PgPool,
+    watcher_pool: PgPool,
     /// The prepared transactions of all sessions.
     prepared: PreparedTransactions,
     /// Tracks the rows of queue tables.
-    watch: Arc<Watch>,
+    watcher: Arc<TableWatcher>,
 }
 
 impl Database {
     /// Creates a fresh copy of the template.
-    pub(super) async fn copy(
+    pub(super) async fn from_template(
         template: TemplateDatabase,
-        tenancy: &Tenancy<'_>,
+        request: &LeaseRequest<'_>,
         queues: IndexMap<String, TableQueue>,
         consumers: HashMap<String, BTreeSet<RoleName>>,
     ) -> Result<Self, ProvideError> {
-        let name = format!("{}-{}", tenancy.tag, template.dependency);
+        let name = format!("{}-{}", request.tag, template.dependency);
         let statement = format!(
             "CREATE DATABASE {} TEMPLATE {} STRATEGY file_copy",
-            quoted(&name),
-            quoted(&template.name)
+            quote_identifier(&name),
+            quote_identifier(&template.name)
         );
-        let what = "create the rehearsal's database";
-        template.administer(what, statement).await?;
-        let [pool, watching] = [1, 2].map(|connections| {
+        let action = "create the rehearsal's database";
+        template.execute_admin(action, statement).await?;
+        let [pool, watcher_pool] = [1, 2].map(|connections| {
             let pool = PgPoolOptions::new().max_connections(connections);
             pool.connect_lazy_with(template.options(&name))
         });
         Ok(Self {
             template,
             name,
-            on_shared_server: tenancy.shared,
-            watch: Arc::new(Watch::new(queues, consumers, watching.clone())),
+            on_shared_server: request.shared,
+            watcher: Arc::new(TableWatcher::new(queues, consumers, watcher_pool.clone())),
             pool,
-            watching,
+            watcher_pool,
             prepared: PreparedTransactions::default(),
         })
     }
 
     /// Returns the state that this database's proxies share.
-    pub(crate) fn shared(&self) -> Shared {
-        Shared {
+    pub(crate) fn shared(&self) -> DatabaseState {
+        DatabaseState {
             database: Some(self.name.clone()),
             prepared: self.prepared.clone(),
-            watch: Arc::clone(&self.watch),
+            watcher: Arc::clone(&self.watcher),
         }
     }
 
     /// Runs a query that returns one text column.
-    async fn texts(&self, query: String, job: Option<&str>) -> Result<Vec<String>, QueryFailure> {
-        let mut asking = sqlx::query_scalar(sqlx::AssertSqlSafe(query.clone()));
+    async fn query_strings(
+        &self,
+        query: String,
+        job: Option<&str>,
+    ) -> Result<Vec<String>, QueryFailure> {
+        let mut statement = sqlx::query_scalar(sqlx::AssertSqlSafe(query.clone()));
         if let Some(job) = job {
-            asking = asking.bind(job.to_owned());
+            statement = statement.bind(job.to_owned());
         }
-        let rows = asking.fetch_all(&self.pool).await;
+        let rows = statement.fetch_all(&self.pool).await;
         rows.map_err(|error| QueryFailure {
             query,
-            reason: why_of_database(&error),
+            reason: describe_error(&error),
         })
     }
 
     async fn disconnect(&self) {
-        tokio::join!(self.pool.close(), self.watching.close());
+        tokio::join!(self.pool.close(), self.watcher_pool.close());
     }
 
     /// Rolls back any prepared transactions that the system left behind, because they prevent
     /// dropping the database.
-    async fn forget_prepared(&self) -> Result<(), sqlx::Error> {
+    async fn roll_back_prepared(&self) -> Result<(), sqlx::Error> {
         if self.prepared.is_empty() {
             return Ok(());
         }
@@ -134,16 +138,16 @@ impl Database {
 
     /// Waits until a relayed log is up to date, by making one last connection and waiting for it to
     /// appear in the log.
-    async fn catch_up(&self, logs: &Logs) -> Result<(), String> {
-        let sign = format!("rehearsal-{}", uuid::Uuid::new_v4().simple());
-        let options = self.template.options("postgres").application_name(&sign);
-        let visit = async { PgConnection::connect_with(&options).await?.close().await };
-        let looking = async {
-            visit.await.map_err(|error| error.to_string())?;
-            let found = logs.line_containing(&sign).await;
+    async fn wait_for_log(&self, logs: &Logs) -> Result<(), String> {
+        let marker = format!("rehearsal-{}", uuid::Uuid::new_v4().simple());
+        let options = self.template.options("postgres").application_name(&marker);
+        let connecting = async { PgConnection::connect_with(&options).await?.close().await };
+        let waiting = async {
+            connecting.await.map_err(|error| error.to_string())?;
+            let found = logs.line_containing(&marker).await;
             found.map(drop).map_err(|error| error.to_string())
         };
-        let found = tokio::time::timeout(LAG, looking).await;
+        let found = tokio::time::timeout(LOG_RELAY_TIMEOUT, waiting).await;
         found.unwrap_or_else(|_| {
             Err(format!(
                 "the container's log does not record connections ({})",
@@ -154,23 +158,23 @@ impl Database {
 }
 
 impl Lease for Database {
-    fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
-        self.template.values_of(&self.name, at)
+    fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)> {
+        self.template.placeholders_for(&self.name, address)
     }
 
-    fn visitors<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, Visitors> {
+    fn client_ports<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, ClientPorts> {
         Box::pin(async {
-            let log = match server.visitor_log() {
-                VisitorLog::File(log) => log,
-                VisitorLog::Relayed(logs) => {
-                    self.catch_up(&logs).await?;
+            let log = match server.connection_log() {
+                ConnectionLog::File(log) => log,
+                ConnectionLog::Relayed(logs) => {
+                    self.wait_for_log(&logs).await?;
                     logs.stdout
                 }
-                VisitorLog::None | VisitorLog::Ports(_) => return Ok(None),
+                ConnectionLog::None | ConnectionLog::Ports(_) => return Ok(None),
             };
-            let all = Visitor::all(&read_log(&log)?, &self.name).into_iter();
-            let others = all.filter(|it| it.application.as_deref() != Some(own_session()));
-            Ok(Some(others.map(|visitor| visitor.port).collect()))
+            let all = LoggedConnection::parse_log(&read_log(&log)?, &self.name).into_iter();
+            let others = all.filter(|it| it.application.as_deref() != Some(application_name()));
+            Ok(Some(others.map(|connection| connection.port).collect()))
         })
     }
 
@@ -188,28 +192,28 @@ impl Lease for Database {
                 self.disconnect().await;
                 return Vec::new();
             }
-            let forgotten = self.forget_prepared().await.map_err(|error| {
-                let why = why_of_database(&error);
-                format!("`{dependency}`: cannot roll back prepared transactions: {why}")
+            let rolled_back = self.roll_back_prepared().await.map_err(|error| {
+                let reason = describe_error(&error);
+                format!("`{dependency}`: cannot roll back prepared transactions: {reason}")
             });
             self.disconnect().await;
             let statement = format!(
                 "DROP DATABASE IF EXISTS {} WITH (FORCE)",
-                quoted(&self.name)
+                quote_identifier(&self.name)
             );
-            let what = "drop the rehearsal's database";
-            let dropped = self.template.administer(what, statement).await;
+            let action = "drop the rehearsal's database";
+            let dropped = self.template.execute_admin(action, statement).await;
             let dropped = dropped.map_err(|error| error.to_string());
-            forgotten.err().into_iter().chain(dropped.err()).collect()
+            rolled_back.err().into_iter().chain(dropped.err()).collect()
         })
     }
 
-    fn open_tap<'a>(
+    fn open_proxy<'a>(
         &'a self,
         _: &dyn ProtocolRuntime,
-        context: TapContext,
-    ) -> BoxFuture<'a, io::Result<Tap>> {
-        Box::pin(open_before(context, self.shared()))
+        context: ProxyContext,
+    ) -> BoxFuture<'a, io::Result<Proxy>> {
+        Box::pin(open_for_database(context, self.shared()))
     }
 }
 
@@ -219,15 +223,15 @@ impl SqlDatabase for Database {
         query: &'a str,
         job: Option<&'a str>,
     ) -> BoxFuture<'a, Result<Vec<String>, QueryFailure>> {
-        Box::pin(self.texts(as_json(query).1, job))
+        Box::pin(self.query_strings(wrap_as_json(query).1, job))
     }
 
     fn tables(&self) -> BoxFuture<'_, Result<Vec<TableContents>, QueryFailure>> {
         Box::pin(async {
             let mut tables = Vec::new();
-            for quoted in self.texts(TABLES.to_owned(), None).await? {
+            for quoted in self.query_strings(TABLES_SQL.to_owned(), None).await? {
                 let query = format!("select row_to_json(r)::text from {quoted} r");
-                let rows = self.texts(query, None).await?;
+                let rows = self.query_strings(query, None).await?;
                 let rows = rows.iter().filter_map(|row| serde_json::from_str(row).ok());
                 let name = quoted.replace('"', "");
                 tables.push(TableContents {
@@ -241,19 +245,21 @@ impl SqlDatabase for Database {
 
     fn advance_sequences(&self, by: i64) -> BoxFuture<'_, Result<(), QueryFailure>> {
         // Different offsets keep the IDs of different tables apart.
-        let apart = "1000 * row_number() over (order by name::text)";
+        let offset = "1000 * row_number() over (order by name::text)";
         let query = format!(
-            "select setval(name, least(most, last + {by} + {apart}))::text from ({SEQUENCES}) s"
+            "select setval(name, least(most, last + {by} + {offset}))::text from ({SEQUENCES_SQL}) s"
         );
-        Box::pin(async { self.texts(query, None).await.map(drop) })
+        Box::pin(async { self.query_strings(query, None).await.map(drop) })
     }
 }
 
 impl Queues for Database {
     fn counts<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<QueueCounts, QueueFailure>> {
         Box::pin(async {
-            let counted = self.watch.counts(queue).await;
-            counted.map(Into::into).map_err(QueueFailure::of("a count query"))
+            let counted = self.watcher.counts(queue).await;
+            counted
+                .map(Into::into)
+                .map_err(QueueFailure::during("a count query"))
         })
     }
 
@@ -263,8 +269,8 @@ impl Queues for Database {
         body: &'a str,
     ) -> BoxFuture<'a, Result<String, QueueFailure>> {
         Box::pin(async {
-            let put = self.watch.put(queue, body).await;
-            put.map_err(QueueFailure::of("the manifest's `insert` statement"))
+            let put = self.watcher.put(queue, body).await;
+            put.map_err(QueueFailure::during("the manifest's `insert` statement"))
         })
     }
 
@@ -274,8 +280,8 @@ impl Queues for Database {
         receipt: &'a str,
     ) -> BoxFuture<'a, Result<Expiry, QueueFailure>> {
         Box::pin(async {
-            let expired = self.watch.expire(queue, receipt).await;
-            expired.map_err(QueueFailure::of("a request to expire a delivery"))
+            let expired = self.watcher.expire(queue, receipt).await;
+            expired.map_err(QueueFailure::during("a request to expire a delivery"))
         })
     }
 }

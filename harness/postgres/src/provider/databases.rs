@@ -10,10 +10,10 @@ use nix::unistd::Pid;
 use rehearsal_core::ids::RoleName;
 use rehearsal_manifest::Provide;
 use rehearsal_manifest::protocol::postgres::TableQueue;
-use rehearsal_proxy::dependency::server::living;
+use rehearsal_proxy::dependency::server::running_pid;
 use rehearsal_proxy::dependency::{
-    ContainerSpec, DatabaseTemplate, Lease, Login, ManagedServer, OwnImage, ProvideError, Provider,
-    Server, Site, Tenancy, VisitorLog,
+    BuiltinImage, ConnectionLog, ContainerSpec, DatabaseTemplate, Lease, LeaseRequest, Login,
+    ManagedServer, ProvideError, Provider, Server, ServerContext,
 };
 
 use super::database::Database;
@@ -24,7 +24,7 @@ use super::template_database::TemplateDatabase;
 
 /// Settings for a disposable server in a container. They turn off unnecessary work and turn on
 /// connection logging, whatever the image configures. Committed data still survives a server crash.
-const IN_CONTAINER: [&str; 14] = [
+const CONTAINER_SETTINGS: [&str; 14] = [
     "fsync=off",
     "synchronous_commit=on",
     "max_connections=300",
@@ -41,60 +41,72 @@ const IN_CONTAINER: [&str; 14] = [
     "logging_collector=off",
 ];
 
-pub(crate) struct Databases {
+pub(crate) struct PgProvider {
     /// Tables that serve as queues.
     pub(crate) queues: IndexMap<String, TableQueue>,
 }
 
-impl Provider for Databases {
-    fn shares(&self, provide: &Provide) -> bool {
+impl Provider for PgProvider {
+    fn is_shared(&self, provide: &Provide) -> bool {
         matches!(provide, Provide::Embedded | Provide::Container { .. })
     }
 
-    fn embedded<'a>(
+    fn start_embedded<'a>(
         &'a self,
-        site: &'a Site<'a>,
+        context: &'a ServerContext<'a>,
     ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
         Box::pin(async {
-            (site.tell)("starting PostgreSQL");
-            let search = Search::from_variables(site.means.registry.ambient());
-            let options = ServerOptions::new(search, site.log("postgres"));
-            let tell = Arc::clone(&site.tell);
-            let server = PostgresServer::start(options, &site.means.registry, tell).await?;
+            (context.progress)("starting PostgreSQL");
+            let search = Search::from_variables(context.resources.registry.environment());
+            let options = ServerOptions::new(search, context.log_path("postgres"));
+            let progress = Arc::clone(&context.progress);
+            let server =
+                PostgresServer::start(options, &context.resources.registry, progress).await?;
             Ok(Arc::new(server) as _)
         })
     }
 
-    fn container(&self, _: &Site<'_>, password: &str) -> ContainerSpec {
-        let arguments = IN_CONTAINER.into_iter().flat_map(|setting| ["-c", setting]);
+    fn container_spec(&self, _: &ServerContext<'_>, password: &str) -> ContainerSpec {
+        let arguments = CONTAINER_SETTINGS
+            .into_iter()
+            .flat_map(|setting| ["-c", setting]);
         ContainerSpec {
             files: Vec::new(),
-            image: OwnImage::Postgres,
+            image: BuiltinImage::Postgres,
             arguments: arguments.map(str::to_owned).collect(),
             variables: vec![("POSTGRES_PASSWORD".to_owned(), password.to_owned())],
             login: Login::new("postgres", password),
         }
     }
 
-    fn template(&self, site: &Site<'_>, server: &dyn Server) -> Option<Box<dyn DatabaseTemplate>> {
-        Some(Box::new(TemplateDatabase::on(site, server)))
+    fn template(
+        &self,
+        context: &ServerContext<'_>,
+        server: &dyn Server,
+    ) -> Option<Box<dyn DatabaseTemplate>> {
+        Some(Box::new(TemplateDatabase::new(context, server)))
     }
 
     fn lease<'a>(
         &'a self,
-        site: &'a Site<'a>,
-        tenancy: Tenancy<'a>,
+        context: &'a ServerContext<'a>,
+        request: LeaseRequest<'a>,
     ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>> {
         let mut consumers: HashMap<String, BTreeSet<RoleName>> = HashMap::new();
-        for (role, process) in &site.means.manifest.processes {
-            for (_, queue) in process.consumes.iter().filter(|(of, _)| of == site.name) {
+        for (role, process) in &context.resources.manifest.processes {
+            for (_, queue) in process
+                .consumes
+                .iter()
+                .filter(|(dependency, _)| dependency == context.name)
+            {
                 let consumers = consumers.entry(queue.clone()).or_default();
                 consumers.insert(role.clone());
             }
         }
         Box::pin(async move {
-            let template = TemplateDatabase::on(site, tenancy.server);
-            let copied = Database::copy(template, &tenancy, self.queues.clone(), consumers);
+            let template = TemplateDatabase::new(context, request.server);
+            let copied =
+                Database::from_template(template, &request, self.queues.clone(), consumers);
             Ok(Box::new(copied.await?) as _)
         })
     }
@@ -109,8 +121,8 @@ impl Server for PostgresServer {
         Login::new(USER, self.password())
     }
 
-    fn visitor_log(&self) -> VisitorLog {
-        VisitorLog::File(self.log().to_owned())
+    fn connection_log(&self) -> ConnectionLog {
+        ConnectionLog::File(self.log().to_owned())
     }
 
     fn stop(&self) -> BoxFuture<'_, Result<(), String>> {
@@ -122,7 +134,7 @@ impl Server for PostgresServer {
 }
 
 impl ManagedServer for PostgresServer {
-    fn title(&self) -> &'static str {
+    fn display_name(&self) -> &'static str {
         "the database server"
     }
 
@@ -131,11 +143,11 @@ impl ManagedServer for PostgresServer {
     }
 
     fn processes(&self) -> Vec<Pid> {
-        living(&self.child()).map_or_else(Vec::new, |_| self.processes())
+        running_pid(&self.child()).map_or_else(Vec::new, |_| self.processes())
     }
 
     fn kill(&self) -> BoxFuture<'_, Result<String, String>> {
-        Box::pin(async { Ok(format!("{} {}", self.title(), self.kill().await)) })
+        Box::pin(async { Ok(format!("{} {}", self.display_name(), self.kill().await)) })
     }
 
     fn restart(&self) -> BoxFuture<'_, Result<(), String>> {

@@ -8,25 +8,25 @@ use rehearsal_process::readiness::NotReady;
 use rehearsal_process::{ExitOutcome, RegistryError, StartError};
 use rehearsal_proxy::dependency::ProvideError;
 
-use super::installation::{MINIMUM, Origin};
+use super::installation::{MIN_MAJOR_VERSION, Origin};
 
 /// An error while finding, starting or using the embedded server.
 #[derive(Debug, thiserror::Error)]
 pub enum DatabaseError {
     /// No installation was found, and none could be downloaded.
     #[error(
-        "cannot find PostgreSQL {MINIMUM} or later\n\
+        "cannot find PostgreSQL {MIN_MAJOR_VERSION} or later\n\
          searched:\n{}\n\
          to fix this, do one of the following:\n  \
          apt-get install postgresql      Debian, Ubuntu\n  \
          brew install postgresql         macOS\n  \
          PG_BIN=/path/to/postgresql/bin  use an installation in another directory\n  \
          {fetch}",
-        list(looked_at)
+        indent_lines(searched)
     )]
     NotFound {
         /// Each location, with the reason that it was rejected.
-        looked_at: Vec<String>,
+        searched: Vec<String>,
         /// The command that downloads an installation.
         fetch: String,
     },
@@ -44,7 +44,7 @@ pub enum DatabaseError {
          run as another user, or run `useradd --system postgres`"
     )]
     NoAccount,
-    #[error("initdb {outcome}; its output ends with:\n{}", list(output))]
+    #[error("initdb {outcome}; its output ends with:\n{}", indent_lines(output))]
     Initdb {
         outcome: ExitOutcome,
         /// The last lines of output.
@@ -57,10 +57,7 @@ pub enum DatabaseError {
     PortInUse { port: u16 },
     /// The data directory is in use, or was not created for this server.
     #[error("cannot use {} as the data directory: {reason}", path.display())]
-    Data {
-        path: PathBuf,
-        reason: String,
-    },
+    DataDirectory { path: PathBuf, reason: String },
     /// A cache directory is not private.
     #[error(transparent)]
     NotPrivate(#[from] PrivateDirError),
@@ -73,9 +70,9 @@ pub enum DatabaseError {
     /// The server exited unexpectedly.
     #[error(
         "the database {outcome} while it was in use; its output ends with:\n{}",
-        list(output)
+        indent_lines(output)
     )]
-    Died {
+    Exited {
         outcome: ExitOutcome,
         /// The last lines of output.
         output: Vec<String>,
@@ -84,10 +81,10 @@ pub enum DatabaseError {
     #[error(transparent)]
     Registry(#[from] RegistryError),
     /// A file system operation failed.
-    #[error("cannot {what} {}: {source}", path.display())]
+    #[error("cannot {action} {}: {source}", path.display())]
     File {
         /// The operation, as a verb.
-        what: &'static str,
+        action: &'static str,
         path: PathBuf,
         source: io::Error,
     },
@@ -100,13 +97,17 @@ impl From<NotReady> for DatabaseError {
 }
 
 impl DatabaseError {
-    pub(super) fn file(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+    pub(super) fn file(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
-        move |source| Self::File { what, path, source }
+        move |source| Self::File {
+            action,
+            path,
+            source,
+        }
     }
 }
 
-fn list(lines: &[String]) -> String {
+fn indent_lines(lines: &[String]) -> String {
     lines
         .iter()
         .map(|line| format!("  {line}"))
@@ -115,7 +116,7 @@ fn list(lines: &[String]) -> String {
 }
 
 /// Describes a database error for the user. Omits the line number in the server's own source code.
-pub(super) fn why_of_database(error: &sqlx::Error) -> String {
+pub(super) fn describe_error(error: &sqlx::Error) -> String {
     match error {
         sqlx::Error::Database(error) => {
             let hint = error.try_downcast_ref::<sqlx::postgres::PgDatabaseError>();

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use rehearsal_process::Account;
 
 /// The oldest major version that supports `CREATE DATABASE ... STRATEGY file_copy`.
-pub(super) const MINIMUM: u32 = 15;
+pub(super) const MIN_MAJOR_VERSION: u32 = 15;
 
 /// The way that an installation was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +69,7 @@ impl Installation {
     }
 
     /// Checks that `directory` contains a usable installation. The error explains why it does not.
-    pub(super) fn at(
+    pub(super) fn probe(
         directory: &Path,
         origin: Origin,
         account: Option<Account>,
@@ -93,25 +93,29 @@ impl Installation {
         if let Some(Account { user, group }) = account {
             command.uid(user.as_raw()).gid(group.as_raw());
         }
-        let output = command.output().map_err(|error| match (error.kind(), account) {
-            (std::io::ErrorKind::PermissionDenied, Some(account)) => format!(
-                "{} is not accessible to uid {}, which the server runs as because PostgreSQL \
+        let output = command
+            .output()
+            .map_err(|error| match (error.kind(), account) {
+                (std::io::ErrorKind::PermissionDenied, Some(account)) => format!(
+                    "{} is not accessible to uid {}, which the server runs as because PostgreSQL \
                  cannot run as root",
-                postgres.display(),
-                account.user
-            ),
-            _ => format!("cannot run {}: {error}", postgres.display()),
-        })?;
-        let said = String::from_utf8_lossy(&output.stdout);
-        let version = parse(&said).ok_or_else(|| {
-            let complaint = String::from_utf8_lossy(&output.stderr);
+                    postgres.display(),
+                    account.user
+                ),
+                _ => format!("cannot run {}: {error}", postgres.display()),
+            })?;
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let version = parse_version(&stdout).ok_or_else(|| {
+            let stderr = String::from_utf8_lossy(&output.stderr);
             format!(
                 "unexpected output from `postgres --version`: `{}`",
-                format!("{said}{complaint}").trim()
+                format!("{stdout}{stderr}").trim()
             )
         })?;
-        if version.major < MINIMUM {
-            return Err(format!("version {version} is older than {MINIMUM}"));
+        if version.major < MIN_MAJOR_VERSION {
+            return Err(format!(
+                "version {version} is older than {MIN_MAJOR_VERSION}"
+            ));
         }
         Ok(Self {
             bin,
@@ -123,8 +127,8 @@ impl Installation {
 
 /// Parses output such as `postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)`. A beta version
 /// looks like `19beta1`.
-fn parse(said: &str) -> Option<Version> {
-    let text = said
+fn parse_version(stdout: &str) -> Option<Version> {
+    let text = stdout
         .split_once("(PostgreSQL) ")?
         .1
         .split_ascii_whitespace()
@@ -143,10 +147,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_version_is_read_from_what_the_server_says() {
-        let version = parse("postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)\n").unwrap();
+    fn parses_version_output() {
+        let version =
+            parse_version("postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)\n").unwrap();
         assert_eq!((version.major, version.text.as_str()), (15, "15.18"));
-        assert_eq!(parse("postgres (PostgreSQL) 19beta1").unwrap().major, 19);
-        assert_eq!(parse("zsh: command not found"), None);
+        assert_eq!(
+            parse_version("postgres (PostgreSQL) 19beta1")
+                .unwrap()
+                .major,
+            19
+        );
+        assert_eq!(parse_version("zsh: command not found"), None);
     }
 }

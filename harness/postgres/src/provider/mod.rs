@@ -11,12 +11,13 @@
 //! ```
 
 mod account;
+mod connection_log;
 mod copy;
+mod data_dir;
 mod database;
 mod databases;
 mod error;
 mod fetch;
-mod home;
 mod installation;
 mod queries;
 mod search;
@@ -24,14 +25,13 @@ mod server;
 mod settings;
 mod template;
 mod template_database;
-mod visitors;
 
-pub(crate) use databases::Databases;
+pub use connection_log::LoggedConnection;
+pub use data_dir::default_bases;
+pub(crate) use databases::PgProvider;
 pub use error::DatabaseError;
-pub use home::usual_bases;
 pub use installation::{Installation, Origin, Version};
 pub use search::Search;
 pub use server::{PostgresServer, ServerOptions};
 pub use template::remove_templates;
 pub use template_database::TemplateDatabase;
-pub use visitors::Visitor;

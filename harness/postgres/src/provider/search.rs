@@ -14,7 +14,7 @@ use super::installation::{Installation, Origin};
 
 /// Directories in which distributions keep one folder per version, each with the prefix of the
 /// folder names.
-const PLACES: [(&str, &str); 5] = [
+const PACKAGE_DIRS: [(&str, &str); 5] = [
     ("/usr/lib/postgresql", ""),
     ("/usr", "pgsql-"),
     ("/opt/homebrew/opt", "postgresql"),
@@ -32,7 +32,7 @@ pub struct Search {
     /// The value of `PATH`.
     pub path: Option<OsString>,
     /// The `bin` directories of system packages. Defaults to [`Search::distributions`].
-    pub places: Vec<PathBuf>,
+    pub package_dirs: Vec<PathBuf>,
     /// The directory for a downloaded installation.
     pub cache: PathBuf,
     /// The environment for `pip`, or `None` to disable downloading.
@@ -51,7 +51,7 @@ impl Search {
             explicit: None,
             pg_bin: get("PG_BIN").map(PathBuf::from),
             path: get("PATH").cloned(),
-            places: Self::distributions(),
+            package_dirs: Self::distributions(),
             cache: cache(
                 get("XDG_CACHE_HOME").map(PathBuf::from),
                 get("HOME").map(PathBuf::from),
@@ -62,13 +62,13 @@ impl Search {
 
     /// Returns the `bin` directories of system packages on this machine, newest version first.
     pub fn distributions() -> Vec<PathBuf> {
-        let folders = PLACES.iter().flat_map(|(parent, start)| {
+        let folders = PACKAGE_DIRS.iter().flat_map(|(parent, prefix)| {
             let entries = fs::read_dir(parent).into_iter().flatten().flatten();
             let mut folders: Vec<(u32, PathBuf)> = entries
-                .filter(|entry| entry.file_name().to_string_lossy().starts_with(start))
+                .filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix))
                 .map(|entry| {
                     (
-                        number(&entry.file_name().to_string_lossy()),
+                        version_number(&entry.file_name().to_string_lossy()),
                         entry.path().join("bin"),
                     )
                 })
@@ -84,14 +84,14 @@ impl Search {
     ///
     /// # Errors
     /// Fails if the configured installation is unusable, or if none can be found or downloaded.
-    pub fn find(&self, tell: &dyn Fn(&str)) -> Result<Installation, DatabaseError> {
+    pub fn find(&self, progress: &dyn Fn(&str)) -> Result<Installation, DatabaseError> {
         let account = account::for_server()?;
         for (path, origin) in [
             (&self.explicit, Origin::Explicit),
             (&self.pg_bin, Origin::PgBin),
         ] {
             if let Some(path) = path {
-                return Installation::at(path, origin, account).map_err(|reason| {
+                return Installation::probe(path, origin, account).map_err(|reason| {
                     DatabaseError::Unusable {
                         path: path.clone(),
                         origin,
@@ -100,8 +100,8 @@ impl Search {
                 });
             }
         }
-        let mut looked_at = Vec::new();
-        let found = self.installed(account, &mut looked_at);
+        let mut searched = Vec::new();
+        let found = self.find_installed(account, &mut searched);
         if let Some(installation) = found {
             return Ok(installation);
         }
@@ -113,39 +113,39 @@ impl Search {
         } else {
             Some(PrivateDir::create(&self.cache)?)
         };
-        let fetched = fetch::programs(&self.cache);
+        let fetched = fetch::bin_dir(&self.cache);
         let cached = match cache {
-            Some(_) => Installation::at(&fetched, Origin::Cache, account),
+            Some(_) => Installation::probe(&fetched, Origin::Cache, account),
             None => Err("`postgres` not found".to_owned()),
         };
         match cached {
             Ok(installation) => return Ok(installation),
             Err(reason) => {
-                looked_at.push(format!("cache, {}: {reason}", fetched.display()));
+                searched.push(format!("cache, {}: {reason}", fetched.display()));
             }
         }
         match &self.fetch {
-            None => looked_at.push("download: disabled".to_owned()),
-            Some(variables) => match fetch::fetch(&self.cache, variables, tell) {
-                Err(reason) => looked_at.push(format!("download: {reason}")),
-                Ok(()) => match Installation::at(&fetched, Origin::Fetched, account) {
+            None => searched.push("download: disabled".to_owned()),
+            Some(variables) => match fetch::fetch(&self.cache, variables, progress) {
+                Err(reason) => searched.push(format!("download: {reason}")),
+                Ok(()) => match Installation::probe(&fetched, Origin::Fetched, account) {
                     Ok(installation) => return Ok(installation),
                     Err(reason) => {
-                        looked_at.push(format!("download, {}: {reason}", fetched.display()));
+                        searched.push(format!("download, {}: {reason}", fetched.display()));
                     }
                 },
             },
         }
         Err(DatabaseError::NotFound {
-            looked_at,
+            searched,
             fetch: fetch::command(&self.cache),
         })
     }
 
-    fn installed(
+    fn find_installed(
         &self,
         account: Option<Account>,
-        looked_at: &mut Vec<String>,
+        searched: &mut Vec<String>,
     ) -> Option<Installation> {
         let path = self
             .path
@@ -157,20 +157,22 @@ impl Search {
             .filter(|bin| bin.join("postgres").exists())
             .collect();
         if path.is_empty() {
-            looked_at.push("PATH: `postgres` not found".to_owned());
+            searched.push("PATH: `postgres` not found".to_owned());
         }
-        if self.places.is_empty() {
-            looked_at.push(
-                "system packages (/usr/lib/postgresql, Homebrew …): none found"
-                    .to_owned(),
-            );
+        if self.package_dirs.is_empty() {
+            searched
+                .push("system packages (/usr/lib/postgresql, Homebrew …): none found".to_owned());
         }
-        let named = path.iter().map(|bin| (bin, Origin::Path));
-        let named = named.chain(self.places.iter().map(|bin| (bin, Origin::Distribution)));
-        for (bin, origin) in named {
-            match Installation::at(bin, origin, account) {
+        let candidates = path.iter().map(|bin| (bin, Origin::Path));
+        let candidates = candidates.chain(
+            self.package_dirs
+                .iter()
+                .map(|bin| (bin, Origin::Distribution)),
+        );
+        for (bin, origin) in candidates {
+            match Installation::probe(bin, origin, account) {
                 Ok(installation) => return Some(installation),
-                Err(reason) => looked_at.push(format!("{}, {}: {reason}", origin, bin.display())),
+                Err(reason) => searched.push(format!("{}, {}: {reason}", origin, bin.display())),
             }
         }
         None
@@ -191,7 +193,7 @@ fn cache(xdg: Option<PathBuf>, home: Option<PathBuf>) -> PathBuf {
 }
 
 /// Returns the first number in a folder name, or 0 if there is none.
-fn number(name: &str) -> u32 {
+fn version_number(name: &str) -> u32 {
     let digits: String = name
         .chars()
         .skip_while(|c| !c.is_ascii_digit())
@@ -204,20 +206,22 @@ fn number(name: &str) -> u32 {
 mod tests {
     use super::*;
 
-    fn nowhere(cache: &Path) -> Search {
+    fn empty_search(cache: &Path) -> Search {
         Search {
             explicit: None,
             pg_bin: None,
             path: None,
-            places: Vec::new(),
+            package_dirs: Vec::new(),
             cache: cache.into(),
             fetch: None,
         }
     }
 
     #[test]
-    fn not_found_says_where_it_looked_and_what_helps() {
-        let error = nowhere(Path::new("/no/cache")).find(&|_| ()).unwrap_err();
+    fn not_found_error_lists_locations_and_fixes() {
+        let error = empty_search(Path::new("/no/cache"))
+            .find(&|_| ())
+            .unwrap_err();
         let expected = "\
 cannot find PostgreSQL 15 or later
 searched:
@@ -234,10 +238,10 @@ to fix this, do one of the following:
     }
 
     #[test]
-    fn a_wrong_pg_bin_is_an_error_and_not_passed_over() {
+    fn invalid_pg_bin_is_an_error() {
         let mut search = Search {
-            places: Search::distributions(),
-            ..nowhere(Path::new("/no/cache"))
+            package_dirs: Search::distributions(),
+            ..empty_search(Path::new("/no/cache"))
         };
         search.pg_bin = Some("/no/postgres/bin".into());
         let error = search.find(&|_| ()).unwrap_err();
@@ -249,28 +253,28 @@ to fix this, do one of the following:
     /// Run with `cargo test --lib downloads_only_once -- --ignored`.
     #[test]
     #[ignore = "downloads 25 MB"]
-    fn one_is_fetched_once() {
+    fn downloads_only_once() {
         let cache = tempfile::tempdir().unwrap();
         fs::set_permissions(
             cache.path(),
             std::os::unix::fs::PermissionsExt::from_mode(0o755),
         )
         .unwrap();
-        let mut search = nowhere(cache.path());
+        let mut search = empty_search(cache.path());
         search.fetch = Some(std::env::vars_os().collect());
-        let said = std::cell::RefCell::new(Vec::new());
-        let tell = |line: &str| said.borrow_mut().push(line.to_owned());
-        assert_eq!(search.find(&tell).unwrap().origin, Origin::Fetched);
-        assert_eq!(search.find(&tell).unwrap().origin, Origin::Cache);
-        let [line] = &said.borrow()[..] else {
-            panic!("{said:?}")
+        let lines = std::cell::RefCell::new(Vec::new());
+        let progress = |line: &str| lines.borrow_mut().push(line.to_owned());
+        assert_eq!(search.find(&progress).unwrap().origin, Origin::Fetched);
+        assert_eq!(search.find(&progress).unwrap().origin, Origin::Cache);
+        let [line] = &lines.borrow()[..] else {
+            panic!("{lines:?}")
         };
         assert!(line.contains("pip install"));
     }
 
     #[test]
-    fn versions_are_ordered_by_number() {
-        assert!(number("postgresql@9") < number("postgresql@17"));
-        assert_eq!(number("postgresql"), 0);
+    fn sorts_versions_numerically() {
+        assert!(version_number("postgresql@9") < version_number("postgresql@17"));
+        assert_eq!(version_number("postgresql"), 0);
     }
 }

@@ -9,19 +9,19 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use rehearsal_core::redact::redactor;
-use rehearsal_process::readiness::{Condition, at_most, ready};
+use rehearsal_process::readiness::{Condition, max_timeout, wait_until_ready};
 use rehearsal_process::{
-    Account, Child, ExitOutcome, Leftover, Logs, Pid, ProcessState, Registry, Signal, Start,
-    Variables, end_server, procfs,
+    Account, Child, ExitOutcome, Leftover, Logs, Pid, ProcessSpec, ProcessState, Registry, Signal,
+    Variables, kill_server, procfs,
 };
-use rehearsal_proxy::dependency::Tell;
+use rehearsal_proxy::dependency::ProgressFn;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
 use sqlx::{Connection, Executor};
 
 use super::account;
 use super::copy;
+use super::data_dir::{DataDir, default_base};
 use super::error::DatabaseError;
-use super::home::{Home, usual_base};
 use super::installation::{Installation, Version};
 use super::search::Search;
 use super::template::{self, PASSWORD_FILE, USER};
@@ -29,9 +29,9 @@ use super::template::{self, PASSWORD_FILE, USER};
 /// The server's name in logs and errors.
 const NAME: &str = "postgres";
 /// The time allowed for a start, including crash recovery.
-const START: Duration = Duration::from_mins(1);
+const START_TIMEOUT: Duration = Duration::from_mins(1);
 /// The interval between connection attempts while the server starts.
-const TICK: Duration = Duration::from_millis(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(3);
 
 /// The options for starting a server.
 #[derive(Clone, Debug)]
@@ -55,7 +55,7 @@ impl ServerOptions {
             search,
             port: None,
             data: None,
-            base: usual_base(),
+            base: default_base(),
             log: log.into(),
         }
     }
@@ -63,18 +63,18 @@ impl ServerOptions {
 
 /// A running server. Stop it with [`PostgresServer::stop`]. Dropping it kills the server.
 pub struct PostgresServer {
-    ground: Ground,
+    launcher: Launcher,
     port: u16,
     child: Mutex<Child>,
 }
 
 /// The state that stays the same across restarts.
 #[derive(Clone)]
-struct Ground {
+struct Launcher {
     installation: Installation,
     account: Option<Account>,
     registry: Registry,
-    home: Home,
+    data_dir: DataDir,
     password: String,
     log: PathBuf,
 }
@@ -88,7 +88,7 @@ impl PostgresServer {
     pub async fn start(
         options: ServerOptions,
         registry: &Registry,
-        tell: Tell,
+        progress: ProgressFn,
     ) -> Result<Self, DatabaseError> {
         let ServerOptions {
             search,
@@ -98,54 +98,54 @@ impl PostgresServer {
             log,
         } = options;
         if let Some(port) = port {
-            free(port)?;
+            check_port(port)?;
         }
-        let installation = blocking(move || search.find(&*tell)).await?;
+        let installation = blocking(move || search.find(&*progress)).await?;
         let account = account::for_server()?;
-        let template = template::template(&installation, &base, account, registry).await?;
+        let template = template::open_or_create(&installation, &base, account, registry).await?;
         let template_password = read_password(&template.path)?;
         let copied = template.path.clone();
-        let home = match data {
-            Some(data) => Home::kept(data, copied, &installation, account).await?,
-            None => Home::throwaway(&base, copied, account, registry).await?,
+        let data_dir = match data {
+            Some(data) => DataDir::persistent(data, copied, &installation, account).await?,
+            None => DataDir::temporary(&base, copied, account, registry).await?,
         };
         drop(template);
-        let password = read_password(&home.data)?;
+        let password = read_password(&data_dir.path)?;
         let program = installation.postgres();
         registry.register(&Leftover::Server {
             name: NAME.to_owned(),
             program,
-            directory: home.data.clone(),
+            directory: data_dir.path.clone(),
         })?;
-        let mut ground = Ground {
+        let mut launcher = Launcher {
             installation,
             account,
             registry: registry.clone(),
-            home,
+            data_dir,
             password,
             log,
         };
-        let (port, child) = ground.start(port).await?;
-        if ground.password == template_password
-            && let Err(error) = ground.replace_password(port).await
+        let (port, child) = launcher.start(port).await?;
+        if launcher.password == template_password
+            && let Err(error) = launcher.replace_password(port).await
         {
             child.kill().await;
-            ground.end_sessions().await;
+            launcher.end_sessions().await;
             return Err(error);
         }
         Ok(Self {
-            ground,
+            launcher,
             port,
             child: Mutex::new(child),
         })
     }
 
     pub fn version(&self) -> &Version {
-        &self.ground.installation.version
+        &self.launcher.installation.version
     }
 
     pub fn installation(&self) -> &Installation {
-        &self.ground.installation
+        &self.launcher.installation
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -156,18 +156,18 @@ impl PostgresServer {
     pub fn url_for(&self, database: &str) -> String {
         format!(
             "postgres://{USER}:{}@127.0.0.1:{}/{database}",
-            self.ground.password, self.port
+            self.launcher.password, self.port
         )
     }
 
     /// Returns the path of the server's log, which records connections.
     pub fn log(&self) -> &Path {
-        &self.ground.log
+        &self.launcher.log
     }
 
     /// Returns the password. Mask it in all output.
     pub fn password(&self) -> &str {
-        &self.ground.password
+        &self.launcher.password
     }
 
     /// Returns the server's current PID, which changes on restart.
@@ -191,7 +191,7 @@ impl PostgresServer {
     /// Kills the server abruptly. Committed data is preserved.
     pub async fn kill(&self) -> ExitOutcome {
         let outcome = self.child().kill().await;
-        self.ground.end_sessions().await;
+        self.launcher.end_sessions().await;
         outcome
     }
 
@@ -201,7 +201,7 @@ impl PostgresServer {
     /// Fails if the server does not start.
     pub async fn restart(&self) -> Result<(), DatabaseError> {
         self.kill().await;
-        let (_, child) = self.ground.start(Some(self.port)).await?;
+        let (_, child) = self.launcher.start(Some(self.port)).await?;
         *self.child.lock().unwrap_or_else(PoisonError::into_inner) = child;
         Ok(())
     }
@@ -213,7 +213,7 @@ impl PostgresServer {
     /// Fails if the data cannot be removed.
     pub async fn stop(&self) -> Result<ExitOutcome, DatabaseError> {
         let child = self.child();
-        let (request, grace) = match self.ground.home.throwaway {
+        let (request, grace) = match self.launcher.data_dir.temporary {
             Some(_) => (Signal::SIGQUIT, Duration::from_secs(2)),
             None => (Signal::SIGINT, Duration::from_secs(10)),
         };
@@ -221,7 +221,7 @@ impl PostgresServer {
             let _ = tokio::time::timeout(grace, child.exited()).await;
         }
         let outcome = self.kill().await;
-        if let Some(directory) = self.ground.home.throwaway.clone() {
+        if let Some(directory) = self.launcher.data_dir.temporary.clone() {
             let removed = directory.clone();
             blocking(move || fs::remove_dir_all(removed))
                 .await
@@ -238,15 +238,15 @@ impl fmt::Debug for PostgresServer {
         server
             .field("version", self.version())
             .field("port", &self.port)
-            .field("data", &self.ground.home.data);
+            .field("data", &self.launcher.data_dir.path);
         server.finish_non_exhaustive()
     }
 }
 
-impl Ground {
+impl Launcher {
     /// Starts the server on this port, or on a free one.
     async fn start(&self, port: Option<u16>) -> Result<(u16, Child), DatabaseError> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         loop {
             let chosen = port.map_or_else(free_port, Ok)?;
             let error = match self.launch(chosen).await {
@@ -256,14 +256,15 @@ impl Ground {
             let DatabaseError::NotReady(not_ready) = &error else {
                 return Err(error);
             };
-            let said = |text: &str| not_ready.output.iter().any(|line| line.contains(text));
-            let taken = said("Address already in use");
+            let output_contains =
+                |text: &str| not_ready.output.iter().any(|line| line.contains(text));
+            let is_port_in_use = output_contains("Address already in use");
             match port {
-                Some(port) if taken => return Err(DatabaseError::PortInUse { port }),
+                Some(port) if is_port_in_use => return Err(DatabaseError::PortInUse { port }),
                 // Another process took the port first, or processes from the previous start are
                 // still attached to the shared memory.
-                _ if (taken || said("pre-existing shared memory block"))
-                    && begun.elapsed() < START =>
+                _ if (is_port_in_use || output_contains("pre-existing shared memory block"))
+                    && started_at.elapsed() < START_TIMEOUT =>
                 {
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
@@ -273,18 +274,18 @@ impl Ground {
     }
 
     async fn launch(&self, port: u16) -> Result<Child, DatabaseError> {
-        let start = Start {
+        let start = ProcessSpec {
             name: NAME.to_owned(),
             program: self.installation.postgres(),
             arguments: vec![
                 "-D".into(),
-                self.home.data.clone().into(),
+                self.data_dir.path.clone().into(),
                 "-p".into(),
                 port.to_string().into(),
             ],
             environment: Variables::new(),
-            directory: self.home.data.clone(),
-            logs: Logs::together(&self.log),
+            directory: self.data_dir.path.clone(),
+            logs: Logs::combined(&self.log),
             account: self.account,
             memory: None,
             namespace: true,
@@ -294,7 +295,7 @@ impl Ground {
             // PID namespaces may not be allowed here. Any other error will happen again.
             Err(_) => {
                 Child::start(
-                    Start {
+                    ProcessSpec {
                         namespace: false,
                         ..start
                     },
@@ -308,15 +309,16 @@ impl Ground {
             format!("a response to a query at 127.0.0.1:{port}"),
             |seen| async move {
                 loop {
-                    match answer(&options).await {
+                    match ping(&options).await {
                         Ok(()) => return,
-                        Err(error) => seen.note(error.to_string()),
+                        Err(error) => seen.record(error.to_string()),
                     }
-                    tokio::time::sleep(TICK).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
             },
         );
-        let started = ready(&child, START, at_most(START), condition).await;
+        let started =
+            wait_until_ready(&child, START_TIMEOUT, max_timeout(START_TIMEOUT), condition).await;
         if started.is_err() {
             child.kill().await;
             self.end_sessions().await;
@@ -348,12 +350,12 @@ impl Ground {
             connection.close().await
         };
         altered.await.map_err(DatabaseError::Password)?;
-        let path = self.home.data.join(PASSWORD_FILE);
+        let path = self.data_dir.path.join(PASSWORD_FILE);
         // The directory belongs to the server's account, so never write through an existing name.
         fs::remove_file(&path)
             .and_then(|()| fs::File::create_new(&path)?.write_all(password.as_bytes()))
             .map_err(DatabaseError::file("write", &path))?;
-        copy::own(&path, self.account)?;
+        copy::set_owner(&path, self.account)?;
         self.password = password;
         Ok(())
     }
@@ -361,8 +363,8 @@ impl Ground {
     /// Ends the session processes. They leave the server's process group, so they outlive it unless
     /// it has a PID namespace.
     async fn end_sessions(&self) {
-        let (program, data) = (self.installation.postgres(), self.home.data.clone());
-        blocking(move || end_server(&program, &data)).await;
+        let (program, data) = (self.installation.postgres(), self.data_dir.path.clone());
+        blocking(move || kill_server(&program, &data)).await;
     }
 }
 
@@ -371,7 +373,7 @@ fn read_password(data: &Path) -> Result<String, DatabaseError> {
     fs::read_to_string(&path).map_err(DatabaseError::file("read", &path))
 }
 
-async fn answer(options: &PgConnectOptions) -> Result<(), sqlx::Error> {
+async fn ping(options: &PgConnectOptions) -> Result<(), sqlx::Error> {
     let mut connection = PgConnection::connect_with(options).await?;
     connection.execute("SELECT 1").await?;
     connection.close().await
@@ -391,11 +393,11 @@ pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
 }
 
 fn free_port() -> Result<u16, DatabaseError> {
-    free(0)
+    check_port(0)
 }
 
 /// Checks that a port is free and returns it. For port 0, returns any free port.
-fn free(port: u16) -> Result<u16, DatabaseError> {
+fn check_port(port: u16) -> Result<u16, DatabaseError> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port));
     let address = listener.and_then(|listener| listener.local_addr());
     address

@@ -52,9 +52,9 @@ const SETTINGS: &[(&str, &str)] = &[
 pub(super) const HBA: &str = "host all all 127.0.0.1/32 scram-sha-256\n";
 
 /// Returns the content of `postgresql.conf`.
-pub(super) fn file(version: &Version) -> String {
+pub(super) fn render(version: &Version) -> String {
     let head = format!("# Written by rehearse for Postgres {version}.\n");
-    SETTINGS.iter().fold(head, |file, (name, value)| {
-        format!("{file}{name} = {value}\n")
+    SETTINGS.iter().fold(head, |render, (name, value)| {
+        format!("{render}{name} = {value}\n")
     })
 }

@@ -9,21 +9,21 @@ use std::path::{Path, PathBuf};
 
 use nix::unistd::Uid;
 use rehearsal_core::private_dir::PrivateDir;
-use rehearsal_process::{Account, Child, Logs, Registry, Start, Variables};
+use rehearsal_process::{Account, Child, Logs, ProcessSpec, Registry, Variables};
 
-use super::copy::{self, make_private, own};
+use super::copy::{self, create_private_dir, set_owner};
+use super::data_dir::create_server_directory;
 use super::error::DatabaseError;
-use super::home::server_directory;
 use super::installation::Installation;
 use super::server::blocking;
 use super::settings;
 
 /// Increment this whenever the contents of a template change.
-const FORMAT: u32 = 2;
+const FORMAT_VERSION: u32 = 2;
 
 /// The file extensions of a template's lock file and of an incomplete template.
-const LOCK: &str = "lock";
-const UNFINISHED: &str = "unfinished";
+const LOCK_EXTENSION: &str = "lock";
+const UNFINISHED_EXTENSION: &str = "unfinished";
 
 /// The superuser's name.
 pub(super) const USER: &str = "rehearsal";
@@ -39,7 +39,7 @@ pub(super) struct Template {
 }
 
 /// Returns the template for this installation under `base`, and creates it if necessary.
-pub(super) async fn template(
+pub(super) async fn open_or_create(
     installation: &Installation,
     base: &Path,
     account: Option<Account>,
@@ -50,43 +50,43 @@ pub(super) async fn template(
         let path = root.path().join(name(installation, account));
         // Copying takes a shared lock. Creating and removing take an exclusive lock. Another
         // process may get in first each time, so check again after locking.
-        if let Some(lock) = locked(&path, File::lock_shared).await?
+        if let Some(lock) = acquire_lock(&path, File::lock_shared).await?
             && path.exists()
         {
             return Ok(Template { path, _lock: lock });
         }
-        let Some(_lock) = locked(&path, File::lock).await? else {
+        let Some(_lock) = acquire_lock(&path, File::lock).await? else {
             continue;
         };
         if path.exists() {
             continue;
         }
-        let unfinished = path.with_extension(UNFINISHED);
+        let unfinished = path.with_extension(UNFINISHED_EXTENSION);
         if unfinished.exists() {
             fs::remove_dir_all(&unfinished).map_err(DatabaseError::file("remove", &unfinished))?;
         }
         // `initdb` runs as the server's account, which cannot enter the cache.
-        let staging = server_directory(base, account, registry)?;
+        let staging = create_server_directory(base, account, registry)?;
         let (data, target) = (staging.join("data"), unfinished.clone());
-        let mut made = make(installation, &data, account, registry).await;
-        if made.is_ok() {
-            made = blocking(move || copy::tree(&data, &target, None)).await;
+        let mut created = initialize(installation, &data, account, registry).await;
+        if created.is_ok() {
+            created = blocking(move || copy::copy_tree(&data, &target, None)).await;
         }
         let _ = fs::remove_dir_all(&staging);
-        if made.is_err() {
+        if created.is_err() {
             let _ = fs::remove_dir_all(&unfinished);
         }
-        made?;
+        created?;
         fs::rename(&unfinished, &path).map_err(DatabaseError::file("create", &path))?;
     }
 }
 
 /// Locks a template. Returns `None` if the lock file was removed in the meantime.
-async fn locked(
+async fn acquire_lock(
     template: &Path,
-    take: fn(&File) -> io::Result<()>,
+    lock_fn: fn(&File) -> io::Result<()>,
 ) -> Result<Option<File>, DatabaseError> {
-    let path = template.with_extension(LOCK);
+    let path = template.with_extension(LOCK_EXTENSION);
     let opened = OpenOptions::new()
         .create(true)
         .truncate(false)
@@ -98,17 +98,17 @@ async fn locked(
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(DatabaseError::file("open", &path)(error)),
     };
-    let file = blocking(move || take(&file).map(|()| file))
+    let file = blocking(move || lock_fn(&file).map(|()| file))
         .await
         .map_err(DatabaseError::file("lock", &path))?;
-    Ok(is_still(&file, &path).then_some(file))
+    Ok(is_same_file(&file, &path).then_some(file))
 }
 
 /// Returns whether `path` still refers to this open file.
-fn is_still(file: &File, path: &Path) -> bool {
-    let number = |metadata: io::Result<fs::Metadata>| metadata.map(|it| it.ino()).ok();
-    let own = number(file.metadata());
-    own.is_some() && own == number(fs::symlink_metadata(path))
+fn is_same_file(file: &File, path: &Path) -> bool {
+    let inode = |metadata: io::Result<fs::Metadata>| metadata.map(|it| it.ino()).ok();
+    let own = inode(file.metadata());
+    own.is_some() && own == inode(fs::symlink_metadata(path))
 }
 
 /// Removes this user's templates under `base`, except those being created or copied. Returns the
@@ -126,27 +126,30 @@ pub fn remove_templates(base: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
         .map_err(DatabaseError::file("read", &root))?;
     let mut removed = Vec::new();
     for lock in &all {
-        if lock.extension().is_none_or(|extension| extension != LOCK) {
+        if lock
+            .extension()
+            .is_none_or(|extension| extension != LOCK_EXTENSION)
+        {
             continue;
         }
         let Ok(file) = File::open(lock) else {
             continue;
         };
-        if file.try_lock().is_err() || !is_still(&file, lock) {
+        if file.try_lock().is_err() || !is_same_file(&file, lock) {
             continue;
         }
         // An incomplete template from a killed process has the same stem. Remove the lock file
         // last.
-        let of_template = all
+        let template_paths = all
             .iter()
             .filter(|path| path.file_stem() == lock.file_stem());
-        for path in of_template.filter(|path| *path != lock) {
-            let gone = if path.is_dir() {
+        for path in template_paths.filter(|path| *path != lock) {
+            let result = if path.is_dir() {
                 fs::remove_dir_all(path)
             } else {
                 fs::remove_file(path)
             };
-            gone.map_err(DatabaseError::file("remove", path))?;
+            result.map_err(DatabaseError::file("remove", path))?;
             removed.push(path.clone());
         }
         fs::remove_file(lock).map_err(DatabaseError::file("remove", lock))?;
@@ -164,12 +167,12 @@ fn name(installation: &Installation, account: Option<Account>) -> String {
     let mut hasher = DefaultHasher::new();
     // Two builds of the same version may have incompatible data formats.
     (
-        FORMAT,
+        FORMAT_VERSION,
         &installation.bin,
         account.map(|account| account.user.as_raw()),
     )
         .hash(&mut hasher);
-    settings::file(&installation.version).hash(&mut hasher);
+    settings::render(&installation.version).hash(&mut hasher);
     // Avoid dots, because `with_extension` would replace the text after them.
     format!(
         "postgres-{}-{:016x}",
@@ -178,7 +181,7 @@ fn name(installation: &Installation, account: Option<Account>) -> String {
     )
 }
 
-async fn make(
+async fn initialize(
     installation: &Installation,
     data: &Path,
     account: Option<Account>,
@@ -186,18 +189,18 @@ async fn make(
 ) -> Result<(), DatabaseError> {
     let write = |path: &Path, content: &str| {
         fs::write(path, content).map_err(DatabaseError::file("write", path))?;
-        own(path, account)
+        set_owner(path, account)
     };
     // The data directory must be empty, so put the password in a private directory next to it.
-    let outside = data.with_extension("password");
-    make_private(data, account)?;
-    make_private(&outside, account)?;
-    let password_file = outside.join(PASSWORD_FILE);
+    let password_dir = data.with_extension("password");
+    create_private_dir(data, account)?;
+    create_private_dir(&password_dir, account)?;
+    let password_file = password_dir.join(PASSWORD_FILE);
     write(&password_file, &uuid::Uuid::new_v4().simple().to_string())?;
     let log = data.with_extension("log");
 
     // Non-ASCII names need a UTF-8 ctype, but not every system has `C.UTF-8`.
-    let mut initialised = initdb(
+    let mut initialized = initdb(
         installation,
         data,
         &password_file,
@@ -207,8 +210,8 @@ async fn make(
         registry,
     )
     .await;
-    if initialised.is_err() {
-        initialised = initdb(
+    if initialized.is_err() {
+        initialized = initdb(
             installation,
             data,
             &password_file,
@@ -219,14 +222,14 @@ async fn make(
         )
         .await;
     }
-    initialised?;
+    initialized?;
     write(
         &data.join("postgresql.conf"),
-        &settings::file(&installation.version),
+        &settings::render(&installation.version),
     )?;
     write(&data.join("pg_hba.conf"), settings::HBA)?;
-    let kept = data.join(PASSWORD_FILE);
-    fs::rename(&password_file, &kept).map_err(DatabaseError::file("write", &kept))?;
+    let final_path = data.join(PASSWORD_FILE);
+    fs::rename(&password_file, &final_path).map_err(DatabaseError::file("write", &final_path))?;
     Ok(())
 }
 
@@ -250,13 +253,13 @@ async fn initdb(
         format!("--pwfile={}", password_file.display()),
         format!("--pgdata={}", data.display()),
     ];
-    let start = Start {
+    let start = ProcessSpec {
         name: "initdb".to_owned(),
         program: installation.bin.join("initdb"),
         arguments: arguments.into_iter().map(Into::into).collect(),
         environment: Variables::new(),
         directory: "/".into(),
-        logs: Logs::together(log),
+        logs: Logs::combined(log),
         account,
         memory: None,
         namespace: false,

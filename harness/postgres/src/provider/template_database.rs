@@ -7,20 +7,20 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::url::encode;
-use rehearsal_manifest::{Manifest, Provide, Refusal};
-use rehearsal_proxy::dependency::server::CONTAINER_START;
-use rehearsal_proxy::dependency::{DatabaseTemplate, ProvideError, Server, Site};
+use rehearsal_manifest::{Manifest, Provide, QueryError};
+use rehearsal_proxy::dependency::server::CONTAINER_START_TIMEOUT;
+use rehearsal_proxy::dependency::{DatabaseTemplate, ProvideError, Server, ServerContext};
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
 use sqlx::{AssertSqlSafe, Connection, Executor};
 use uuid::Uuid;
 
-use super::error::why_of_database;
-use super::queries::refused_queries;
+use super::error::describe_error;
+use super::queries::rejected_queries;
 
 /// The interval between connection attempts.
-const TICK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The time allowed for a running server to accept a connection.
-const CONNECTING: Duration = Duration::from_secs(20);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 /// SQLSTATE `cannot_connect_now`.
 const STARTING_UP: &str = "57P03";
 
@@ -29,27 +29,31 @@ pub struct TemplateDatabase {
     pub(crate) dependency: DependencyName,
     pub(crate) address: SocketAddr,
     /// The server's real address, for error messages. `address` may belong to a TLS relay.
-    behind: SocketAddr,
+    server_address: SocketAddr,
     user: String,
     password: String,
     /// The database to connect to when creating or dropping others.
-    administration: String,
+    admin_database: String,
     pub(super) name: String,
     in_container: bool,
 }
 
 impl TemplateDatabase {
-    pub(super) fn on(site: &Site<'_>, server: &dyn Server) -> Self {
+    pub(super) fn new(context: &ServerContext<'_>, server: &dyn Server) -> Self {
         let login = server.login();
         Self {
-            dependency: site.name.clone(),
+            dependency: context.name.clone(),
             address: server.address(),
-            behind: site.means.relays.behind(server.address()),
+            server_address: context.resources.relays.server_address(server.address()),
             user: login.user.unwrap_or_else(|| "postgres".to_owned()),
             password: login.password.unwrap_or_default(),
-            administration: login.path.unwrap_or_else(|| "postgres".to_owned()),
-            name: format!("{}-template-{}", site.means.registry.run(), site.name),
-            in_container: matches!(site.provide(), Provide::Container { .. }),
+            admin_database: login.path.unwrap_or_else(|| "postgres".to_owned()),
+            name: format!(
+                "{}-template-{}",
+                context.resources.registry.run(),
+                context.name
+            ),
+            in_container: matches!(context.provide(), Provide::Container { .. }),
         }
     }
 
@@ -60,14 +64,18 @@ impl TemplateDatabase {
             .username(&self.user)
             .password(&self.password)
             .database(database)
-            .application_name(own_session())
+            .application_name(application_name())
             .ssl_mode(PgSslMode::Disable)
     }
 
     /// Returns the placeholder values for a client that connects to `database` at `address`.
-    pub(super) fn values_of(&self, database: &str, at: SocketAddr) -> Vec<(String, String)> {
+    pub(super) fn placeholders_for(
+        &self,
+        database: &str,
+        address: SocketAddr,
+    ) -> Vec<(String, String)> {
         let (user, password) = (encode(&self.user), encode(&self.password));
-        let url = format!("postgres://{user}:{password}@{at}/{database}");
+        let url = format!("postgres://{user}:{password}@{address}/{database}");
         let parts = [
             ("url", url.as_str()),
             ("user", &self.user),
@@ -79,49 +87,47 @@ impl TemplateDatabase {
             .into()
     }
 
-    pub(super) async fn administer(
+    pub(super) async fn execute_admin(
         &self,
-        what: &str,
+        action: &str,
         statement: String,
     ) -> Result<(), ProvideError> {
-        let administering = async {
-            let mut connection = connected(&self.options(&self.administration)).await?;
+        let executing = async {
+            let mut connection = connect(&self.options(&self.admin_database)).await?;
             connection.execute(AssertSqlSafe(statement)).await?;
             connection.close().await
         };
-        administering
-            .await
-            .map_err(|cause| self.failed(what, &cause))
+        executing.await.map_err(|cause| self.error(action, &cause))
     }
 
-    pub(super) fn failed(&self, what: &str, cause: &sqlx::Error) -> ProvideError {
+    pub(super) fn error(&self, action: &str, cause: &sqlx::Error) -> ProvideError {
         ProvideError::Sql {
             dependency: self.dependency.clone(),
-            address: self.behind,
-            what: what.to_owned(),
-            reason: why_of_database(cause),
+            address: self.server_address,
+            action: action.to_owned(),
+            reason: describe_error(cause),
         }
     }
 
     /// Waits until a containerized server accepts logins. Its port may open earlier than that.
-    async fn accepting(&self) -> Result<(), ProvideError> {
-        let options = self.options(&self.administration);
+    async fn wait_until_ready(&self) -> Result<(), ProvideError> {
+        let options = self.options(&self.admin_database);
         let trying = async {
             loop {
-                match connected(&options).await {
+                match connect(&options).await {
                     Ok(connection) => return connection.close().await,
-                    Err(sqlx::Error::Database(refusal))
-                        if refusal.code().as_deref() == Some(STARTING_UP) => {}
+                    Err(sqlx::Error::Database(rejection))
+                        if rejection.code().as_deref() == Some(STARTING_UP) => {}
                     Err(sqlx::Error::Io(_)) => {}
                     Err(error) => return Err(error),
                 }
-                tokio::time::sleep(TICK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        let tried = tokio::time::timeout(CONTAINER_START, trying).await;
+        let tried = tokio::time::timeout(CONTAINER_START_TIMEOUT, trying).await;
         tried
             .unwrap_or(Err(sqlx::Error::PoolTimedOut))
-            .map_err(|cause| self.failed("connect to the containerized server", &cause))
+            .map_err(|cause| self.error("connect to the containerized server", &cause))
     }
 }
 
@@ -134,25 +140,25 @@ impl DatabaseTemplate for TemplateDatabase {
         self.address
     }
 
-    fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
-        self.values_of(&self.name, at)
+    fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)> {
+        self.placeholders_for(&self.name, address)
     }
 
-    fn make(&self) -> BoxFuture<'_, Result<(), ProvideError>> {
+    fn create(&self) -> BoxFuture<'_, Result<(), ProvideError>> {
         Box::pin(async {
             if self.in_container {
-                self.accepting().await?;
+                self.wait_until_ready().await?;
             }
-            let statement = format!("CREATE DATABASE {}", quoted(&self.name));
-            self.administer("create the template database", statement)
+            let statement = format!("CREATE DATABASE {}", quote_identifier(&self.name));
+            self.execute_admin("create the template database", statement)
                 .await
         })
     }
 
     fn remove(&self) -> BoxFuture<'_, Result<(), ProvideError>> {
         Box::pin(async {
-            let statement = format!("DROP DATABASE IF EXISTS {}", quoted(&self.name));
-            self.administer("drop the template database", statement)
+            let statement = format!("DROP DATABASE IF EXISTS {}", quote_identifier(&self.name));
+            self.execute_admin("drop the template database", statement)
                 .await
         })
     }
@@ -160,32 +166,32 @@ impl DatabaseTemplate for TemplateDatabase {
     fn rejected_queries<'a>(
         &'a self,
         manifest: &'a Manifest,
-    ) -> BoxFuture<'a, Result<Vec<(usize, Refusal)>, ProvideError>> {
-        Box::pin(refused_queries(manifest, self))
+    ) -> BoxFuture<'a, Result<Vec<(usize, QueryError)>, ProvideError>> {
+        Box::pin(rejected_queries(manifest, self))
     }
 }
 
 /// Connects with a timeout, because a server that is not PostgreSQL may never respond.
-pub(super) async fn connected(options: &PgConnectOptions) -> Result<PgConnection, sqlx::Error> {
+pub(super) async fn connect(options: &PgConnectOptions) -> Result<PgConnection, sqlx::Error> {
     let connecting = PgConnection::connect_with(options);
-    let connected = tokio::time::timeout(CONNECTING, connecting).await;
-    connected.unwrap_or_else(|_| {
-        let told = format!(
-            "the server accepted the connection but did not respond within {CONNECTING:?}; is \
+    let result = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
+    result.unwrap_or_else(|_| {
+        let message = format!(
+            "the server accepted the connection but did not respond within {CONNECT_TIMEOUT:?}; is \
              it a PostgreSQL server?"
         );
-        let silent = std::io::Error::new(std::io::ErrorKind::TimedOut, told);
-        Err(sqlx::Error::Io(silent))
+        let timeout = std::io::Error::new(std::io::ErrorKind::TimedOut, message);
+        Err(sqlx::Error::Io(timeout))
     })
 }
 
-pub(super) fn quoted(identifier: &str) -> String {
+pub(super) fn quote_identifier(identifier: &str) -> String {
     format!("\"{}\"", identifier.replace('"', "\"\""))
 }
 
 /// Returns the `application_name` of the harness's own sessions. It is random, so that a client
 /// that bypasses the proxies cannot be mistaken for the harness.
-pub(super) fn own_session() -> &'static str {
+pub(super) fn application_name() -> &'static str {
     static NAME: OnceLock<String> = OnceLock::new();
     NAME.get_or_init(|| format!("rehearse-{}", Uuid::new_v4()))
 }

@@ -3,13 +3,13 @@
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
-use rehearsal_core::boundary::Said;
+use rehearsal_core::call::Payload;
+use rehearsal_core::normalized;
 use rehearsal_core::redact::{Redactor, Source};
-use rehearsal_core::shape;
 use rehearsal_core::sql::{Lexer, Sql, StatementKind, Token};
-use rehearsal_proxy::call::{Answers, Asks, DurableStatement, QueueEffect};
-use rehearsal_proxy::protocol::{ORDERED, shortened};
-use rehearsal_proxy::tap::{Reply, Request};
+use rehearsal_proxy::call::{DurableStatement, ProtocolRequest, ProtocolResponse, QueueEffect};
+use rehearsal_proxy::intercept::{Reply, Request};
+use rehearsal_proxy::protocol::{INJECTED_ERROR_TEXT, truncate_line};
 
 use super::Statements;
 
@@ -28,7 +28,7 @@ pub struct PgRequest {
     pub commits: bool,
     /// The session's database, if it is not the declared one. Calls to other databases reach no
     /// stage.
-    pub elsewhere: Option<String>,
+    pub other_database: Option<String>,
 }
 
 /// The non-null values of a row, each with its column name.
@@ -43,9 +43,9 @@ pub struct Statement {
     pub binds: Vec<Bind>,
     /// The number of rows written, excluding those that the same transaction removed again. `None`
     /// until the statement completes, or if it reports no count.
-    pub wrote: Option<u64>,
+    pub row_count: Option<u64>,
     /// The rows of a completed `COPY FROM STDIN`.
-    pub copied: Option<Arc<Copied>>,
+    pub copied: Option<Arc<CopiedRows>>,
     /// The rows that the completed statement returned. They are only kept if a stage captures a
     /// column.
     pub returned: Option<Arc<[ReturnedRow]>>,
@@ -55,19 +55,21 @@ impl Statement {
     /// Appends the rows from a later execution of the same portal.
     pub(super) fn add_returned(&mut self, part: &Self) {
         if let Some(more) = &part.returned {
-            let before = self.returned.as_deref().unwrap_or_default();
-            self.returned = Some([before, more].concat().into());
+            let earlier = self.returned.as_deref().unwrap_or_default();
+            self.returned = Some([earlier, more].concat().into());
         }
     }
 
-    pub fn shape(&self) -> String {
-        self.sql.shape(shape::statement::shape).to_owned()
+    pub fn normalized(&self) -> String {
+        self.sql
+            .normalized(normalized::statement::normalize)
+            .to_owned()
     }
 
     /// Returns whether the statement calls a function or procedure, whose writes no command tag
     /// reports.
     pub(crate) fn calls_function(&self) -> bool {
-        shape::calls_function(self.sql.written())
+        normalized::calls_function(self.sql.original())
     }
 
     /// Creates a statement that has not completed yet.
@@ -75,7 +77,7 @@ impl Statement {
         Self {
             sql: sql.into(),
             binds,
-            wrote: None,
+            row_count: None,
             copied: None,
             returned: None,
         }
@@ -84,11 +86,11 @@ impl Statement {
 
 /// The rows that a client sent for a `COPY`.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Copied {
+pub struct CopiedRows {
     /// The rows that were parsed, up to a limit.
     pub rows: Vec<Vec<Bind>>,
     /// Whether rows were dropped because of the limit or because they could not be parsed.
-    pub more: bool,
+    pub is_truncated: bool,
 }
 
 /// One bind value.
@@ -140,18 +142,18 @@ pub enum TransactionStatus {
     Failed,
 }
 
-impl Asks for PgRequest {
+impl ProtocolRequest for PgRequest {
     fn describe(&self) -> String {
         let texts = self.statements.iter().map(|statement| &*statement.sql);
-        shortened(&texts.collect::<Vec<&str>>().join("; "))
+        truncate_line(&texts.collect::<Vec<&str>>().join("; "))
     }
 
     fn actions(&self) -> Vec<String> {
-        let of = |statement: &Statement| {
+        let action = |statement: &Statement| {
             let words = statement.sql.split_whitespace().take(ACTION_WORDS);
             words.collect::<Vec<_>>().join(" ").to_lowercase()
         };
-        let mut actions: Vec<String> = self.statements.iter().map(of).collect();
+        let mut actions: Vec<String> = self.statements.iter().map(action).collect();
         actions.dedup();
         actions
     }
@@ -166,7 +168,7 @@ impl Asks for PgRequest {
         }
     }
 
-    fn said(&self) -> Said {
+    fn payload(&self) -> Payload {
         let statements: Vec<&str> = self.statements.iter().map(|one| &*one.sql).collect();
         let bound = |statement: &Statement| {
             let binds = statement.binds.iter().map(|bind| match bind {
@@ -178,7 +180,7 @@ impl Asks for PgRequest {
         };
         let bound: Vec<String> = self.statements.iter().map(bound).collect();
         let binds_nothing = bound.iter().all(|values| values == "[]");
-        Said {
+        Payload {
             statements: Some(statements.join("\n")),
             content: if binds_nothing {
                 Vec::new()
@@ -188,23 +190,23 @@ impl Asks for PgRequest {
         }
     }
 
-    fn is_only(&self, only: &str) -> bool {
+    fn matches_filter(&self, only: &str) -> bool {
         let wanted = Sql::from(only);
         let mut statements = self.statements.iter();
         statements.any(|statement| statement.sql.find(&wanted).is_some())
     }
 
-    fn needs_writing(&self) -> bool {
+    fn needs_write_access(&self) -> bool {
         let mut statements = self.statements.iter();
-        statements.any(|statement| writes(&statement.sql))
+        statements.any(|statement| needs_write_access(&statement.sql))
     }
 
-    fn refusal(&self, code: &str) -> Result<Reply, String> {
+    fn error_reply(&self, code: &str) -> Result<Reply, String> {
         Ok(Reply::new(PgReply {
             tags: Vec::new(),
             error: Some(PgError {
                 code: format!("{code:0>5}"),
-                message: format!("{ORDERED} {code}"),
+                message: format!("{INJECTED_ERROR_TEXT} {code}"),
             }),
             status: TransactionStatus::Failed,
             durable: Vec::new(),
@@ -212,7 +214,7 @@ impl Asks for PgRequest {
         }))
     }
 
-    fn texts(&self) -> Vec<Bytes> {
+    fn searchable_texts(&self) -> Vec<Bytes> {
         let binds = self.statements.iter().flat_map(|one| &one.binds);
         let binds = binds.filter_map(|bind| match bind {
             Bind::Text(text) => Some(text.clone()),
@@ -221,11 +223,11 @@ impl Asks for PgRequest {
         let texts = self
             .statements
             .iter()
-            .map(|one| one.sql.written().to_owned());
+            .map(|one| one.sql.original().to_owned());
         binds.chain(texts).map(Bytes::from).collect()
     }
 
-    fn pretended(&self) -> Result<Reply, String> {
+    fn fake_success(&self) -> Result<Reply, String> {
         Err("only the PostgreSQL proxy can fake a database reply".to_owned())
     }
 
@@ -234,7 +236,7 @@ impl Asks for PgRequest {
     }
 
     fn query_text(&self) -> Option<String> {
-        let marks = |kind: &StatementKind| {
+        let is_control = |kind: &StatementKind| {
             matches!(
                 kind,
                 StatementKind::Begin
@@ -246,20 +248,20 @@ impl Asks for PgRequest {
         let statements = self.statements.iter();
         let texts: Vec<&str> = statements
             .map(|statement| &*statement.sql)
-            .filter(|sql| !marks(&StatementKind::of(sql)))
+            .filter(|sql| !is_control(&StatementKind::parse(sql)))
             .collect();
         (!texts.is_empty()).then(|| texts.join("; "))
     }
 
-    fn check_repetition(&self) -> Result<(), &'static str> {
+    fn check_repeatable(&self) -> Result<(), &'static str> {
         rehearsal_manifest::protocol::postgres::POSTGRES
-            .check_repetition(None)
-            .map_err(|objection| objection.reason)
+            .check_duplication(None)
+            .map_err(|unsupported| unsupported.reason)
     }
 }
 
 /// Returns whether a read-only server would reject the statement.
-fn writes(sql: &Sql) -> bool {
+fn needs_write_access(sql: &Sql) -> bool {
     static WRITING: LazyLock<[Sql; 8]> = LazyLock::new(|| {
         [
             "insert into",
@@ -278,30 +280,31 @@ fn writes(sql: &Sql) -> bool {
 
 /// Returns whether any part of the statement modifies rows. `for update` only locks them.
 fn changes_rows(sql: &Sql) -> bool {
-    let mut before = None;
-    for (token, _) in Lexer::new(sql.written()) {
-        let locks = before.is_some_and(|before: Token<'_>| before.is("for") || before.is("key"));
+    let mut previous = None;
+    for (token, _) in Lexer::new(sql.original()) {
+        let locks =
+            previous.is_some_and(|previous: Token<'_>| previous.is("for") || previous.is("key"));
         let changes = ["insert", "delete", "merge", "truncate"]
             .iter()
             .any(|verb| token.is(verb));
         if changes || (token.is("update") && !locks) {
             return true;
         }
-        before = Some(token);
+        previous = Some(token);
     }
     false
 }
 
 /// Returns whether the top-level statement modifies rows, ignoring any nested ones.
-fn begins_with_a_change(sql: &Sql) -> bool {
-    let first = Lexer::new(sql.written()).next();
+fn is_top_level_write(sql: &Sql) -> bool {
+    let first = Lexer::new(sql.original()).next();
     first.is_some_and(|(token, _)| {
         let verbs = ["insert", "update", "delete", "merge"];
         verbs.iter().any(|verb| token.is(verb))
     })
 }
 
-impl Answers for PgReply {
+impl ProtocolResponse for PgReply {
     fn describe(&self) -> String {
         match &self.error {
             Some(error) => format!("error {} {}", error.code, error.message),
@@ -313,7 +316,7 @@ impl Answers for PgReply {
         self.error.is_none()
     }
 
-    fn took_place(&self) -> bool {
+    fn took_effect(&self) -> bool {
         self.is_success() && self.status != TransactionStatus::Failed
     }
 
@@ -321,8 +324,8 @@ impl Answers for PgReply {
         // A partly fetched portal has no command tag, but it returned at least one row.
         let mut durable = self.durable.iter();
         durable.any(|statement| {
-            let uncounted = || begins_with_a_change(&statement.sql);
-            statement.wrote.map_or_else(uncounted, |rows| rows > 0)
+            let uncounted = || is_top_level_write(&statement.sql);
+            statement.row_count.map_or_else(uncounted, |rows| rows > 0)
         })
     }
 
@@ -330,7 +333,7 @@ impl Answers for PgReply {
         Some(self.status != TransactionStatus::Idle)
     }
 
-    fn writes_on(&self) -> Option<bool> {
+    fn has_uncommitted_writes(&self) -> Option<bool> {
         if self.status == TransactionStatus::Idle {
             return Some(false);
         }
@@ -350,7 +353,7 @@ impl Answers for PgReply {
     /// Returns whether a committed statement may have modified rows without reporting a count, for
     /// example in a `WITH` clause.
     fn may_have_written(&self) -> bool {
-        let uncounted = self.durable.iter().filter(|one| one.wrote.is_none());
+        let uncounted = self.durable.iter().filter(|one| one.row_count.is_none());
         uncounted.into_iter().any(|one| changes_rows(&one.sql))
     }
 
@@ -358,7 +361,7 @@ impl Answers for PgReply {
         Some(self.durable.get(index)?)
     }
 
-    fn ran_code(&self) -> bool {
+    fn ran_server_code(&self) -> bool {
         self.durable.iter().any(Statement::calls_function)
     }
 }
@@ -367,9 +370,9 @@ impl Answers for PgReply {
 mod tests {
     use super::*;
 
-    fn reply(sql: &str, wrote: Option<u64>) -> PgReply {
+    fn reply(sql: &str, row_count: Option<u64>) -> PgReply {
         let mut statement = Statement::new(sql, Vec::new());
-        statement.wrote = wrote;
+        statement.row_count = row_count;
         PgReply {
             tags: Vec::new(),
             error: None,
@@ -380,22 +383,22 @@ mod tests {
     }
 
     #[test]
-    fn what_no_tag_counts_is_told_by_the_statement() {
+    fn infers_writes_from_sql_without_row_count() {
         let wrote = |sql: &str, rows| {
-            let nothing = Request::new(PgRequest {
+            let empty_request = Request::new(PgRequest {
                 statements: Vec::new(),
                 transaction: Statements::default(),
                 commits: true,
-                elsewhere: None,
+                other_database: None,
             });
-            reply(sql, rows).wrote(&nothing)
+            reply(sql, rows).wrote(&empty_request)
         };
         // A client that fetches only one row of `RETURNING` gets no command tag.
         assert!(wrote("INSERT INTO jobs VALUES (1) RETURNING 1", None));
         assert!(!wrote("INSERT INTO jobs VALUES (1) RETURNING 1", Some(0)));
-        let hidden = "with x as (update jobs set a = 1 returning a) select * from x";
-        assert!(!wrote(hidden, None), "a poll may match no rows");
-        assert!(reply(hidden, None).may_have_written());
+        let nested = "with x as (update jobs set a = 1 returning a) select * from x";
+        assert!(!wrote(nested, None), "a poll may match no rows");
+        assert!(reply(nested, None).may_have_written());
         for reads in [
             "select 1 from jobs for update skip locked",
             "select 1 from jobs for no key update",
@@ -406,17 +409,17 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_only_reads_refuses_what_writes() {
+    fn detects_statements_that_need_write_access() {
         for sql in [
             "INSERT INTO jobs VALUES (1)",
             "with x as (update jobs set a = 1 returning a) select * from x",
             "select 1 from jobs for no key update",
             "delete from jobs",
         ] {
-            assert!(writes(&sql.into()), "{sql}");
+            assert!(needs_write_access(&sql.into()), "{sql}");
         }
         for sql in ["select 1", "BEGIN", "COMMIT", "select updated_at from jobs"] {
-            assert!(!writes(&sql.into()), "{sql}");
+            assert!(!needs_write_access(&sql.into()), "{sql}");
         }
     }
 }

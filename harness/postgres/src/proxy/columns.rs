@@ -21,7 +21,7 @@ struct Column {
 
 impl Columns {
     /// Parses a `RowDescription`.
-    pub(super) fn read(body: &[u8]) -> Result<Self, MalformedPg> {
+    pub(super) fn parse(body: &[u8]) -> Result<Self, MalformedPg> {
         let mut body = Body::new(b'T', body);
         let count = body.u16("the column count")?;
         let column = |_| {
@@ -40,15 +40,15 @@ impl Columns {
 
     /// Applies the result formats from a `Bind`. An empty list means text, and a single format
     /// applies to all columns.
-    pub(super) fn in_formats(&self, formats: &[Format]) -> Self {
-        let of = |at: usize| match formats {
+    pub(super) fn with_formats(&self, formats: &[Format]) -> Self {
+        let format_at = |index: usize| match formats {
             [] => Format::Text,
             [all] => *all,
-            each => each.get(at).copied().unwrap_or(Format::Text),
+            each => each.get(index).copied().unwrap_or(Format::Text),
         };
         let columns = self.0.iter().enumerate();
-        let columns = columns.map(|(at, column)| Column {
-            format: of(at),
+        let columns = columns.map(|(index, column)| Column {
+            format: format_at(index),
             ..column.clone()
         });
         Self(columns.collect())
@@ -59,20 +59,20 @@ impl Columns {
         let mut row = Vec::new();
         let mut body = Body::new(b'D', body);
         let count = body.u16("the value count")?;
-        for at in 0..usize::from(count) {
+        for index in 0..usize::from(count) {
             let length = body.u32("a value length")?;
             if length == u32::MAX {
                 continue;
             }
             let bytes = body.bytes(length as usize, "a value")?;
-            let Some(column) = self.0.get(at) else {
+            let Some(column) = self.0.get(index) else {
                 continue;
             };
             let value = Value {
                 format: column.format,
                 bytes: Some(bytes),
             };
-            if let Bind::Text(text) = value::read(column.oid, value) {
+            if let Bind::Text(text) = value::decode(column.oid, value) {
                 row.push((column.name.clone(), text));
             }
         }

@@ -35,27 +35,29 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::FutureExt;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
-use rehearsal_core::boundary::{Extent, Side};
+use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::sql::StatementKind;
 use rehearsal_proxy::call::QueueEffect;
-use rehearsal_proxy::tap::wire::{self, BufferedSocket, Stopped, ended};
-use rehearsal_proxy::tap::{After, Before, Call, ConnectionContext, Discard, Reply, Request};
+use rehearsal_proxy::intercept::socket::{self, BufferedSocket, Interrupted, close_reason};
+use rehearsal_proxy::intercept::{
+    Call, CloseMode, ConnectionContext, Reply, ReplyAction, Request, RequestAction,
+};
 
-use super::copy::{CopyIn, Within};
-use super::frame::{self, HEADER, MalformedPg, lossy};
+use super::copy::{CopyContext, CopyIn};
+use super::frame::{self, HEADER_LEN, MalformedPg, lossy};
 use super::round_trip::{PgSession, Progress, RoundTrip};
-use super::segment::{Cutter, Segment, SegmentEnd};
-use super::startup::{CancelKeys, Key};
+use super::segment::{Segment, SegmentEnd, Segmenter};
+use super::startup::{CancelKeyGuard, CancelKeys};
 use super::{PgError, PgReply, TransactionStatus};
-use crate::proxy::table::Watch;
+use crate::proxy::table::TableWatcher;
 
 /// Larger replies are streamed. The final part, with the last command tag and `ReadyForQuery`, is
 /// still held.
-const LARGEST_HELD: usize = 8 << 20;
+const MAX_BUFFERED_REPLY: usize = 8 << 20;
 
 /// The maximum number of bytes to read ahead from a client. Beyond this, a disconnect is only
 /// noticed when reading resumes.
-const LARGEST_AHEAD: usize = 16 << 20;
+const MAX_READ_AHEAD: usize = 16 << 20;
 
 /// A forwarded round trip whose reply is incomplete or has not been reported yet.
 #[derive(Debug)]
@@ -72,10 +74,10 @@ pub(super) struct PgConnection {
     pub(super) upstream: BufferedSocket,
     pub(super) session: PgSession,
     pub(super) outstanding: Option<Outstanding>,
-    pub(super) watch: Arc<Watch>,
+    pub(super) watcher: Arc<TableWatcher>,
     /// The number of bytes in the upstream buffer that were already parsed into frames.
     scanned: usize,
-    cutter: Cutter,
+    segmenter: Segmenter,
     copy: CopyIn,
 }
 
@@ -84,7 +86,7 @@ impl PgConnection {
         context: ConnectionContext,
         client: BufferedSocket,
         upstream: BufferedSocket,
-        watch: Arc<Watch>,
+        watcher: Arc<TableWatcher>,
     ) -> Self {
         Self {
             context,
@@ -92,15 +94,15 @@ impl PgConnection {
             upstream,
             session: PgSession::default(),
             outstanding: None,
-            watch,
+            watcher,
             scanned: 0,
-            cutter: Cutter::default(),
+            segmenter: Segmenter::default(),
             copy: CopyIn::default(),
         }
     }
 
     /// Forwards round trips until the connection ends.
-    pub(super) async fn run(&mut self) -> Result<(), PgEnding> {
+    pub(super) async fn run(&mut self) -> Result<(), PgEnd> {
         loop {
             while let Some(segment) = self.next_segment().await? {
                 self.exchange(&segment).await?;
@@ -110,47 +112,48 @@ impl PgConnection {
             tokio::select! {
                 biased;
                 read = self.client.fill() => match read {
-                    Ok(0) => return Err(PgEnding::Client("closed its connection".to_owned())),
+                    Ok(0) => return Err(PgEnd::Client("closed its connection".to_owned())),
                     Ok(_) => {}
                     Err(error) => {
-                        return Err(PgEnding::Client(format!("lost its connection: {error}")));
+                        return Err(PgEnd::Client(format!("lost its connection: {error}")));
                     }
                 },
-                read = self.upstream.fill() => if let Some(reason) = ended(read) {
-                    return Err(self.upstream_ended(reason).await);
+                read = self.upstream.fill() => if let Some(reason) = close_reason(read) {
+                    return Err(self.handle_upstream_close(reason).await);
                 },
-                () = self.context.closing.cancelled() => return Err(PgEnding::Closing),
+                () = self.context.closing.cancelled() => return Err(PgEnd::Closing),
             }
         }
     }
 
-    async fn next_segment(&mut self) -> Result<Option<Segment>, PgEnding> {
-        if self.cutter.is_between_segments() && self.pass_rows_on().await? {
+    async fn next_segment(&mut self) -> Result<Option<Segment>, PgEnd> {
+        if self.segmenter.is_between_segments() && self.forward_copy_data().await? {
             return Ok(None);
         }
-        Ok(self.cutter.cut(&mut self.client.buffer)?)
+        Ok(self.segmenter.next_segment(&mut self.client.buffer)?)
     }
 
     /// Relays messages that the server sends between round trips.
-    async fn relay_asynchronous(&mut self) -> Result<(), PgEnding> {
+    async fn relay_asynchronous(&mut self) -> Result<(), PgEnd> {
         while let Some((tag, body)) = self.next_frame()? {
             if tag == b'S' {
-                self.session.parameter(&self.upstream.buffer[body]);
+                self.session
+                    .on_parameter_status(&self.upstream.buffer[body]);
             }
         }
         self.deliver().await
     }
 
     /// Advances past the server's next complete frame. Returns its tag and the range of its body.
-    fn next_frame(&mut self) -> Result<Option<(u8, std::ops::Range<usize>)>, PgEnding> {
+    fn next_frame(&mut self) -> Result<Option<(u8, std::ops::Range<usize>)>, PgEnd> {
         let start = self.scanned;
-        match frame::first(&self.upstream.buffer[start..], frame::from_server) {
+        match frame::first(&self.upstream.buffer[start..], frame::is_server_tag) {
             Ok(Some((tag, length))) => {
                 self.scanned += length;
                 if tag == b'A' {
-                    self.notified(&self.upstream.buffer[start + HEADER..self.scanned]);
+                    self.report_notify(&self.upstream.buffer[start + HEADER_LEN..self.scanned]);
                 }
-                Ok(Some((tag, start + HEADER..self.scanned)))
+                Ok(Some((tag, start + HEADER_LEN..self.scanned)))
             }
             Ok(None) => Ok(None),
             Err(malformed) => Err(not_postgres(&malformed)),
@@ -158,68 +161,76 @@ impl PgConnection {
     }
 
     /// Reports a `NOTIFY` message. Its body holds the sender's PID, the channel and the payload.
-    fn notified(&self, body: &[u8]) {
+    fn report_notify(&self, body: &[u8]) {
         let texts = body.get(4..).unwrap_or_default();
         let mut texts = texts.split(|&byte| byte == 0).map(frame::lossy);
         if let (Some(channel), Some(payload)) = (texts.next(), texts.next()) {
-            let tap = &self.context.tap;
-            tap.director
-                .notified(&tap.author, &tap.dependency, &channel, &payload);
+            let proxy = &self.context.proxy;
+            proxy
+                .interceptor
+                .on_notify(&proxy.caller, &proxy.dependency, &channel, &payload);
         }
     }
 
     /// Handles one round trip, from request to reply.
-    async fn exchange(&mut self, segment: &Segment) -> Result<(), PgEnding> {
+    async fn exchange(&mut self, segment: &Segment) -> Result<(), PgEnd> {
         let round_trip = RoundTrip::begin(segment, &mut self.session)?;
         let call = round_trip.request(&self.session).map(|request| {
             Arc::new(Call {
-                id: self.context.tap.director.next_call(),
-                author: self.context.tap.author.clone(),
-                dependency: self.context.tap.dependency.clone(),
+                id: self.context.proxy.interceptor.next_call_id(),
+                caller: self.context.proxy.caller.clone(),
+                dependency: self.context.proxy.dependency.clone(),
                 connection: self.context.id,
                 request: Request::new(request),
             })
         });
         if let Some(call) = &call {
-            match self.held_before(call).await? {
-                Before::Forward | Before::ForwardTwice | Before::ForwardInstead(_) => {}
-                Before::ForwardAgain(_) => {
+            match self.intercept_request(call).await? {
+                RequestAction::Forward
+                | RequestAction::ForwardTwice
+                | RequestAction::ForwardWithBody(_) => {}
+                RequestAction::ForwardAndReplay(_) => {
                     let reason = "database calls cannot be replayed";
-                    self.context.tap.director.misbehaved(call, Err(reason));
+                    self.context
+                        .proxy
+                        .interceptor
+                        .on_mutation_result(call, Err(reason));
                 }
-                Before::TakeBack => return self.take_back(segment, round_trip, call).await,
-                Before::AnswerFirst(later) => {
-                    return self.answer_first(segment, round_trip, call, later).await;
+                RequestAction::RollBack => return self.roll_back(segment, round_trip, call).await,
+                RequestAction::AcknowledgeEarly(delay) => {
+                    return self
+                        .acknowledge_early(segment, round_trip, call, delay)
+                        .await;
                 }
-                Before::Spoil => return self.spoil(segment, round_trip, call).await,
-                Before::Discard(discard) => return Err(PgEnding::Discarded(discard)),
-                Before::Answer(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
+                RequestAction::Corrupt => return self.corrupt(segment, round_trip, call).await,
+                RequestAction::Disconnect(mode) => return Err(PgEnd::Discarded(mode)),
+                RequestAction::Respond(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
                     self.session.names.undo_from(0);
-                    return self.answer(round_trip, reply).await;
+                    return self.respond(round_trip, reply).await;
                 }
                 // The client could not understand a reply in another protocol.
-                Before::Answer(_) => return Err(PgEnding::Discarded(Discard::Close)),
+                RequestAction::Respond(_) => return Err(PgEnd::Discarded(CloseMode::Close)),
             }
         }
-        self.pass_on(segment, segment.bytes.clone(), round_trip, call)
+        self.forward_and_deliver(segment, segment.bytes.clone(), round_trip, call)
             .await
     }
 
     /// Forwards a round trip and delivers its reply.
-    async fn pass_on(
+    async fn forward_and_deliver(
         &mut self,
         segment: &Segment,
         bytes: Bytes,
         round_trip: RoundTrip,
         call: Option<Arc<Call>>,
-    ) -> Result<(), PgEnding> {
+    ) -> Result<(), PgEnd> {
         self.send(bytes, round_trip, call).await?;
-        if let Some(reason) = self.client.left.take() {
-            return Err(PgEnding::Client(reason));
+        if let Some(reason) = self.client.close_reason.take() {
+            return Err(PgEnd::Client(reason));
         }
         if segment.end == SegmentEnd::Terminate {
             self.outstanding = None;
-            return Err(PgEnding::Terminated);
+            return Err(PgEnd::Terminated);
         }
         self.receive().await?;
         let Some(Outstanding {
@@ -231,36 +242,42 @@ impl PgConnection {
         };
         if let Some(call) = call {
             let mut reply = round_trip.reply();
-            reply.effects = tell(&self.watch, &self.context, &call, &mut round_trip).await;
+            reply.effects =
+                table_effects(&self.watcher, &self.context, &call, &mut round_trip).await;
             let reply = Reply::new(reply);
-            match self.held_after(&call, reply).await? {
-                After::Deliver => {}
-                After::Discard(discard) => return Err(PgEnding::Discarded(discard)),
-                After::Replace(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
+            match self.intercept_reply(&call, reply).await? {
+                ReplyAction::Deliver => {}
+                ReplyAction::Disconnect(mode) => return Err(PgEnd::Discarded(mode)),
+                ReplyAction::Replace(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
                     return self.replace(&round_trip, reply).await;
                 }
-                After::Replace(_) => return Err(PgEnding::Discarded(Discard::Close)),
+                ReplyAction::Replace(_) => return Err(PgEnd::Discarded(CloseMode::Close)),
             }
         }
         self.deliver().await
     }
 
-    async fn held_before(&mut self, call: &Arc<Call>) -> Result<Before, PgEnding> {
-        let decided = wire::decided(call, &self.context, &mut self.client, LARGEST_AHEAD);
-        decided.await.map_err(PgEnding::from)
+    async fn intercept_request(&mut self, call: &Arc<Call>) -> Result<RequestAction, PgEnd> {
+        let decision =
+            socket::await_decision(call, &self.context, &mut self.client, MAX_READ_AHEAD);
+        decision.await.map_err(PgEnd::from)
     }
 
-    async fn held_after(&mut self, call: &Arc<Call>, reply: Reply) -> Result<After, PgEnding> {
-        let director = &self.context.tap.director;
-        let decision = director.after(Arc::clone(call), Arc::new(reply), true);
-        let ending = tokio::select! {
+    async fn intercept_reply(
+        &mut self,
+        call: &Arc<Call>,
+        reply: Reply,
+    ) -> Result<ReplyAction, PgEnd> {
+        let interceptor = &self.context.proxy.interceptor;
+        let decision = interceptor.after(Arc::clone(call), Arc::new(reply), true);
+        let end = tokio::select! {
             biased;
             decision = decision => return Ok(decision),
-            reason = self.client.gone(LARGEST_AHEAD) => PgEnding::Client(reason),
-            () = self.context.closing.cancelled() => PgEnding::Closing,
+            reason = self.client.wait_closed(MAX_READ_AHEAD) => PgEnd::Client(reason),
+            () = self.context.closing.cancelled() => PgEnd::Closing,
         };
-        director.abandoned(call, Side::After);
-        Err(ending)
+        interceptor.on_abandoned(call, Side::After);
+        Err(end)
     }
 
     /// Forwards a round trip and marks it as outstanding.
@@ -269,67 +286,70 @@ impl PgConnection {
         bytes: Bytes,
         round_trip: RoundTrip,
         call: Option<Arc<Call>>,
-    ) -> Result<(), PgEnding> {
-        round_trip.forwarded(&mut self.session);
+    ) -> Result<(), PgEnd> {
+        round_trip.on_forward(&mut self.session);
         if let Some(call) = &call {
-            self.watch.sending(call);
+            self.watcher.on_forward(call);
         }
         self.outstanding = Some(Outstanding {
             call: call.clone(),
             round_trip,
         });
-        let (extent, ending) = self.forward(&bytes).await;
+        let (extent, end) = self.forward(&bytes).await;
         if let Some(call) = call {
             if extent == Extent::Nothing {
-                self.watch.forget(call.id);
+                self.watcher.forget(call.id);
             }
-            self.context.tap.director.forwarded(&call, extent);
+            self.context.proxy.interceptor.on_forwarded(&call, extent);
         }
         if extent == Extent::Nothing {
             self.outstanding = None;
         }
-        ending.map_or(Ok(()), Err)
+        end.map_or(Ok(()), Err)
     }
 
     /// Writes to the server through the gate.
-    pub(super) async fn forward(&mut self, bytes: &[u8]) -> (Extent, Option<PgEnding>) {
+    pub(super) async fn forward(&mut self, bytes: &[u8]) -> (Extent, Option<PgEnd>) {
         let (context, upstream) = (&self.context, &mut self.upstream);
-        let passing = wire::pass(bytes, context, upstream, &mut self.client, LARGEST_AHEAD);
-        let (extent, stopped) = passing.await;
-        (extent, stopped.map(PgEnding::from))
+        let forwarding =
+            socket::forward(bytes, context, upstream, &mut self.client, MAX_READ_AHEAD);
+        let (extent, interrupted) = forwarding.await;
+        (extent, interrupted.map(PgEnd::from))
     }
 
     /// Reads until the outstanding reply is complete. The reply is then the scanned part of the
     /// upstream buffer.
-    async fn receive(&mut self) -> Result<(), PgEnding> {
+    async fn receive(&mut self) -> Result<(), PgEnd> {
         loop {
             match self.scan().await {
                 Ok(true) => return Ok(()),
                 Ok(false) => {}
-                Err(PgEnding::Upstream(reason)) => return Err(self.broken(reason).await),
-                Err(ending) => return Err(ending),
+                Err(PgEnd::Upstream(reason)) => {
+                    return Err(self.handle_broken_round_trip(reason).await);
+                }
+                Err(end) => return Err(end),
             }
-            let copying = self.pass_rows_on().await?;
+            let copying = self.forward_copy_data().await?;
             tokio::select! {
                 biased;
-                read = self.upstream.fill() => if let Some(reason) = ended(read) {
-                    return Err(self.broken(reason).await);
+                read = self.upstream.fill() => if let Some(reason) = close_reason(read) {
+                    return Err(self.handle_broken_round_trip(reason).await);
                 },
-                left = left(&mut self.client, copying) => if let Some(reason) = left {
-                    return Err(PgEnding::Client(reason));
+                closed = watch_client(&mut self.client, copying) => if let Some(reason) = closed {
+                    return Err(PgEnd::Client(reason));
                 },
-                () = self.context.closing.cancelled() => return Err(PgEnding::Closing),
+                () = self.context.closing.cancelled() => return Err(PgEnd::Closing),
             }
         }
     }
 
     /// Processes the buffered frames. Returns `true` once the outstanding reply is complete.
-    async fn scan(&mut self) -> Result<bool, PgEnding> {
+    async fn scan(&mut self) -> Result<bool, PgEnd> {
         loop {
             if self
                 .outstanding
                 .as_ref()
-                .is_none_or(|it| it.round_trip.is_whole())
+                .is_none_or(|it| it.round_trip.is_complete())
             {
                 return Ok(true);
             }
@@ -341,16 +361,18 @@ impl PgConnection {
             };
             let progress = outstanding
                 .round_trip
-                .frame(tag, &self.upstream.buffer[body], &mut self.session)
+                .on_frame(tag, &self.upstream.buffer[body], &mut self.session)
                 .map_err(|malformed| not_postgres(&malformed))?;
             match progress {
-                Progress::Whole => return Ok(true),
+                Progress::Complete => return Ok(true),
                 Progress::CopyIn => {
                     // The client waits for this message before it sends rows.
                     self.copy.begin();
                     self.deliver().await?;
                 }
-                Progress::More if matches!(tag, b'D' | b'd') && self.scanned > LARGEST_HELD => {
+                Progress::More
+                    if matches!(tag, b'D' | b'd') && self.scanned > MAX_BUFFERED_REPLY =>
+                {
                     self.deliver().await?;
                 }
                 Progress::More => {}
@@ -359,16 +381,16 @@ impl PgConnection {
     }
 
     /// Forwards buffered `COPY` data. Returns whether more is expected.
-    async fn pass_rows_on(&mut self) -> Result<bool, PgEnding> {
+    async fn forward_copy_data(&mut self) -> Result<bool, PgEnd> {
         loop {
             let taken = match &mut self.outstanding {
                 Some(Outstanding { round_trip, .. }) => {
-                    let within = Within {
+                    let context = CopyContext {
                         end: round_trip.end,
                         failed: round_trip.error().is_some(),
                     };
-                    let row = |bytes: &[u8]| round_trip.copying(bytes);
-                    self.copy.take(&mut self.client.buffer, Some(within), row)
+                    let row = |bytes: &[u8]| round_trip.on_copy_data(bytes);
+                    self.copy.take(&mut self.client.buffer, Some(context), row)
                 }
                 None => self.copy.take(&mut self.client.buffer, None, |_| {}),
             };
@@ -376,38 +398,38 @@ impl PgConnection {
                 return Ok(self.copy.is_open());
             };
             if let (true, Some(outstanding)) = (piece.synced, &mut self.outstanding) {
-                outstanding.round_trip.synced();
+                outstanding.round_trip.extend_to_sync();
             }
             // Forwarding can buffer more client data, which only this loop would process.
-            if let (_, Some(ending)) = self.forward(&piece.bytes).await {
-                return Err(ending);
+            if let (_, Some(connection_end)) = self.forward(&piece.bytes).await {
+                return Err(connection_end);
             }
             if piece.terminated {
-                return Err(PgEnding::Terminated);
+                return Err(PgEnd::Terminated);
             }
         }
     }
 
     /// Delivers the server's remaining bytes after it has closed the connection.
-    async fn upstream_ended(&mut self, reason: String) -> PgEnding {
+    async fn handle_upstream_close(&mut self, reason: String) -> PgEnd {
         self.scanned = self.upstream.buffer.len();
         match self.deliver().await {
-            Ok(()) => PgEnding::Upstream(reason),
-            Err(ending) => ending,
+            Ok(()) => PgEnd::Upstream(reason),
+            Err(end) => end,
         }
     }
 
     /// Delivers the scanned part of the upstream buffer.
-    pub(super) async fn deliver(&mut self) -> Result<(), PgEnding> {
+    pub(super) async fn deliver(&mut self) -> Result<(), PgEnd> {
         if self.scanned == 0 {
             return Ok(());
         }
         let delivered = tokio::select! {
             biased;
             written = self.client.stream.write(&self.upstream.buffer[..self.scanned]) => {
-                written.map_err(|error| PgEnding::Client(format!("lost its connection: {error}")))
+                written.map_err(|error| PgEnd::Client(format!("lost its connection: {error}")))
             }
-            () = self.context.closing.cancelled() => Err(PgEnding::Closing),
+            () = self.context.closing.cancelled() => Err(PgEnd::Closing),
         };
         self.upstream.buffer.advance(self.scanned);
         self.scanned = 0;
@@ -415,7 +437,7 @@ impl PgConnection {
     }
 
     /// Discards the scanned part without delivering it.
-    fn forget_scanned(&mut self) {
+    fn discard_scanned(&mut self) {
         self.upstream.buffer.advance(self.scanned);
         self.scanned = 0;
     }
@@ -428,9 +450,9 @@ impl PgConnection {
     }
 
     /// Delivers `response` in place of the scanned part, keeping only its asynchronous messages.
-    async fn deliver_instead(&mut self, answer: &[u8]) -> Result<(), PgEnding> {
-        let mut bytes = frame::asynchronous(&self.upstream.buffer[..self.scanned]);
-        bytes.extend_from_slice(answer);
+    async fn deliver_instead(&mut self, response: &[u8]) -> Result<(), PgEnd> {
+        let mut bytes = frame::asynchronous_frames(&self.upstream.buffer[..self.scanned]);
+        bytes.extend_from_slice(response);
         let rest = self.upstream.buffer.split_off(self.scanned);
         self.upstream.buffer = BytesMut::from(bytes.as_slice());
         self.scanned = self.upstream.buffer.len();
@@ -444,10 +466,10 @@ impl PgConnection {
         &mut self,
         startup: &[u8],
         keys: &CancelKeys,
-        key: &mut Option<Key>,
-    ) -> Result<(), PgEnding> {
-        if let (_, Some(ending)) = self.forward(startup).await {
-            return Err(ending);
+        key: &mut Option<CancelKeyGuard>,
+    ) -> Result<(), PgEnd> {
+        if let (_, Some(end)) = self.forward(startup).await {
+            return Err(end);
         }
         loop {
             let mut ready = false;
@@ -457,12 +479,12 @@ impl PgConnection {
                     b'K' => {
                         if let Some(pid) = body.first_chunk::<4>() {
                             let pid = i32::from_be_bytes(*pid);
-                            self.watch.serves(self.context.id, pid);
+                            self.watcher.set_backend_pid(self.context.id, pid);
                         }
                         *key = Some(keys.add(Bytes::copy_from_slice(body)));
                     }
-                    b'R' if offers_binding(body) => Box::pin(self.log_in(body.len())).await?,
-                    b'S' => self.session.parameter(body),
+                    b'R' if offers_binding(body) => Box::pin(self.run_scram(body.len())).await?,
+                    b'S' => self.session.on_parameter_status(body),
                     b'Z' => ready = true,
                     _ => {}
                 }
@@ -471,11 +493,12 @@ impl PgConnection {
             if ready {
                 return Ok(());
             }
-            while let Some((b'p', length)) = frame::first(&self.client.buffer, frame::from_client)?
+            while let Some((b'p', length)) =
+                frame::first(&self.client.buffer, frame::is_client_tag)?
             {
                 let password = self.client.buffer.split_to(length);
-                if let (_, Some(ending)) = self.forward(&password).await {
-                    return Err(ending);
+                if let (_, Some(end)) = self.forward(&password).await {
+                    return Err(end);
                 }
             }
             self.read_either().await?;
@@ -484,34 +507,34 @@ impl PgConnection {
 
     /// Runs the SCRAM exchange for the client. `offer_len` is the body length of the SASL offer
     /// that was just scanned.
-    async fn log_in(&mut self, offer: usize) -> Result<(), PgEnding> {
-        let mut asking = self.take_scanned();
-        asking.truncate(asking.len() - offer - HEADER);
-        frame::put(&mut asking, b'R', |body| body.put_u32(CLEARTEXT));
-        self.deliver_instead(&asking).await?;
-        let password = self.password().await?;
+    async fn run_scram(&mut self, offer_len: usize) -> Result<(), PgEnd> {
+        let mut request = self.take_scanned();
+        request.truncate(request.len() - offer_len - HEADER_LEN);
+        frame::put(&mut request, b'R', |body| body.put_u32(CLEARTEXT));
+        self.deliver_instead(&request).await?;
+        let password = self.read_password().await?;
 
         let mut scram = ScramSha256::new(&password, ChannelBinding::unsupported());
         let mut initial = BytesMut::new();
         frame::put_text(&mut initial, SCRAM_SHA_256);
         initial.put_u32(u32::try_from(scram.message().len()).expect("the SCRAM message is short"));
         initial.put_slice(scram.message());
-        let challenge = self.step(&initial, SASL_CONTINUE).await?;
+        let challenge = self.sasl_step(&initial, SASL_CONTINUE).await?;
         scram
             .update(challenge.as_bytes())
             .map_err(|_| not_scram())?;
-        let signature = self.step(scram.message(), SASL_FINAL).await?;
+        let signature = self.sasl_step(scram.message(), SASL_FINAL).await?;
         scram.finish(signature.as_bytes()).map_err(|_| not_scram())
     }
 
-    async fn password(&mut self) -> Result<Bytes, PgEnding> {
+    async fn read_password(&mut self) -> Result<Bytes, PgEnd> {
         loop {
-            match frame::first(&self.client.buffer, frame::from_client)? {
-                Some((b'p', length)) if length > HEADER => {
+            match frame::first(&self.client.buffer, frame::is_client_tag)? {
+                Some((b'p', length)) if length > HEADER_LEN => {
                     let message = self.client.buffer.split_to(length).freeze();
-                    return Ok(message.slice(HEADER..length - 1));
+                    return Ok(message.slice(HEADER_LEN..length - 1));
                 }
-                Some(_) => return Err(PgEnding::Client("did not send a password".to_owned())),
+                Some(_) => return Err(PgEnd::Client("did not send a password".to_owned())),
                 None => self.read_either().await?,
             }
         }
@@ -519,18 +542,18 @@ impl PgConnection {
 
     /// Sends one SASL message and returns the server's response. Errors are delivered to the
     /// client.
-    async fn step(&mut self, message: &[u8], expected: u32) -> Result<String, PgEnding> {
+    async fn sasl_step(&mut self, message: &[u8], expected: u32) -> Result<String, PgEnd> {
         let mut framed = BytesMut::new();
         frame::put(&mut framed, b'p', |body| body.put_slice(message));
-        if let (_, Some(ending)) = self.forward(&framed).await {
-            return Err(ending);
+        if let (_, Some(end)) = self.forward(&framed).await {
+            return Err(end);
         }
         loop {
             match self.next_frame()? {
                 Some((b'R', body)) => {
                     let scanned = self.take_scanned();
-                    let answer = scanned[body].strip_prefix(&expected.to_be_bytes());
-                    return answer.map(lossy).ok_or_else(not_scram);
+                    let response = scanned[body].strip_prefix(&expected.to_be_bytes());
+                    return response.map(lossy).ok_or_else(not_scram);
                 }
                 Some(_) => self.deliver().await?,
                 None => self.read_either().await?,
@@ -539,25 +562,27 @@ impl PgConnection {
     }
 
     /// Waits for more data from either side during startup.
-    async fn read_either(&mut self) -> Result<(), PgEnding> {
+    async fn read_either(&mut self) -> Result<(), PgEnd> {
         tokio::select! {
-            read = self.client.fill() => ended(read).map_or(Ok(()), |why| Err(PgEnding::Client(why))),
-            read = self.upstream.fill() => match ended(read) {
-                Some(reason) => Err(self.upstream_ended(reason).await),
+            read = self.client.fill() => close_reason(read).map_or(Ok(()), |client_reason| Err(PgEnd::Client(client_reason))),
+            read = self.upstream.fill() => match close_reason(read) {
+                Some(reason) => Err(self.handle_upstream_close(reason).await),
                 None => Ok(()),
             },
-            () = self.context.closing.cancelled() => Err(PgEnding::Closing),
+            () = self.context.closing.cancelled() => Err(PgEnd::Closing),
         }
     }
 
     /// Replies to a round trip without forwarding it.
-    pub(super) async fn answer(
+    pub(super) async fn respond(
         &mut self,
         round_trip: RoundTrip,
         reply: &PgReply,
-    ) -> Result<(), PgEnding> {
+    ) -> Result<(), PgEnd> {
         if reply.error.is_none() {
-            return self.deliver_instead(&round_trip.success(reply)).await;
+            return self
+                .deliver_instead(&round_trip.success_response(reply))
+                .await;
         }
         let transaction = &self.session.transaction;
         let open = transaction.status() == TransactionStatus::Open || transaction.awaits_sync();
@@ -565,7 +590,7 @@ impl PgConnection {
             // A failed `COMMIT` ends its transaction. Any other error leaves the transaction open
             // and failed.
             let commit = round_trip
-                .executed()
+                .executions()
                 .find(|executed| executed.kind.is_control())
                 .is_some_and(|executed| matches!(executed.kind, StatementKind::Commit { .. }));
             self.abort(round_trip.end, commit).await?;
@@ -578,9 +603,11 @@ impl PgConnection {
         &mut self,
         round_trip: &RoundTrip,
         reply: &PgReply,
-    ) -> Result<(), PgEnding> {
+    ) -> Result<(), PgEnd> {
         if reply.error.is_none() {
-            return self.deliver_instead(&round_trip.success(reply)).await;
+            return self
+                .deliver_instead(&round_trip.success_response(reply))
+                .await;
         }
         let failed = self.session.skipping;
         let open = self.session.transaction.status() == TransactionStatus::Open;
@@ -596,19 +623,19 @@ impl PgConnection {
         &mut self,
         round_trip: &RoundTrip,
         reply: &PgReply,
-    ) -> Result<(), PgEnding> {
-        let mut answer = BytesMut::new();
+    ) -> Result<(), PgEnd> {
+        let mut response = BytesMut::new();
         if let Some(error) = &reply.error {
-            frame::put_error(&mut answer, "ERROR", error);
+            frame::put_error(&mut response, "ERROR", error);
         }
         if round_trip.end != SegmentEnd::Flush {
-            frame::put_ready(&mut answer, self.session.transaction.status());
+            frame::put_ready(&mut response, self.session.transaction.status());
         }
-        self.deliver_instead(&answer).await
+        self.deliver_instead(&response).await
     }
 
     /// Makes the server's transaction fail, and also ends it if `rollback` is set.
-    async fn abort(&mut self, end: SegmentEnd, rollback: bool) -> Result<(), PgEnding> {
+    async fn abort(&mut self, end: SegmentEnd, rollback: bool) -> Result<(), PgEnd> {
         let mut bytes = BytesMut::new();
         frame::put(&mut bytes, b'P', |body| {
             frame::put_text(body, INJECTED_ERROR_NAME);
@@ -623,8 +650,8 @@ impl PgConnection {
         if rollback && end != SegmentEnd::Flush {
             frame::put(&mut bytes, b'Q', |body| frame::put_text(body, "ROLLBACK"));
         }
-        let mut cutter = Cutter::default();
-        while let Some(segment) = cutter.cut(&mut bytes)? {
+        let mut segmenter = Segmenter::default();
+        while let Some(segment) = segmenter.next_segment(&mut bytes)? {
             let round_trip = RoundTrip::begin(&segment, &mut self.session)?;
             self.send(segment.bytes.clone(), round_trip, None).await?;
             self.receive().await?;
@@ -634,57 +661,62 @@ impl PgConnection {
     }
 
     /// Runs a round trip, rolls it back, and replies as if it had taken effect.
-    async fn take_back(
+    async fn roll_back(
         &mut self,
         segment: &Segment,
         round_trip: RoundTrip,
         call: &Arc<Call>,
-    ) -> Result<(), PgEnding> {
-        let way = match self.way(&round_trip) {
-            Ok(way) => way,
+    ) -> Result<(), PgEnd> {
+        let strategy = match self.rollback_strategy(&round_trip) {
+            Ok(strategy) => strategy,
             Err(reason) => {
-                self.misbehaved(call, Err(reason));
+                self.report_mutation(call, Err(reason));
                 let (bytes, call) = (segment.bytes.clone(), Arc::clone(call));
-                return self.pass_on(segment, bytes, round_trip, Some(call)).await;
+                return self
+                    .forward_and_deliver(segment, bytes, round_trip, Some(call))
+                    .await;
             }
         };
-        match way {
-            Way::Commit => {
-                self.command("ROLLBACK").await?;
-                self.command("BEGIN").await?;
+        match strategy {
+            RollbackStrategy::Commit => {
+                self.run_command("ROLLBACK").await?;
+                self.run_command("BEGIN").await?;
             }
-            Way::Savepoint => self.command(&format!("SAVEPOINT {ROLLBACK_NAME}")).await?,
-            Way::Alone => self.command("BEGIN").await?,
+            RollbackStrategy::Savepoint => {
+                self.run_command(&format!("SAVEPOINT {ROLLBACK_NAME}"))
+                    .await?
+            }
+            RollbackStrategy::OwnTransaction => self.run_command("BEGIN").await?,
         }
         self.send(segment.bytes.clone(), round_trip, Some(Arc::clone(call)))
             .await?;
-        if let Some(reason) = self.client.left.take() {
-            return Err(PgEnding::Client(reason));
+        if let Some(reason) = self.client.close_reason.take() {
+            return Err(PgEnd::Client(reason));
         }
         self.receive().await?;
         let Some(Outstanding { round_trip, .. }) = self.outstanding.take() else {
             return Ok(());
         };
-        let mut answer = self.take_scanned();
+        let mut response = self.take_scanned();
         let failed = round_trip.error().is_some();
-        let status = match way {
-            Way::Commit => TransactionStatus::Idle,
+        let status = match strategy {
+            RollbackStrategy::Commit => TransactionStatus::Idle,
             // A real error still fails the client's transaction.
-            Way::Savepoint if failed => TransactionStatus::Failed,
-            Way::Savepoint => {
-                let back = format!("ROLLBACK TO SAVEPOINT {ROLLBACK_NAME}");
-                self.command(&back).await?;
-                self.command(&format!("RELEASE SAVEPOINT {ROLLBACK_NAME}"))
+            RollbackStrategy::Savepoint if failed => TransactionStatus::Failed,
+            RollbackStrategy::Savepoint => {
+                let rollback = format!("ROLLBACK TO SAVEPOINT {ROLLBACK_NAME}");
+                self.run_command(&rollback).await?;
+                self.run_command(&format!("RELEASE SAVEPOINT {ROLLBACK_NAME}"))
                     .await?;
                 TransactionStatus::Open
             }
-            Way::Alone => {
-                self.command("ROLLBACK").await?;
+            RollbackStrategy::OwnTransaction => {
+                self.run_command("ROLLBACK").await?;
                 TransactionStatus::Idle
             }
         };
-        set_status(&mut answer, status);
-        self.misbehaved(
+        set_status(&mut response, status);
+        self.report_mutation(
             call,
             if failed {
                 Err("the call failed anyway, so there was nothing to roll back")
@@ -697,32 +729,36 @@ impl PgConnection {
             durable: Vec::new(),
             ..round_trip.reply()
         };
-        match self.held_after(call, Reply::new(reply)).await? {
-            After::Deliver => {}
-            After::Discard(discard) => return Err(PgEnding::Discarded(discard)),
-            After::Replace(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
+        match self.intercept_reply(call, Reply::new(reply)).await? {
+            ReplyAction::Deliver => {}
+            ReplyAction::Disconnect(mode) => return Err(PgEnd::Discarded(mode)),
+            ReplyAction::Replace(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
                 return self.replace(&round_trip, reply).await;
             }
-            After::Replace(_) => return Err(PgEnding::Discarded(Discard::Close)),
+            ReplyAction::Replace(_) => return Err(PgEnd::Discarded(CloseMode::Close)),
         }
-        self.deliver_instead(&answer).await
+        self.deliver_instead(&response).await
     }
 
     /// Acknowledges a `COMMIT` immediately and performs it after `delay`. Further client messages
     /// wait until then.
-    async fn answer_first(
+    async fn acknowledge_early(
         &mut self,
         segment: &Segment,
         round_trip: RoundTrip,
         call: &Arc<Call>,
-        later: Duration,
-    ) -> Result<(), PgEnding> {
-        let way = self.way(&round_trip);
-        if way != Ok(Way::Commit) {
-            let reason = way.err().unwrap_or("only a COMMIT can be acknowledged early");
-            self.misbehaved(call, Err(reason));
+        delay: Duration,
+    ) -> Result<(), PgEnd> {
+        let strategy = self.rollback_strategy(&round_trip);
+        if strategy != Ok(RollbackStrategy::Commit) {
+            let reason = strategy
+                .err()
+                .unwrap_or("only a COMMIT can be acknowledged early");
+            self.report_mutation(call, Err(reason));
             let (bytes, call) = (segment.bytes.clone(), Arc::clone(call));
-            return self.pass_on(segment, bytes, round_trip, Some(call)).await;
+            return self
+                .forward_and_deliver(segment, bytes, round_trip, Some(call))
+                .await;
         }
         let done = PgReply {
             tags: vec!["COMMIT".to_owned()],
@@ -731,11 +767,12 @@ impl PgConnection {
             durable: Vec::new(),
             effects: Vec::new(),
         };
-        self.misbehaved(call, Ok("was acknowledged before it was committed"));
-        self.deliver_instead(&round_trip.success(&done)).await?;
+        self.report_mutation(call, Ok("was acknowledged before it was committed"));
+        self.deliver_instead(&round_trip.success_response(&done))
+            .await?;
         tokio::select! {
-            () = tokio::time::sleep(later) => {}
-            () = self.context.closing.cancelled() => return Err(PgEnding::Closing),
+            () = tokio::time::sleep(delay) => {}
+            () = self.context.closing.cancelled() => return Err(PgEnd::Closing),
         }
         let bytes = segment.bytes.clone();
         self.send(bytes, round_trip, Some(Arc::clone(call))).await?;
@@ -744,66 +781,71 @@ impl PgConnection {
             return Ok(());
         };
         let reply = Arc::new(Reply::new(round_trip.reply()));
-        let director = Arc::clone(&self.context.tap.director);
-        director.after(Arc::clone(call), reply, false).await;
+        let interceptor = Arc::clone(&self.context.proxy.interceptor);
+        interceptor.after(Arc::clone(call), reply, false).await;
         self.deliver_instead(&[]).await
     }
 
     /// Forwards a round trip with one letter of its longest value changed.
-    async fn spoil(
+    async fn corrupt(
         &mut self,
         segment: &Segment,
         round_trip: RoundTrip,
         call: &Arc<Call>,
-    ) -> Result<(), PgEnding> {
-        let spoilt = segment.spoilt();
-        self.misbehaved(
+    ) -> Result<(), PgEnd> {
+        let corrupted = segment.corrupted();
+        self.report_mutation(
             call,
-            match &spoilt {
+            match &corrupted {
                 Some(_) => Ok("was forwarded with one letter changed"),
                 None => Err("the call has no text value that is long enough to corrupt"),
             },
         );
-        let bytes = spoilt.unwrap_or_else(|| segment.bytes.clone());
-        self.pass_on(segment, bytes, round_trip, Some(Arc::clone(call)))
+        let bytes = corrupted.unwrap_or_else(|| segment.bytes.clone());
+        self.forward_and_deliver(segment, bytes, round_trip, Some(Arc::clone(call)))
             .await
     }
 
-    fn misbehaved(&self, call: &Call, outcome: Result<&str, &str>) {
-        self.context.tap.director.misbehaved(call, outcome);
+    fn report_mutation(&self, call: &Call, outcome: Result<&str, &str>) {
+        self.context
+            .proxy
+            .interceptor
+            .on_mutation_result(call, outcome);
     }
 
     /// Chooses how to roll back a round trip, or returns the reason that it cannot be rolled back.
-    fn way(&self, round_trip: &RoundTrip) -> Result<Way, &'static str> {
+    fn rollback_strategy(&self, round_trip: &RoundTrip) -> Result<RollbackStrategy, &'static str> {
         if !matches!(round_trip.end, SegmentEnd::Sync | SegmentEnd::Query) {
             return Err("the round trip does not end with a Sync, so more messages may follow");
         }
-        if self.watch.is_needed() {
+        if self.watcher.has_queues() {
             return Err("this fault is not supported for a database with queue tables");
         }
-        let mut kinds = round_trip.executed().map(|executed| &executed.kind);
+        let mut kinds = round_trip.executions().map(|executed| &executed.kind);
         let (first, more) = (kinds.next(), kinds.next().is_some());
         let Some(first) = first else {
             return Err("the round trip executes no statement");
         };
         let transaction = &self.session.transaction;
         let is_control = round_trip
-            .executed()
+            .executions()
             .any(|executed| executed.kind.is_control());
         match (transaction.status(), first) {
             (TransactionStatus::Open, StatementKind::Commit { chain: false }) if !more => {
-                Ok(Way::Commit)
+                Ok(RollbackStrategy::Commit)
             }
             _ if is_control => Err("the round trip begins or ends a transaction"),
             (_, StatementKind::CopyIn(_)) => Err("the statement is a COPY FROM STDIN"),
-            (TransactionStatus::Open, _) => Ok(Way::Savepoint),
-            (TransactionStatus::Idle, _) if !transaction.awaits_sync() => Ok(Way::Alone),
+            (TransactionStatus::Open, _) => Ok(RollbackStrategy::Savepoint),
+            (TransactionStatus::Idle, _) if !transaction.awaits_sync() => {
+                Ok(RollbackStrategy::OwnTransaction)
+            }
             _ => Err("the transaction has failed or is still waiting for a Sync"),
         }
     }
 
     /// Runs a command on the proxy's own behalf, without replacing the unnamed statement.
-    async fn command(&mut self, text: &str) -> Result<(), PgEnding> {
+    async fn run_command(&mut self, text: &str) -> Result<(), PgEnd> {
         let mut bytes = BytesMut::new();
         frame::put(&mut bytes, b'P', |body| {
             frame::put_text(body, ROLLBACK_NAME);
@@ -822,15 +864,15 @@ impl PgConnection {
             body.put_u32(0);
         });
         // Close the portal, or its name would stay in use until the transaction ends.
-        for of in [b'P', b'S'] {
+        for target in [b'P', b'S'] {
             frame::put(&mut bytes, b'C', |body| {
-                body.put_u8(of);
+                body.put_u8(target);
                 frame::put_text(body, ROLLBACK_NAME);
             });
         }
         frame::put(&mut bytes, b'S', |_| {});
-        let mut cutter = Cutter::default();
-        while let Some(segment) = cutter.cut(&mut bytes)? {
+        let mut segmenter = Segmenter::default();
+        while let Some(segment) = segmenter.next_segment(&mut bytes)? {
             let round_trip = RoundTrip::begin(&segment, &mut self.session)?;
             self.send(segment.bytes.clone(), round_trip, None).await?;
             self.receive().await?;
@@ -838,7 +880,7 @@ impl PgConnection {
             let failure = done.as_ref().and_then(|done| done.round_trip.error());
             if let Some(error) = failure {
                 let reason = format!("rejected the proxy's `{text}` command: {}", error.message);
-                return Err(PgEnding::Upstream(reason));
+                return Err(PgEnd::Upstream(reason));
             }
         }
         // Deliver any asynchronous messages that arrived.
@@ -846,66 +888,67 @@ impl PgConnection {
     }
 
     /// Closes both sides and returns the reason that the connection ended.
-    pub(super) async fn end(mut self, ending: PgEnding) -> String {
-        let ending = match ending {
-            PgEnding::Upstream(_) | PgEnding::Discarded(_) if self.context.tap.gate.is_closed() => {
-                PgEnding::GateClosed
+    pub(super) async fn close(mut self, end: PgEnd) -> String {
+        let end = match end {
+            PgEnd::Upstream(_) | PgEnd::Discarded(_) if self.context.proxy.gate.is_closed() => {
+                PgEnd::GateClosed
             }
-            ending => ending,
+            end => end,
         };
-        match &ending {
-            PgEnding::Malformed(malformed) => refuse(&mut self.client, malformed).await,
-            PgEnding::Upstream(_) | PgEnding::Discarded(Discard::Close) => {
-                self.client.finish().await;
+        match &end {
+            PgEnd::Malformed(malformed) => reject(&mut self.client, malformed).await,
+            PgEnd::Upstream(_) | PgEnd::Discarded(CloseMode::Close) => {
+                self.client.shutdown().await;
             }
             // A client that is about to be killed must not see its connection close first.
-            PgEnding::GateClosed => tokio::select! {
-                () = self.client.drained() => {}
+            PgEnd::GateClosed => tokio::select! {
+                () = self.client.drain() => {}
                 () = self.context.closing.cancelled() => {}
             },
-            PgEnding::Closing if self.context.cut.is_cancelled() => {
-                let _ = self.client.stream.set_zero_linger();
+            PgEnd::Closing if self.context.reset.is_cancelled() => {
+                let _ = self.client.stream.reset_on_close();
             }
-            PgEnding::Client(_)
-            | PgEnding::Terminated
-            | PgEnding::Closing
-            | PgEnding::Discarded(Discard::Reset) => {}
+            PgEnd::Client(_)
+            | PgEnd::Terminated
+            | PgEnd::Closing
+            | PgEnd::Discarded(CloseMode::Reset) => {}
         }
-        let client = match ending {
-            PgEnding::Discarded(Discard::Reset) => {
-                let _ = self.client.stream.set_zero_linger();
+        let client = match end {
+            PgEnd::Discarded(CloseMode::Reset) => {
+                let _ = self.client.stream.reset_on_close();
                 None
             }
-            PgEnding::Client(_) | PgEnding::Closing | PgEnding::GateClosed => None,
+            PgEnd::Client(_) | PgEnd::Closing | PgEnd::GateClosed => None,
             _ => Some(()),
         };
-        self.forget_scanned();
+        self.discard_scanned();
         let Self {
             context,
-            client: side,
+            client: socket,
             mut upstream,
             mut session,
             outstanding,
-            watch,
+            watcher,
             ..
         } = self;
-        let mut client = client.map(|()| side);
-        let director = &context.tap.director;
+        let mut client = client.map(|()| socket);
+        let interceptor = &context.proxy.interceptor;
         if let Some(call) = outstanding.as_ref().and_then(|it| it.call.as_ref()) {
-            director.abandoned(call, Side::After);
+            interceptor.on_abandoned(call, Side::After);
         }
-        upstream.finish().await;
+        upstream.shutdown().await;
         let mut late = outstanding.filter(|it| it.call.is_some());
         let last = late.as_ref().and_then(|it| it.call.clone());
-        let mut told = futures::future::pending().boxed();
-        let mut telling = true;
+        let mut decision = futures::future::pending().boxed();
+        let mut is_deciding = true;
         loop {
-            if let Some(whole) = late_reply(&mut late, &mut upstream.buffer, &mut session) {
-                let (call, mut round_trip) = whole;
+            if let Some(completed) = parse_late_reply(&mut late, &mut upstream.buffer, &mut session)
+            {
+                let (call, mut round_trip) = completed;
                 let mut reply = round_trip.reply();
-                reply.effects = tell(&watch, &context, &call, &mut round_trip).await;
-                told = director.after(call, Arc::new(Reply::new(reply)), false);
-                telling = true;
+                reply.effects = table_effects(&watcher, &context, &call, &mut round_trip).await;
+                decision = interceptor.after(call, Arc::new(Reply::new(reply)), false);
+                is_deciding = true;
             }
             if late.is_none() {
                 upstream.buffer.clear();
@@ -913,24 +956,24 @@ impl PgConnection {
             tokio::select! {
                 biased;
                 // The reply is undeliverable, so the decision is ignored.
-                _ = &mut told, if telling => telling = false,
+                _ = &mut decision, if is_deciding => is_deciding = false,
                 read = upstream.fill() => if matches!(read, Ok(0) | Err(_)) { break },
-                () = drained(&mut client) => client = None,
+                () = drain_client(&mut client) => client = None,
             }
         }
-        for (call, effects) in watch.closed(context.id, last.as_ref()).await {
-            director.queue_effects(&call, &effects);
+        for (call, effects) in watcher.on_close(context.id, last.as_ref()).await {
+            interceptor.on_queue_effects(&call, &effects);
         }
-        reason(&ending)
+        reason(&end)
     }
 
     /// Handles the server closing the connection in the middle of a round trip.
-    async fn broken(&mut self, reason: String) -> PgEnding {
+    async fn handle_broken_round_trip(&mut self, reason: String) -> PgEnd {
         let Some(Outstanding {
             call, round_trip, ..
         }) = self.outstanding.take()
         else {
-            return self.upstream_ended(reason).await;
+            return self.handle_upstream_close(reason).await;
         };
         let reason = match round_trip.error() {
             Some(error) => format!("{reason} ({} {})", error.code, error.message),
@@ -938,7 +981,7 @@ impl PgConnection {
         };
         if let Some(call) = call {
             match self
-                .held_after(
+                .intercept_reply(
                     &call,
                     Reply::Broken {
                         reason: reason.clone(),
@@ -946,9 +989,9 @@ impl PgConnection {
                 )
                 .await
             {
-                Ok(After::Deliver) => {}
-                Ok(After::Discard(discard)) => return PgEnding::Discarded(discard),
-                Ok(After::Replace(reply)) => {
+                Ok(ReplyAction::Deliver) => {}
+                Ok(ReplyAction::Disconnect(mode)) => return PgEnd::Discarded(mode),
+                Ok(ReplyAction::Replace(reply)) => {
                     self.upstream.buffer.clear();
                     if let Some(PgReply {
                         error: Some(error), ..
@@ -957,48 +1000,51 @@ impl PgConnection {
                         frame::put_error(&mut self.upstream.buffer, "FATAL", error);
                     }
                 }
-                Err(ending) => return ending,
+                Err(end) => return end,
             }
         }
-        self.upstream_ended(reason).await
+        self.handle_upstream_close(reason).await
     }
 }
 
 /// Returns the effects of a completed call on queue tables. Effects that belong to other calls are
 /// reported to the interceptor.
-pub(super) async fn tell(
-    watch: &Watch,
+pub(super) async fn table_effects(
+    watcher: &TableWatcher,
     context: &ConnectionContext,
     call: &Arc<Call>,
     round_trip: &mut RoundTrip,
 ) -> Vec<QueueEffect> {
-    if !watch.is_needed() {
+    if !watcher.has_queues() {
         return Vec::new();
     }
     let mut own = Vec::new();
-    for (by, effects) in watch.answered(call, round_trip.seen()).await {
-        if by.id == call.id {
+    for (other_call, effects) in watcher.on_reply(call, round_trip.take_summary()).await {
+        if other_call.id == call.id {
             own.extend(effects);
         } else {
-            context.tap.director.queue_effects(&by, &effects);
+            context
+                .proxy
+                .interceptor
+                .on_queue_effects(&other_call, &effects);
         }
     }
-    watch.tell_nobodys(context.tap.director.as_ref());
+    watcher.report_unrelated_rows(context.proxy.interceptor.as_ref());
     own
 }
 
 /// Waits until the client disconnects and returns the reason. If `copying` is set, it also returns
 /// `None` as soon as data arrives.
-async fn left(client: &mut BufferedSocket, copying: bool) -> Option<String> {
+async fn watch_client(client: &mut BufferedSocket, copying: bool) -> Option<String> {
     if copying {
-        ended(client.fill().await)
+        close_reason(client.fill().await)
     } else {
-        Some(client.gone(LARGEST_AHEAD).await)
+        Some(client.wait_closed(MAX_READ_AHEAD).await)
     }
 }
 
-fn not_postgres(malformed: &MalformedPg) -> PgEnding {
-    PgEnding::Upstream(format!("does not speak PostgreSQL: {malformed}"))
+fn not_postgres(malformed: &MalformedPg) -> PgEnd {
+    PgEnd::Upstream(format!("does not speak PostgreSQL: {malformed}"))
 }
 
 const CLEARTEXT: u32 = 3;
@@ -1018,8 +1064,8 @@ pub(super) fn offers_binding(body: &[u8]) -> bool {
     })
 }
 
-fn not_scram() -> PgEnding {
-    PgEnding::Upstream("did not complete the SCRAM exchange".to_owned())
+fn not_scram() -> PgEnd {
+    PgEnd::Upstream("did not complete the SCRAM exchange".to_owned())
 }
 
 /// Names the invalid statement that fails a transaction. Using a name keeps the unnamed statement
@@ -1033,22 +1079,22 @@ const ROLLBACK_NAME: &str = "rehearsal_rollback";
 
 /// The way to roll back a round trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
+enum RollbackStrategy {
     /// For a `COMMIT`: roll back its transaction first, so that it commits nothing.
     Commit,
     /// Inside the client's transaction: roll back to a savepoint.
     Savepoint,
     /// Outside a transaction: wrap it in one and roll that back.
-    Alone,
+    OwnTransaction,
 }
 
 /// Overwrites the status in the `ReadyForQuery` at the end of a reply.
-fn set_status(answer: &mut BytesMut, status: TransactionStatus) {
-    let end = answer.len();
-    if end < 6 || answer[end - 6] != b'Z' {
+fn set_status(response: &mut BytesMut, status: TransactionStatus) {
+    let end = response.len();
+    if end < 6 || response[end - 6] != b'Z' {
         return;
     }
-    answer[end - 1] = match status {
+    response[end - 1] = match status {
         TransactionStatus::Idle => b'I',
         TransactionStatus::Open => b'T',
         TransactionStatus::Failed => b'E',
@@ -1057,7 +1103,7 @@ fn set_status(answer: &mut BytesMut, status: TransactionStatus) {
 
 /// The reason that a connection ends.
 #[derive(Debug)]
-pub(super) enum PgEnding {
+pub(super) enum PgEnd {
     /// The client disconnected.
     Client(String),
     /// The client sent `Terminate`.
@@ -1067,38 +1113,38 @@ pub(super) enum PgEnding {
     /// The server closed the connection.
     Upstream(String),
     /// The interceptor decided to disconnect the client.
-    Discarded(Discard),
+    Discarded(CloseMode),
     /// The gate is closed, and the client must not notice.
     GateClosed,
     /// The client violated the protocol.
     Malformed(MalformedPg),
 }
 
-impl From<Stopped> for PgEnding {
-    fn from(stopped: Stopped) -> Self {
-        match stopped {
-            Stopped::GateClosed => Self::GateClosed,
-            Stopped::Client(reason) => Self::Client(reason),
-            Stopped::Closing => Self::Closing,
+impl From<Interrupted> for PgEnd {
+    fn from(interrupted: Interrupted) -> Self {
+        match interrupted {
+            Interrupted::GateClosed => Self::GateClosed,
+            Interrupted::Client(reason) => Self::Client(reason),
+            Interrupted::Closing => Self::Closing,
         }
     }
 }
 
-impl From<MalformedPg> for PgEnding {
+impl From<MalformedPg> for PgEnd {
     fn from(malformed: MalformedPg) -> Self {
         Self::Malformed(malformed)
     }
 }
 
 /// Parses the rest of a reply whose client has disconnected. Returns it once it is complete.
-fn late_reply(
+fn parse_late_reply(
     late: &mut Option<Outstanding>,
     buffer: &mut BytesMut,
     session: &mut super::round_trip::PgSession,
 ) -> Option<(Arc<Call>, RoundTrip)> {
     let outstanding = late.as_mut()?;
     loop {
-        let (tag, length) = match frame::first(buffer, frame::from_server) {
+        let (tag, length) = match frame::first(buffer, frame::is_server_tag) {
             Ok(Some(found)) => found,
             Ok(None) => return None,
             Err(_) => {
@@ -1107,8 +1153,11 @@ fn late_reply(
             }
         };
         let bytes = buffer.split_to(length);
-        match outstanding.round_trip.frame(tag, &bytes[HEADER..], session) {
-            Ok(Progress::Whole) => {
+        match outstanding
+            .round_trip
+            .on_frame(tag, &bytes[HEADER_LEN..], session)
+        {
+            Ok(Progress::Complete) => {
                 let Outstanding {
                     call, round_trip, ..
                 } = late.take()?;
@@ -1124,35 +1173,35 @@ fn late_reply(
 }
 
 /// Waits for the client to close its side, so that a normal close does not turn into a reset.
-async fn drained(client: &mut Option<BufferedSocket>) {
+async fn drain_client(client: &mut Option<BufferedSocket>) {
     match client {
-        Some(client) => client.drained().await,
+        Some(client) => client.drain().await,
         None => std::future::pending().await,
     }
 }
 
 /// Sends the client a fatal protocol error.
-pub(super) async fn refuse(client: &mut BufferedSocket, malformed: &MalformedPg) {
-    let mut answer = BytesMut::new();
+pub(super) async fn reject(client: &mut BufferedSocket, malformed: &MalformedPg) {
+    let mut response = BytesMut::new();
     let error = PgError {
         code: malformed.code().to_owned(),
         message: malformed.to_string(),
     };
-    frame::put_error(&mut answer, "FATAL", &error);
+    frame::put_error(&mut response, "FATAL", &error);
     // Best effort, because the connection ends either way.
-    let _ = client.stream.write(&answer).now_or_never();
-    client.finish().await;
+    let _ = client.stream.write(&response).now_or_never();
+    client.shutdown().await;
 }
 
-fn reason(ending: &PgEnding) -> String {
-    match ending {
-        PgEnding::Client(reason) => format!("the client {reason}"),
-        PgEnding::Terminated => "the client sent Terminate".to_owned(),
-        PgEnding::Closing => "the proxy was closed".to_owned(),
-        PgEnding::Upstream(reason) => format!("the dependency {reason}"),
-        PgEnding::Discarded(Discard::Close) => "a fault closed the connection".to_owned(),
-        PgEnding::Discarded(Discard::Reset) => "a fault reset the connection".to_owned(),
-        PgEnding::GateClosed => "the gate was closed".to_owned(),
-        PgEnding::Malformed(malformed) => format!("the proxy rejected the client: {malformed}"),
+fn reason(end: &PgEnd) -> String {
+    match end {
+        PgEnd::Client(reason) => format!("the client {reason}"),
+        PgEnd::Terminated => "the client sent Terminate".to_owned(),
+        PgEnd::Closing => "the proxy was closed".to_owned(),
+        PgEnd::Upstream(reason) => format!("the dependency {reason}"),
+        PgEnd::Discarded(CloseMode::Close) => "a fault closed the connection".to_owned(),
+        PgEnd::Discarded(CloseMode::Reset) => "a fault reset the connection".to_owned(),
+        PgEnd::GateClosed => "the gate was closed".to_owned(),
+        PgEnd::Malformed(malformed) => format!("the proxy rejected the client: {malformed}"),
     }
 }

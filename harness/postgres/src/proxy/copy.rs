@@ -3,15 +3,15 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::frame::{self, HEADER, MalformedPg};
+use super::frame::{self, HEADER_LEN, MalformedPg};
 use super::segment::SegmentEnd;
 
 /// The maximum number of bytes to forward at once.
-const PIECE: usize = 1 << 20;
+const MAX_PIECE_LEN: usize = 1 << 20;
 
 /// The next message that the client must send in this round trip.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Awaited {
+enum Expected {
     /// The server has not asked for rows, or they have ended.
     #[default]
     Nothing,
@@ -24,9 +24,9 @@ enum Awaited {
 /// The client-side state of `COPY FROM STDIN` on one connection.
 #[derive(Debug, Default)]
 pub(super) struct CopyIn {
-    awaited: Awaited,
+    expected: Expected,
     /// The number of bytes still missing from the current frame.
-    unfinished: usize,
+    frame_remaining: usize,
 }
 
 /// Client data that is ready to be forwarded.
@@ -41,7 +41,7 @@ pub(super) struct Piece {
 
 /// The state of the round trip that the rows belong to.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Within {
+pub(super) struct CopyContext {
     /// The message that ended its first segment.
     pub(super) end: SegmentEnd,
     /// Whether the server has rejected the rows.
@@ -51,18 +51,18 @@ pub(super) struct Within {
 impl CopyIn {
     /// Records that the server expects rows.
     pub(super) fn begin(&mut self) {
-        self.awaited = Awaited::Rows;
+        self.expected = Expected::Rows;
     }
 
     /// Records that the round trip is over. Any remaining rows are still forwarded, because a frame
     /// may be partly sent and the server ignores them.
     pub(super) fn end(&mut self) {
-        self.awaited = Awaited::Nothing;
+        self.expected = Expected::Nothing;
     }
 
     /// Returns whether more client data belongs to this round trip.
     pub(super) fn is_open(&self) -> bool {
-        self.awaited != Awaited::Nothing || self.unfinished > 0
+        self.expected != Expected::Nothing || self.frame_remaining > 0
     }
 
     /// Removes the next piece of `COPY` data from `buffer`, and passes its row bytes to `on_data`.
@@ -73,37 +73,40 @@ impl CopyIn {
     pub(super) fn take(
         &mut self,
         buffer: &mut BytesMut,
-        within: Option<Within>,
-        mut row: impl FnMut(&[u8]),
+        context: Option<CopyContext>,
+        mut on_data: impl FnMut(&[u8]),
     ) -> Result<Option<Piece>, MalformedPg> {
         let mut taken = 0;
         let (mut terminated, mut synced) = (false, false);
-        while taken < PIECE && !terminated {
+        while taken < MAX_PIECE_LEN && !terminated {
             let rest = &buffer[taken..];
-            if self.unfinished > 0 {
-                let part = self.unfinished.min(rest.len()).min(PIECE - taken);
+            if self.frame_remaining > 0 {
+                let part = self
+                    .frame_remaining
+                    .min(rest.len())
+                    .min(MAX_PIECE_LEN - taken);
                 if part == 0 {
                     break;
                 }
-                row(&rest[..part]);
-                self.unfinished -= part;
+                on_data(&rest[..part]);
+                self.frame_remaining -= part;
                 taken += part;
                 continue;
             }
-            if within.is_some() && self.awaited == Awaited::Nothing {
+            if context.is_some() && self.expected == Expected::Nothing {
                 break;
             }
-            let Some((tag, length)) = frame::header(rest, frame::from_client)? else {
+            let Some((tag, length)) = frame::header(rest, frame::is_client_tag)? else {
                 break;
             };
-            match (tag, self.awaited) {
+            match (tag, self.expected) {
                 (b'd', _) => {
-                    self.unfinished = length - HEADER;
-                    taken += HEADER;
+                    self.frame_remaining = length - HEADER_LEN;
+                    taken += HEADER_LEN;
                     continue;
                 }
                 (b'c' | b'f', _) => {}
-                (_, Awaited::Nothing) => break,
+                (_, Expected::Nothing) => break,
                 (b'H' | b'S' | b'X', _) => {}
                 (other, _) => return Err(MalformedPg::Tag(other)),
             }
@@ -112,9 +115,9 @@ impl CopyIn {
             }
             terminated = tag == b'X';
             synced |= tag == b'S'
-                && self.awaited == Awaited::Sync
-                && within.is_some_and(|within| within.end == SegmentEnd::Flush);
-            self.awaited = self.after(tag, within);
+                && self.expected == Expected::Sync
+                && context.is_some_and(|context| context.end == SegmentEnd::Flush);
+            self.expected = self.expected_after(tag, context);
             taken += length;
         }
         Ok((taken > 0).then(|| Piece {
@@ -125,16 +128,16 @@ impl CopyIn {
     }
 
     /// Returns the expected message after a frame other than `CopyData`.
-    fn after(&self, tag: u8, within: Option<Within>) -> Awaited {
-        let Some(Within { end, failed }) = within else {
-            return Awaited::Nothing;
+    fn expected_after(&self, tag: u8, context: Option<CopyContext>) -> Expected {
+        let Some(CopyContext { end, failed }) = context else {
+            return Expected::Nothing;
         };
-        match (tag, self.awaited) {
-            (b'c' | b'f', _) if end != SegmentEnd::Query => Awaited::Sync,
-            (b'S', Awaited::Rows) if !failed => Awaited::Rows,
+        match (tag, self.expected) {
+            (b'c' | b'f', _) if end != SegmentEnd::Query => Expected::Sync,
+            (b'S', Expected::Rows) if !failed => Expected::Rows,
             // A client may repeat `Flush`.
-            (b'H', awaited) if awaited != Awaited::Sync || end != SegmentEnd::Flush => awaited,
-            _ => Awaited::Nothing,
+            (b'H', expected) if expected != Expected::Sync || end != SegmentEnd::Flush => expected,
+            _ => Expected::Nothing,
         }
     }
 }
@@ -154,7 +157,7 @@ mod tests {
         buffer: &mut BytesMut,
         end: SegmentEnd,
     ) -> Result<Option<Piece>, MalformedPg> {
-        copy.take(buffer, Some(Within { end, failed: false }), |_| {})
+        copy.take(buffer, Some(CopyContext { end, failed: false }), |_| {})
     }
 
     /// Feeds `chunks` to a `CopyIn`. Returns the bytes that it took and the bytes that remain.
@@ -173,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_end_where_the_protocol_says() {
+    fn detects_end_of_copy_data() {
         let next = b"Q\0\0\0\x06x\0";
         let sync = b"S\0\0\0\x04";
         let (all, left) = taken(&[ROWS], SegmentEnd::Sync);
@@ -186,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_row_passes_before_it_is_whole() {
+    fn streams_incomplete_frame() {
         let mut copy = CopyIn::default();
         copy.begin();
         let mut buffer = BytesMut::from(&b"d\0\x10\0\0abc"[..]);
@@ -202,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn more_than_a_piece_is_taken_in_pieces() {
+    fn splits_large_input_into_pieces() {
         let mut copy = CopyIn::default();
         copy.begin();
         let mut buffer = BytesMut::new();
@@ -213,7 +216,7 @@ mod tests {
         let whole = buffer.len();
         let mut taken = 0;
         while let Some(piece) = take(&mut copy, &mut buffer, SegmentEnd::Query).unwrap() {
-            assert!(piece.bytes.len() <= PIECE + HEADER);
+            assert!(piece.bytes.len() <= MAX_PIECE_LEN + HEADER_LEN);
             taken += piece.bytes.len();
         }
         assert_eq!(taken, whole);
@@ -221,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_come_after_the_server_gave_up_pass_until_something_else_comes() {
+    fn forwards_leftover_rows_after_error() {
         let mut copy = CopyIn::default();
         copy.begin();
         let mut buffer = BytesMut::from(&b"d\0\0\0\x09ab"[..]);
@@ -237,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_are_sent_ahead_wait_until_they_are_asked_for() {
+    fn holds_early_rows_until_requested() {
         let mut copy = CopyIn::default();
         let mut buffer = BytesMut::from(&b"d\0\0\0\x06a\nd\0\0\0\x06b\nc\0\0\0\x04"[..]);
         assert_eq!(
@@ -245,25 +248,27 @@ mod tests {
             None
         );
         copy.begin();
-        let within = Within {
+        let context = CopyContext {
             end: SegmentEnd::Query,
             failed: false,
         };
         let mut rows = Vec::new();
-        let row = |bytes: &[u8]| rows.extend_from_slice(bytes);
-        copy.take(&mut buffer, Some(within), row).unwrap().unwrap();
+        let on_data = |bytes: &[u8]| rows.extend_from_slice(bytes);
+        copy.take(&mut buffer, Some(context), on_data)
+            .unwrap()
+            .unwrap();
         assert_eq!(rows, b"a\nb\n");
     }
 
     proptest! {
         #[test]
-        fn any_chunking_takes_the_same(mut places in prop::collection::vec(0..ROWS.len(), 0..20), simple: bool) {
-            places.sort_unstable();
+        fn chunking_does_not_affect_result(mut splits in prop::collection::vec(0..ROWS.len(), 0..20), simple: bool) {
+            splits.sort_unstable();
             let mut chunks = Vec::new();
             let mut start = 0;
-            for place in places {
-                chunks.push(&ROWS[start..place]);
-                start = place;
+            for split in splits {
+                chunks.push(&ROWS[start..split]);
+                start = split;
             }
             chunks.push(&ROWS[start..]);
             let end = if simple { SegmentEnd::Query } else { SegmentEnd::Sync };
@@ -271,7 +276,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_taking_panic_or_stall(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_do_not_panic_or_stall(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let mut copy = CopyIn::default();
             copy.begin();
             let mut buffer = BytesMut::from(bytes.as_slice());

@@ -5,20 +5,20 @@ use bytes::{BufMut, BytesMut};
 use super::{PgError, TransactionStatus};
 
 /// The server's own limit on message length.
-const LONGEST: usize = 0x3fff_ffff;
+const MAX_FRAME_LEN: usize = 0x3fff_ffff;
 
 /// The size of the tag and the length field.
-pub(super) const HEADER: usize = 5;
+pub(super) const HEADER_LEN: usize = 5;
 
 /// Input that violates the v3 protocol, or uses a feature that the proxy does not support.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum MalformedPg {
     #[error("unknown PostgreSQL message type 0x{0:02x}")]
     Tag(u8),
-    #[error("invalid length {length} for a `{tag}` message: expected 4 to {LONGEST} bytes")]
+    #[error("invalid length {length} for a `{tag}` message: expected 4 to {MAX_FRAME_LEN} bytes")]
     Length { tag: char, length: usize },
-    #[error("a `{tag}` message ends in the middle of {what}")]
-    Short { tag: char, what: &'static str },
+    #[error("a `{tag}` message ends in the middle of {field}")]
+    Truncated { tag: char, field: &'static str },
     #[error("invalid startup packet length {0}: expected 8 to 10000 bytes")]
     Startup(usize),
     #[error("unsupported protocol version {major}.{minor}; use a client that supports version 3")]
@@ -40,27 +40,27 @@ impl MalformedPg {
 /// Returns the tag and total length of the first frame in `bytes`, if the frame is complete.
 pub(super) fn first(
     bytes: &[u8],
-    known: fn(u8) -> bool,
+    is_valid_tag: fn(u8) -> bool,
 ) -> Result<Option<(u8, usize)>, MalformedPg> {
-    Ok(header(bytes, known)?.filter(|(_, length)| bytes.len() >= *length))
+    Ok(header(bytes, is_valid_tag)?.filter(|(_, length)| bytes.len() >= *length))
 }
 
 /// Returns the tag and total length of the first frame in `bytes`, if its header is complete.
 pub(super) fn header(
     bytes: &[u8],
-    known: fn(u8) -> bool,
+    is_valid_tag: fn(u8) -> bool,
 ) -> Result<Option<(u8, usize)>, MalformedPg> {
     let Some(&tag) = bytes.first() else {
         return Ok(None);
     };
-    if !known(tag) {
+    if !is_valid_tag(tag) {
         return Err(MalformedPg::Tag(tag));
     }
-    let Some(length) = bytes.get(1..HEADER) else {
+    let Some(length) = bytes.get(1..HEADER_LEN) else {
         return Ok(None);
     };
     let length = u32::from_be_bytes([length[0], length[1], length[2], length[3]]) as usize;
-    if !(4..=LONGEST).contains(&length) {
+    if !(4..=MAX_FRAME_LEN).contains(&length) {
         return Err(MalformedPg::Length {
             tag: tag.into(),
             length,
@@ -69,11 +69,11 @@ pub(super) fn header(
     Ok(Some((tag, length + 1)))
 }
 
-pub(super) fn from_client(tag: u8) -> bool {
+pub(super) fn is_client_tag(tag: u8) -> bool {
     b"BCDEFHPQSXcdfp".contains(&tag)
 }
 
-pub(super) fn from_server(tag: u8) -> bool {
+pub(super) fn is_server_tag(tag: u8) -> bool {
     b"123ACDEGHIKNRSTVWZcdnstv".contains(&tag)
 }
 
@@ -83,9 +83,9 @@ pub(super) fn is_asynchronous(tag: u8) -> bool {
 }
 
 /// Returns only the asynchronous frames in `bytes`.
-pub(super) fn asynchronous(mut bytes: &[u8]) -> Vec<u8> {
+pub(super) fn asynchronous_frames(mut bytes: &[u8]) -> Vec<u8> {
     let mut kept = Vec::new();
-    while let Ok(Some((tag, length))) = first(bytes, from_server) {
+    while let Ok(Some((tag, length))) = first(bytes, is_server_tag) {
         if is_asynchronous(tag) {
             kept.extend_from_slice(&bytes[..length]);
         }
@@ -95,24 +95,24 @@ pub(super) fn asynchronous(mut bytes: &[u8]) -> Vec<u8> {
 }
 
 /// Appends a frame whose body is written by `write`.
-pub(super) fn put(into: &mut BytesMut, tag: u8, write: impl FnOnce(&mut BytesMut)) {
-    into.put_u8(tag);
-    let start = into.len();
-    into.put_u32(0);
-    write(into);
-    let length = u32::try_from(into.len() - start).unwrap_or(u32::MAX);
-    into[start..start + 4].copy_from_slice(&length.to_be_bytes());
+pub(super) fn put(out: &mut BytesMut, tag: u8, write: impl FnOnce(&mut BytesMut)) {
+    out.put_u8(tag);
+    let start = out.len();
+    out.put_u32(0);
+    write(out);
+    let length = u32::try_from(out.len() - start).unwrap_or(u32::MAX);
+    out[start..start + 4].copy_from_slice(&length.to_be_bytes());
 }
 
 /// Appends a null-terminated string.
-pub(super) fn put_text(into: &mut BytesMut, text: &str) {
-    into.extend(text.bytes().filter(|byte| *byte != 0));
-    into.put_u8(0);
+pub(super) fn put_text(out: &mut BytesMut, text: &str) {
+    out.extend(text.bytes().filter(|byte| *byte != 0));
+    out.put_u8(0);
 }
 
 /// Appends an `ErrorResponse`.
-pub(super) fn put_error(into: &mut BytesMut, severity: &str, error: &PgError) {
-    put(into, b'E', |body| {
+pub(super) fn put_error(out: &mut BytesMut, severity: &str, error: &PgError) {
+    put(out, b'E', |body| {
         for (field, text) in [
             (b'S', severity),
             (b'V', severity),
@@ -127,8 +127,8 @@ pub(super) fn put_error(into: &mut BytesMut, severity: &str, error: &PgError) {
 }
 
 /// Appends a `ReadyForQuery`.
-pub(super) fn put_ready(into: &mut BytesMut, status: TransactionStatus) {
-    put(into, b'Z', |body| {
+pub(super) fn put_ready(out: &mut BytesMut, status: TransactionStatus) {
+    put(out, b'Z', |body| {
         body.put_u8(match status {
             TransactionStatus::Idle => b'I',
             TransactionStatus::Open => b'T',
@@ -148,47 +148,47 @@ impl<'a> Body<'a> {
         Self { tag, rest }
     }
 
-    fn short(&self, what: &'static str) -> MalformedPg {
-        MalformedPg::Short {
+    fn truncated(&self, field: &'static str) -> MalformedPg {
+        MalformedPg::Truncated {
             tag: self.tag.into(),
-            what,
+            field,
         }
     }
 
     pub(super) fn bytes(
         &mut self,
         count: usize,
-        what: &'static str,
+        field: &'static str,
     ) -> Result<&'a [u8], MalformedPg> {
         let (taken, rest) = self
             .rest
             .split_at_checked(count)
-            .ok_or_else(|| self.short(what))?;
+            .ok_or_else(|| self.truncated(field))?;
         self.rest = rest;
         Ok(taken)
     }
 
-    pub(super) fn byte(&mut self, what: &'static str) -> Result<u8, MalformedPg> {
-        Ok(self.bytes(1, what)?[0])
+    pub(super) fn byte(&mut self, field: &'static str) -> Result<u8, MalformedPg> {
+        Ok(self.bytes(1, field)?[0])
     }
 
-    pub(super) fn u16(&mut self, what: &'static str) -> Result<u16, MalformedPg> {
-        let bytes = self.bytes(2, what)?;
+    pub(super) fn u16(&mut self, field: &'static str) -> Result<u16, MalformedPg> {
+        let bytes = self.bytes(2, field)?;
         Ok(u16::from_be_bytes([bytes[0], bytes[1]]))
     }
 
-    pub(super) fn u32(&mut self, what: &'static str) -> Result<u32, MalformedPg> {
-        let bytes = self.bytes(4, what)?;
+    pub(super) fn u32(&mut self, field: &'static str) -> Result<u32, MalformedPg> {
+        let bytes = self.bytes(4, field)?;
         Ok(u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]))
     }
 
     /// Reads a null-terminated string.
-    pub(super) fn text(&mut self, what: &'static str) -> Result<&'a [u8], MalformedPg> {
+    pub(super) fn text(&mut self, field: &'static str) -> Result<&'a [u8], MalformedPg> {
         let end = self
             .rest
             .iter()
             .position(|byte| *byte == 0)
-            .ok_or_else(|| self.short(what))?;
+            .ok_or_else(|| self.truncated(field))?;
         let text = &self.rest[..end];
         self.rest = &self.rest[end + 1..];
         Ok(text)

@@ -62,7 +62,7 @@ pub(super) enum Format {
 }
 
 impl<'a> Message<'a> {
-    pub(super) fn read(tag: u8, body: &'a [u8]) -> Result<Self, MalformedPg> {
+    pub(super) fn parse(tag: u8, body: &'a [u8]) -> Result<Self, MalformedPg> {
         let mut body = Body::new(tag, body);
         Ok(match tag {
             b'P' => {

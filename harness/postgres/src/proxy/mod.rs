@@ -59,52 +59,52 @@
 mod call;
 mod columns;
 mod connection;
-mod copied;
 mod copy;
+mod copy_rows;
 mod frame;
+mod idempotent;
 mod ids;
+mod input_rows;
 mod message;
 mod names;
-mod queued;
+mod net_writes;
+mod normalize;
 mod round_trip;
+mod row_stages;
 mod segment;
 mod sensitive;
-mod settled;
-mod shape;
 mod shared;
-mod spelled;
 mod startup;
 mod statements;
 pub(crate) mod subject;
 pub(crate) mod table;
 mod table_names;
 mod transaction;
-mod undoing;
 mod value;
 
 use std::io;
 
-pub use self::call::{Bind, Copied, PgError, PgReply, PgRequest, Statement, TransactionStatus};
-pub use self::shared::{PreparedTransactions, Shared};
+pub use self::call::{Bind, CopiedRows, PgError, PgReply, PgRequest, Statement, TransactionStatus};
+pub use self::shared::{DatabaseState, PreparedTransactions};
 pub use self::statements::Statements;
 pub use rehearsal_manifest::protocol::postgres::{POSTGRES, PgConfig};
-use rehearsal_proxy::tap::{Tap, TapContext};
+use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
 /// Opens a proxy in front of a server. Sessions in any database count as declared.
 ///
 /// # Errors
 /// Fails if no port is available.
-pub async fn open(context: TapContext) -> io::Result<Tap> {
-    open_before(context, Shared::default()).await
+pub async fn open(context: ProxyContext) -> io::Result<Proxy> {
+    open_for_database(context, DatabaseState::default()).await
 }
 
 /// Opens a proxy in front of one database.
 ///
 /// # Errors
 /// Fails if no port is available.
-pub async fn open_before(context: TapContext, shared: Shared) -> io::Result<Tap> {
+pub async fn open_for_database(context: ProxyContext, shared: DatabaseState) -> io::Result<Proxy> {
     let keys = startup::CancelKeys::default();
-    Tap::open(context, move |client, connection| {
+    Proxy::open(context, move |client, connection| {
         startup::serve(client, connection, keys.clone(), shared.clone())
     })
     .await

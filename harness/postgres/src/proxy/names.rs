@@ -37,7 +37,7 @@ struct Portal {
 
 /// One execution of a statement.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Executed {
+pub(super) struct Execution {
     pub(super) statement: Statement,
     pub(super) kind: StatementKind,
     /// The portal, which may be executed in several parts.
@@ -49,25 +49,25 @@ pub(super) struct Executed {
 }
 
 impl Prepared {
-    fn of(text: &str, oids: Vec<u32>) -> Self {
+    fn new(text: &str, oids: Vec<u32>) -> Self {
         Self {
             sql: text.into(),
-            kind: StatementKind::of(text),
+            kind: StatementKind::parse(text),
             oids,
             columns: OnceLock::new(),
         }
     }
 
     /// Returns the statement that `PREPARE name AS …` defines.
-    fn by(statement: &Sql) -> Self {
-        Self::of(
-            prepared_text(statement.written()).unwrap_or_default(),
+    fn from_prepare(statement: &Sql) -> Self {
+        Self::new(
+            prepared_text(statement.original()).unwrap_or_default(),
             Vec::new(),
         )
     }
 }
 
-impl Executed {
+impl Execution {
     pub(super) fn new(statement: Statement, kind: StatementKind) -> Self {
         Self {
             statement,
@@ -79,12 +79,12 @@ impl Executed {
     }
 
     /// Creates a placeholder for a statement whose SQL the proxy does not know.
-    pub(super) fn unknown(what: String, binds: Vec<Bind>) -> Self {
-        Self::new(Statement::new(what, binds), StatementKind::Plain)
+    pub(super) fn unknown(label: String, binds: Vec<Bind>) -> Self {
+        Self::new(Statement::new(label, binds), StatementKind::Plain)
     }
 
     /// Resolves an `EXECUTE` to the prepared statement with these arguments.
-    fn of(&self, prepared: &Prepared, arguments: &[Cell]) -> Self {
+    fn resolve_execute(&self, prepared: &Prepared, arguments: &[Cell]) -> Self {
         let binds = arguments
             .iter()
             .map(|argument| match argument {
@@ -133,11 +133,11 @@ impl SessionNames {
     pub(super) fn undo_from(&mut self, step: usize) {
         while let Some((_, undo)) = self.undo.pop_if(|(changed_by, _)| *changed_by >= step) {
             match undo {
-                Undo::Statement(name, before) => {
-                    set(&mut self.statements, name, before);
+                Undo::Statement(name, previous) => {
+                    set(&mut self.statements, name, previous);
                 }
-                Undo::Portal(name, before) => {
-                    set(&mut self.portals, name, before);
+                Undo::Portal(name, previous) => {
+                    set(&mut self.portals, name, previous);
                 }
             }
         }
@@ -145,7 +145,7 @@ impl SessionNames {
 
     pub(super) fn parse(&mut self, step: usize, name: &[u8], text: &[u8], oids: Vec<u32>) {
         let text = String::from_utf8_lossy(text);
-        let prepared = Prepared::of(&text, oids);
+        let prepared = Prepared::new(&text, oids);
         self.put_statement(step, name, Some(Arc::new(prepared)));
     }
 
@@ -174,8 +174,8 @@ impl SessionNames {
         let binds = values
             .iter()
             .enumerate()
-            .map(|(position, read)| {
-                value::read(prepared.oids.get(position).copied().unwrap_or(0), *read)
+            .map(|(position, raw)| {
+                value::decode(prepared.oids.get(position).copied().unwrap_or(0), *raw)
             })
             .collect();
         self.put_portal(
@@ -190,7 +190,7 @@ impl SessionNames {
     }
 
     /// Records the result columns of a statement.
-    pub(super) fn described_rows(&self, name: &[u8], columns: Columns) {
+    pub(super) fn set_columns(&self, name: &[u8], columns: Columns) {
         if let Some(prepared) = self.statements.get(name) {
             // The columns never change during a statement's lifetime.
             let _ = prepared.columns.set(columns);
@@ -205,7 +205,7 @@ impl SessionNames {
     }
 
     /// Resolves the execution of a portal.
-    pub(super) fn executed(&self, portal: &[u8]) -> Executed {
+    pub(super) fn resolve_portal(&self, portal: &[u8]) -> Execution {
         let Some(Portal {
             prepared,
             binds,
@@ -213,9 +213,9 @@ impl SessionNames {
         }) = self.portals.get(portal).map(Arc::as_ref)
         else {
             // Either a cursor that was opened in SQL, or a name that the server will reject.
-            return Executed::unknown(format!("(portal `{}`)", lossy(portal)), Vec::new());
+            return Execution::unknown(format!("(portal `{}`)", lossy(portal)), Vec::new());
         };
-        let executed = Executed {
+        let execution = Execution {
             statement: Statement::new(prepared.sql.clone(), binds.clone()),
             kind: prepared.kind.clone(),
             portal: Some(portal.to_vec()),
@@ -223,64 +223,67 @@ impl SessionNames {
             columns: prepared
                 .columns
                 .get()
-                .map(|columns| columns.in_formats(formats)),
+                .map(|columns| columns.with_formats(formats)),
         };
-        self.resolved(executed, &HashMap::new())
+        self.resolve(execution, &HashMap::new())
     }
 
     /// Resolves the statements of a simple query. One of them may prepare a statement that a later
     /// one executes.
-    pub(super) fn simple<'a>(
+    pub(super) fn resolve_simple_query<'a>(
         &self,
         statements: impl Iterator<Item = &'a str>,
-    ) -> VecDeque<Executed> {
+    ) -> VecDeque<Execution> {
         let mut prepared = HashMap::new();
         statements
             .map(|sql| {
-                let executed =
-                    Executed::new(Statement::new(sql, Vec::new()), StatementKind::of(sql));
-                if let StatementKind::Prepare { name } = &executed.kind {
-                    prepared.insert(name.clone(), Prepared::by(&executed.statement.sql));
+                let execution =
+                    Execution::new(Statement::new(sql, Vec::new()), StatementKind::parse(sql));
+                if let StatementKind::Prepare { name } = &execution.kind {
+                    prepared.insert(
+                        name.clone(),
+                        Prepared::from_prepare(&execution.statement.sql),
+                    );
                 }
-                self.resolved(executed, &prepared)
+                self.resolve(execution, &prepared)
             })
             .collect()
     }
 
-    fn resolved(&self, executed: Executed, here: &HashMap<String, Prepared>) -> Executed {
-        let StatementKind::Execute { name, arguments } = &executed.kind else {
-            return executed;
+    fn resolve(&self, execution: Execution, local: &HashMap<String, Prepared>) -> Execution {
+        let StatementKind::Execute { name, arguments } = &execution.kind else {
+            return execution;
         };
         let known = self.statements.get(name.as_bytes()).map(Arc::as_ref);
-        match here.get(name).or(known) {
-            Some(prepared) => executed.of(prepared, arguments),
-            None => executed,
+        match local.get(name).or(known) {
+            Some(prepared) => execution.resolve_execute(prepared, arguments),
+            None => execution,
         }
     }
 
     /// Records the parameter types of a statement.
-    pub(super) fn described(&mut self, statement: &[u8], oids: Vec<u32>) {
+    pub(super) fn set_parameter_types(&mut self, statement: &[u8], oids: Vec<u32>) {
         if let Some(prepared) = self.statements.get_mut(statement) {
             Arc::make_mut(prepared).oids = oids;
         }
     }
 
     /// Drops the unnamed statement and portal, as a simple query does.
-    pub(super) fn simple_query(&mut self) {
+    pub(super) fn drop_unnamed(&mut self) {
         self.statements.remove(&b""[..]);
         self.portals.remove(&b""[..]);
     }
 
     /// Drops all portals, because they do not outlive their transaction.
-    pub(super) fn transaction_ended(&mut self) {
+    pub(super) fn drop_portals(&mut self) {
         self.portals.clear();
     }
 
     /// Applies a completed statement that changes names, such as `PREPARE` or `DEALLOCATE`.
-    pub(super) fn completed(&mut self, executed: &Executed) {
-        match &executed.kind {
+    pub(super) fn on_completed(&mut self, execution: &Execution) {
+        match &execution.kind {
             StatementKind::Prepare { name } => {
-                let prepared = Prepared::by(&executed.statement.sql);
+                let prepared = Prepared::from_prepare(&execution.statement.sql);
                 self.statements
                     .insert(name.clone().into_bytes(), Arc::new(prepared));
             }
@@ -297,14 +300,15 @@ impl SessionNames {
     }
 
     fn put_statement(&mut self, step: usize, name: &[u8], prepared: Option<Arc<Prepared>>) {
-        let before = set(&mut self.statements, name.to_vec(), prepared);
+        let previous = set(&mut self.statements, name.to_vec(), prepared);
         self.undo
-            .push((step, Undo::Statement(name.to_vec(), before)));
+            .push((step, Undo::Statement(name.to_vec(), previous)));
     }
 
     fn put_portal(&mut self, step: usize, name: &[u8], portal: Option<Arc<Portal>>) {
-        let before = set(&mut self.portals, name.to_vec(), portal);
-        self.undo.push((step, Undo::Portal(name.to_vec(), before)));
+        let previous = set(&mut self.portals, name.to_vec(), portal);
+        self.undo
+            .push((step, Undo::Portal(name.to_vec(), previous)));
     }
 }
 

@@ -11,15 +11,15 @@ use rehearsal_core::sql::{CopyFormat, StatementKind, split};
 
 use super::call::ReturnedRow;
 use super::columns::Columns;
-use super::copied::RowReader;
+use super::copy_rows::RowReader;
 use super::frame::{self, Body, MalformedPg, lossy};
 use super::message::{Message, Target};
-use super::names::{Executed, SessionNames};
+use super::names::{Execution, SessionNames};
 use super::segment::{Segment, SegmentEnd};
 use super::shared::PreparedTransactions;
 use super::transaction::Transaction;
 use super::{PgError, PgReply, PgRequest, Statement, Statements, TransactionStatus, value};
-use crate::proxy::table::{Returned, Seen};
+use crate::proxy::table::{ReplySummary, ReturnedValues};
 
 /// The state that a connection keeps between round trips.
 #[derive(Debug, Default)]
@@ -30,31 +30,31 @@ pub(super) struct PgSession {
     pub(super) skipping: bool,
     pub(super) prepared: PreparedTransactions,
     /// The session's database, if it is not the declared one.
-    pub(super) elsewhere: Option<String>,
+    pub(super) other_database: Option<String>,
     pub(super) rows: RowHandling,
     /// Whether `standard_conforming_strings` is off.
-    backslashes: bool,
+    has_backslash_escapes: bool,
 }
 
 /// The amount of processing that result rows need.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum RowHandling {
     #[default]
-    Passed,
+    Ignored,
     /// Their values are parsed.
-    Read,
+    Parsed,
     /// Their values are parsed and also stored with each statement.
     Kept,
 }
 
 impl PgSession {
     /// Handles a `ParameterStatus`.
-    pub(super) fn parameter(&mut self, body: &[u8]) {
+    pub(super) fn on_parameter_status(&mut self, body: &[u8]) {
         let mut body = Body::new(b'S', body);
         if let (Ok(b"standard_conforming_strings"), Ok(value)) =
             (body.text("the name"), body.text("the value"))
         {
-            self.backslashes = value == b"off";
+            self.has_backslash_escapes = value == b"off";
         }
     }
 }
@@ -67,16 +67,16 @@ pub(super) enum Step {
     Close,
     DescribeStatement(Vec<u8>),
     DescribePortal,
-    Execute(Executed),
+    Execute(Execution),
     /// A simple query with the statements that it executes.
-    Query(VecDeque<Executed>),
-    Function(Executed),
+    Query(VecDeque<Execution>),
+    Function(Execution),
     Sync,
 }
 
 impl Step {
     /// Returns the tag of the frame that completes this step.
-    fn answer(&self) -> u8 {
+    fn response_tag(&self) -> u8 {
         match self {
             Self::Parse => b'1',
             Self::Bind => b'2',
@@ -97,7 +97,7 @@ pub(super) enum Progress {
     More,
     /// The server expects `COPY` data from the client.
     CopyIn,
-    Whole,
+    Complete,
 }
 
 /// A segment and the state of its reply.
@@ -110,7 +110,7 @@ pub(super) struct RoundTrip {
     /// The statements that the transaction executed before this round trip.
     earlier: Statements,
     /// The tag that completes each step, for building a fake success reply.
-    shape: Vec<u8>,
+    response_tags: Vec<u8>,
     tags: Vec<String>,
     error: Option<PgError>,
     durable: Vec<Statement>,
@@ -119,10 +119,10 @@ pub(super) struct RoundTrip {
     rows: Option<RowReader>,
     /// The columns of the current result set.
     columns: Option<Columns>,
-    returned: Returned,
+    returned: ReturnedValues,
     /// The result rows of the current statement.
-    kept: Vec<ReturnedRow>,
-    whole: bool,
+    kept_rows: Vec<ReturnedRow>,
+    is_complete: bool,
 }
 
 impl RoundTrip {
@@ -132,7 +132,7 @@ impl RoundTrip {
         let names = &mut session.names;
         names.begin_segment();
         let mut steps = VecDeque::new();
-        let mut shape = Vec::with_capacity(8);
+        let mut response_tags = Vec::with_capacity(8);
         for message in segment.messages() {
             let message = message?;
             if session.skipping && message != Message::Sync {
@@ -165,79 +165,79 @@ impl RoundTrip {
                     target: Target::Portal,
                     ..
                 } => Step::DescribePortal,
-                Message::Execute { portal } => Step::Execute(names.executed(portal)),
+                Message::Execute { portal } => Step::Execute(names.resolve_portal(portal)),
                 Message::Query { sql } => {
                     let text = String::from_utf8_lossy(sql);
-                    let statements = split(&text, !session.backslashes);
-                    Step::Query(names.simple(statements.into_iter()))
+                    let statements = split(&text, !session.has_backslash_escapes);
+                    Step::Query(names.resolve_simple_query(statements.into_iter()))
                 }
                 Message::Function { oid, values } => {
-                    let binds = values.into_iter().map(|read| value::read(0, read));
-                    let what = format!("(function {oid})");
-                    Step::Function(Executed::unknown(what, binds.collect()))
+                    let binds = values.into_iter().map(|raw| value::decode(0, raw));
+                    let label = format!("(function {oid})");
+                    Step::Function(Execution::unknown(label, binds.collect()))
                 }
                 Message::Sync => Step::Sync,
                 Message::Other => continue,
             });
-            shape.extend(steps.back().map(Step::answer));
+            response_tags.extend(steps.back().map(Step::response_tag));
         }
         // The server does not respond to `Terminate` or to messages that it skips.
-        let whole = steps.is_empty() || segment.end == SegmentEnd::Terminate;
+        let is_complete = steps.is_empty() || segment.end == SegmentEnd::Terminate;
         Ok(Self {
             end: segment.end,
             steps,
             answered: 0,
             earlier,
-            shape,
+            response_tags,
             tags: Vec::new(),
             error: None,
             durable: Vec::new(),
             status: None,
             rows: None,
             columns: None,
-            returned: Returned::default(),
-            kept: Vec::new(),
-            whole,
+            returned: ReturnedValues::default(),
+            kept_rows: Vec::new(),
+            is_complete,
         })
     }
 
     /// Builds a success reply with the given command tags and no rows.
-    pub(super) fn success(&self, reply: &PgReply) -> BytesMut {
-        let mut answer = BytesMut::new();
+    pub(super) fn success_response(&self, reply: &PgReply) -> BytesMut {
+        let mut response = BytesMut::new();
         let mut tags = reply.tags.iter().map(String::as_str);
-        let put_tag = |answer: &mut BytesMut, tag: &str| {
-            frame::put(answer, b'C', |body| frame::put_text(body, tag));
+        let put_tag = |response: &mut BytesMut, tag: &str| {
+            frame::put(response, b'C', |body| frame::put_text(body, tag));
         };
-        for part in &self.shape {
+        for part in &self.response_tags {
             match part {
                 b't' => {
-                    frame::put(&mut answer, b't', |body| body.put_u16(0));
-                    frame::put(&mut answer, b'n', |_| {});
+                    frame::put(&mut response, b't', |body| body.put_u16(0));
+                    frame::put(&mut response, b'n', |_| {});
                 }
-                b'C' => put_tag(&mut answer, tags.next().unwrap_or_default()),
-                b'Q' => tags.by_ref().for_each(|tag| put_tag(&mut answer, tag)),
-                b'V' => frame::put(&mut answer, b'V', |body| body.put_i32(-1)),
+                b'C' => put_tag(&mut response, tags.next().unwrap_or_default()),
+                b'Q' => tags.by_ref().for_each(|tag| put_tag(&mut response, tag)),
+                b'V' => frame::put(&mut response, b'V', |body| body.put_i32(-1)),
                 b'Z' => {}
-                tag => frame::put(&mut answer, *tag, |_| {}),
+                tag => frame::put(&mut response, *tag, |_| {}),
             }
         }
         if self.end != SegmentEnd::Flush {
-            frame::put_ready(&mut answer, reply.status);
+            frame::put_ready(&mut response, reply.status);
         }
-        answer
+        response
     }
 
     /// Returns the request for the interceptor, or `None` if the round trip executes nothing.
     pub(super) fn request(&self, session: &PgSession) -> Option<PgRequest> {
         let transaction = &session.transaction;
         let ends = self.end != SegmentEnd::Flush;
-        let statements: Vec<_> = self.executed().map(|it| it.statement.clone()).collect();
+        let statements: Vec<_> = self.executions().map(|it| it.statement.clone()).collect();
         let ends_implicit =
             self.end == SegmentEnd::Sync && transaction.awaits_sync() && !session.skipping;
         if (statements.is_empty() && !ends_implicit) || self.end == SegmentEnd::Terminate {
             return None;
         }
-        let second_phase = self.executed().filter_map(|it| match &it.kind {
+        let second_phase = self.executions().filter_map(|it| match &it.kind {
             StatementKind::CommitPrepared(name) => Some(session.prepared.get(name)),
             _ => None,
         });
@@ -246,29 +246,29 @@ impl RoundTrip {
         Some(PgRequest {
             statements,
             transaction: earlier,
-            commits: transaction.commits(self.executed().map(|it| &it.kind), ends),
-            elsewhere: session.elsewhere.clone(),
+            commits: transaction.commits(self.executions().map(|it| &it.kind), ends),
+            other_database: session.other_database.clone(),
         })
     }
 
     /// Extends the round trip to include a `Sync` that would otherwise be separate.
-    pub(super) fn synced(&mut self) {
+    pub(super) fn extend_to_sync(&mut self) {
         self.end = SegmentEnd::Sync;
         self.steps.push_back(Step::Sync);
     }
 
     /// Records data of the current `COPY`.
-    pub(super) fn copying(&mut self, rows: &[u8]) {
+    pub(super) fn on_copy_data(&mut self, rows: &[u8]) {
         if let Some(reader) = &mut self.rows {
             reader.push(rows);
         }
     }
 
     /// Returns the pending executions, in order.
-    pub(super) fn executed(&self) -> impl Iterator<Item = &Executed> {
+    pub(super) fn executions(&self) -> impl Iterator<Item = &Execution> {
         self.steps.iter().flat_map(|step| match step {
-            Step::Execute(executed) | Step::Function(executed) => {
-                std::slice::from_ref(executed).iter().chain(&[])
+            Step::Execute(execution) | Step::Function(execution) => {
+                std::slice::from_ref(execution).iter().chain(&[])
             }
             Step::Query(statements) => {
                 let (front, back) = statements.as_slices();
@@ -279,20 +279,20 @@ impl RoundTrip {
     }
 
     /// Updates the session just before forwarding. A simple query replaces the unnamed statement.
-    pub(super) fn forwarded(&self, session: &mut PgSession) {
+    pub(super) fn on_forward(&self, session: &mut PgSession) {
         if self.steps.iter().any(|step| matches!(step, Step::Query(_))) {
-            session.names.simple_query();
+            session.names.drop_unnamed();
         }
     }
 
-    pub(super) fn is_whole(&self) -> bool {
-        self.whole
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_complete
     }
 
     /// Returns the summary that the table watcher needs, and moves the returned values into it.
-    pub(super) fn seen(&mut self) -> Seen {
+    pub(super) fn take_summary(&mut self) -> ReplySummary {
         let status = self.status.unwrap_or(TransactionStatus::Open);
-        Seen {
+        ReplySummary {
             ended: status != TransactionStatus::Open || !self.durable.is_empty(),
             open: status == TransactionStatus::Open,
             returned: std::mem::take(&mut self.returned),
@@ -321,42 +321,42 @@ impl RoundTrip {
     }
 
     /// Processes one frame of the reply.
-    pub(in crate::proxy) fn frame(
+    pub(in crate::proxy) fn on_frame(
         &mut self,
         tag: u8,
         body: &[u8],
         session: &mut PgSession,
     ) -> Result<Progress, MalformedPg> {
-        let progress = self.note(tag, body, session)?;
-        self.whole |= progress == Progress::Whole;
+        let progress = self.handle_frame(tag, body, session)?;
+        self.is_complete |= progress == Progress::Complete;
         Ok(progress)
     }
 
-    fn note(
+    fn handle_frame(
         &mut self,
         tag: u8,
         body: &[u8],
         session: &mut PgSession,
     ) -> Result<Progress, MalformedPg> {
-        if session.rows != RowHandling::Passed {
+        if session.rows != RowHandling::Ignored {
             self.read_rows(tag, body, session)?;
         }
         match (tag, self.steps.front_mut()) {
-            (b'D', Some(Step::Execute(executed))) => {
-                executed.returned += 1;
+            (b'D', Some(Step::Execute(execution))) => {
+                execution.returned += 1;
                 return Ok(Progress::More);
             }
             (b'D' | b'd' | b'A' | b'N', _) => return Ok(Progress::More),
-            (b'S', _) => session.parameter(body),
+            (b'S', _) => session.on_parameter_status(body),
             (b'1', Some(Step::Parse))
             | (b'2', Some(Step::Bind))
             | (b'3', Some(Step::Close))
             | (b'T' | b'n', Some(Step::DescribeStatement(_) | Step::DescribePortal))
             | (b'I' | b's', Some(Step::Execute(_))) => {
                 let suspended = tag == b's';
-                if let (Some(Step::Execute(mut executed)), true) = (self.advance(), suspended) {
-                    executed.statement.returned = self.take_kept();
-                    session.transaction.suspended(executed);
+                if let (Some(Step::Execute(mut execution)), true) = (self.advance(), suspended) {
+                    execution.statement.returned = self.take_kept();
+                    session.transaction.suspended(execution);
                 }
             }
             (b't', Some(Step::DescribeStatement(name))) => {
@@ -365,19 +365,19 @@ impl RoundTrip {
                 let oids = (0..count)
                     .map(|_| body.u32("a type"))
                     .collect::<Result<_, MalformedPg>>()?;
-                session.names.described(name, oids);
+                session.names.set_parameter_types(name, oids);
             }
             (b'C', _) => {
                 let tag = lossy(Body::new(tag, body).text("the command tag")?);
                 self.command_complete(tag, session);
             }
-            (b'V', Some(Step::Function(executed))) => {
-                let executed = executed.clone();
-                self.completed(executed, "", session);
+            (b'V', Some(Step::Function(execution))) => {
+                let execution = execution.clone();
+                self.on_completed(execution, "", session);
             }
             (b'G', step) => {
                 let format = match step {
-                    Some(Step::Execute(executed)) => copy_format(&executed.kind),
+                    Some(Step::Execute(execution)) => copy_format(&execution.kind),
                     Some(Step::Query(statements)) => {
                         statements.front().and_then(|it| copy_format(&it.kind))
                     }
@@ -387,7 +387,7 @@ impl RoundTrip {
                 return Ok(Progress::CopyIn);
             }
             (b'W', _) => return Err(MalformedPg::Replication),
-            (b'E', _) => return Ok(self.failed(frame::read_error(body), session)),
+            (b'E', _) => return Ok(self.on_error(frame::read_error(body), session)),
             (b'Z', _) => {
                 let status = match Body::new(tag, body).byte("the status")? {
                     b'T' => TransactionStatus::Open,
@@ -399,36 +399,36 @@ impl RoundTrip {
                 session.skipping = false;
                 session
                     .transaction
-                    .ready(status, self.error.is_some(), &mut self.durable);
+                    .on_ready(status, self.error.is_some(), &mut self.durable);
                 if status == TransactionStatus::Idle {
-                    session.names.transaction_ended();
+                    session.names.drop_portals();
                 }
-                return Ok(Progress::Whole);
+                return Ok(Progress::Complete);
             }
             _ => {}
         }
-        let whole = self.end == SegmentEnd::Flush && self.steps.is_empty();
-        Ok(if whole {
-            Progress::Whole
+        let is_complete = self.end == SegmentEnd::Flush && self.steps.is_empty();
+        Ok(if is_complete {
+            Progress::Complete
         } else {
             Progress::More
         })
     }
 
     fn command_complete(&mut self, tag: String, session: &mut PgSession) {
-        let executed = match self.steps.front_mut() {
+        let execution = match self.steps.front_mut() {
             Some(Step::Query(statements)) => statements.pop_front(),
             Some(Step::Execute(_)) => match self.advance() {
-                Some(Step::Execute(executed)) => Some(executed),
+                Some(Step::Execute(execution)) => Some(execution),
                 _ => None,
             },
             _ => None,
         };
-        if let Some(mut executed) = executed {
+        if let Some(mut execution) = execution {
             let rows = self.rows.take().map(RowReader::finish);
-            executed.statement.copied = rows.map(Arc::new);
-            executed.statement.returned = self.take_kept();
-            self.completed(executed, &tag, session);
+            execution.statement.copied = rows.map(Arc::new);
+            execution.statement.returned = self.take_kept();
+            self.on_completed(execution, &tag, session);
         }
         self.tags.push(tag);
     }
@@ -442,18 +442,18 @@ impl RoundTrip {
     ) -> Result<(), MalformedPg> {
         match (tag, self.steps.front()) {
             (b'T', Some(Step::DescribeStatement(name))) => {
-                session.names.described_rows(name, Columns::read(body)?);
+                session.names.set_columns(name, Columns::parse(body)?);
             }
-            (b'T', _) => self.columns = Some(Columns::read(body)?),
+            (b'T', _) => self.columns = Some(Columns::parse(body)?),
             (b'D', step) => {
                 let described = match step {
-                    Some(Step::Execute(executed)) => executed.columns.as_ref(),
+                    Some(Step::Execute(execution)) => execution.columns.as_ref(),
                     _ => None,
                 };
                 if let Some(columns) = self.columns.as_ref().or(described) {
                     let row = columns.values(body)?;
                     if session.rows == RowHandling::Kept {
-                        self.kept.push(row.clone());
+                        self.kept_rows.push(row.clone());
                     }
                     for (column, value) in row {
                         self.returned.push(column, value);
@@ -467,7 +467,7 @@ impl RoundTrip {
     }
 
     fn take_kept(&mut self) -> Option<Arc<[ReturnedRow]>> {
-        (!self.kept.is_empty()).then(|| std::mem::take(&mut self.kept).into())
+        (!self.kept_rows.is_empty()).then(|| std::mem::take(&mut self.kept_rows).into())
     }
 
     fn advance(&mut self) -> Option<Step> {
@@ -475,12 +475,14 @@ impl RoundTrip {
         self.steps.pop_front()
     }
 
-    fn completed(&mut self, executed: Executed, tag: &str, session: &mut PgSession) {
-        session.names.completed(&executed);
-        match &executed.kind {
+    fn on_completed(&mut self, execution: Execution, tag: &str, session: &mut PgSession) {
+        session.names.on_completed(&execution);
+        match &execution.kind {
             // The tag is `ROLLBACK` if the transaction had already failed.
             StatementKind::PrepareTransaction(name) if tag != "ROLLBACK" => {
-                session.prepared.put(name, session.transaction.prepared());
+                session
+                    .prepared
+                    .put(name, session.transaction.take_prepared());
             }
             StatementKind::CommitPrepared(name) => self.durable.extend(session.prepared.take(name)),
             StatementKind::RollbackPrepared(name) => drop(session.prepared.take(name)),
@@ -488,10 +490,10 @@ impl RoundTrip {
         }
         session
             .transaction
-            .completed(executed, tag, &mut self.durable);
+            .on_completed(execution, tag, &mut self.durable);
     }
 
-    fn failed(&mut self, error: PgError, session: &mut PgSession) -> Progress {
+    fn on_error(&mut self, error: PgError, session: &mut PgSession) -> Progress {
         session.names.undo_from(self.answered);
         self.error.get_or_insert(error);
         // After an error, the extended protocol skips all messages up to the next `Sync`.
@@ -502,7 +504,7 @@ impl RoundTrip {
             Progress::More
         } else {
             session.skipping = true;
-            Progress::Whole
+            Progress::Complete
         }
     }
 }

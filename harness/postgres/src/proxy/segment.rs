@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 
-use super::frame::{self, HEADER, MalformedPg};
+use super::frame::{self, HEADER_LEN, MalformedPg};
 use super::message::Message;
 
 /// A run of client messages, up to and including one that requests a response.
@@ -32,7 +32,7 @@ pub(super) enum SegmentEnd {
 }
 
 impl SegmentEnd {
-    fn of(tag: u8) -> Option<Self> {
+    fn from_tag(tag: u8) -> Option<Self> {
         Some(match tag {
             b'S' => Self::Sync,
             b'H' => Self::Flush,
@@ -48,11 +48,11 @@ impl Segment {
     pub(super) fn messages(&self) -> impl Iterator<Item = Result<Message<'_>, MalformedPg>> {
         self.frames
             .iter()
-            .map(|frame| Message::read(frame.tag, &self.bytes[frame.body.clone()]))
+            .map(|frame| Message::parse(frame.tag, &self.bytes[frame.body.clone()]))
     }
 
     /// Returns the byte ranges of all bind values.
-    pub(super) fn values(&self) -> Vec<Range<usize>> {
+    pub(super) fn value_ranges(&self) -> Vec<Range<usize>> {
         let start = self.bytes.as_ptr() as usize;
         let bound = self.messages().filter_map(|message| match message {
             Ok(Message::Bind { values, .. }) => Some(values),
@@ -68,41 +68,45 @@ impl Segment {
     }
 
     /// Returns the segment's bytes with one letter changed in the longest text value.
-    pub(super) fn spoilt(&self) -> Option<Bytes> {
-        let values = self.values().into_iter().filter_map(|at| {
-            let spoilt = rehearsal_proxy::protocol::spoilt(&self.bytes[at.clone()])?;
-            Some((at, spoilt))
+    pub(super) fn corrupted(&self) -> Option<Bytes> {
+        let values = self.value_ranges().into_iter().filter_map(|at| {
+            let corrupted = rehearsal_proxy::protocol::corrupt(&self.bytes[at.clone()])?;
+            Some((at, corrupted))
         });
-        let (longest, spoilt) = values.max_by_key(|(at, _)| at.len())?;
+        let (longest, corrupted) = values.max_by_key(|(at, _)| at.len())?;
         let mut bytes = BytesMut::from(&self.bytes[..]);
-        bytes[longest].copy_from_slice(&spoilt);
+        bytes[longest].copy_from_slice(&corrupted);
         Some(bytes.freeze())
     }
 }
 
 /// Splits segments off a growing buffer without scanning any byte twice.
 #[derive(Debug, Default)]
-pub(super) struct Cutter {
+pub(super) struct Segmenter {
     frames: Vec<Frame>,
     scanned: usize,
 }
 
-impl Cutter {
+impl Segmenter {
     /// Returns whether no frame of the next segment has been scanned yet.
     pub(super) fn is_between_segments(&self) -> bool {
         self.frames.is_empty()
     }
 
     /// Removes the next complete segment from `buffer`.
-    pub(super) fn cut(&mut self, buffer: &mut BytesMut) -> Result<Option<Segment>, MalformedPg> {
-        while let Some((tag, length)) = frame::first(&buffer[self.scanned..], frame::from_client)? {
+    pub(super) fn next_segment(
+        &mut self,
+        buffer: &mut BytesMut,
+    ) -> Result<Option<Segment>, MalformedPg> {
+        while let Some((tag, length)) = frame::first(&buffer[self.scanned..], frame::is_client_tag)?
+        {
             let end = self.scanned + length;
             self.frames.push(Frame {
                 tag,
-                body: self.scanned + HEADER..end,
+                body: self.scanned + HEADER_LEN..end,
             });
             self.scanned = end;
-            if let Some(end) = SegmentEnd::of(tag) {
+            if let Some(end) = SegmentEnd::from_tag(tag) {
                 let bytes = buffer.split_to(self.scanned).freeze();
                 self.scanned = 0;
                 let frames = std::mem::take(&mut self.frames);
@@ -129,12 +133,12 @@ mod tests {
         S\0\0\0\x04Q\0\0\0\x0dselect 1\0C\0\0\0\x06P\0S\0\0\0\x04\
         F\0\0\0\x0e\0\0\0\x01\0\0\0\0\0\0d\0\0\0\x05xX\0\0\0\x04";
 
-    fn cut(chunks: &[&[u8]]) -> Result<Vec<Segment>, MalformedPg> {
-        let (mut cutter, mut buffer, mut segments) =
-            (Cutter::default(), BytesMut::new(), Vec::new());
+    fn split(chunks: &[&[u8]]) -> Result<Vec<Segment>, MalformedPg> {
+        let (mut segmenter, mut buffer, mut segments) =
+            (Segmenter::default(), BytesMut::new(), Vec::new());
         for chunk in chunks {
             buffer.extend_from_slice(chunk);
-            while let Some(segment) = cutter.cut(&mut buffer)? {
+            while let Some(segment) = segmenter.next_segment(&mut buffer)? {
                 segments.push(segment);
             }
         }
@@ -142,8 +146,8 @@ mod tests {
     }
 
     #[test]
-    fn an_execution_is_one_segment_with_its_values() {
-        let segments = cut(&[EXECUTION]).unwrap();
+    fn parses_execution_as_one_segment() {
+        let segments = split(&[EXECUTION]).unwrap();
         let [segment] = segments.as_slice() else {
             panic!("{segments:?}")
         };
@@ -168,8 +172,8 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_is_cut_where_an_answer_is_asked_for() {
-        let segments = cut(&[STREAM]).unwrap();
+    fn splits_at_messages_that_request_a_response() {
+        let segments = split(&[STREAM]).unwrap();
         let ends: Vec<_> = segments.iter().map(|segment| segment.end).collect();
         assert_eq!(
             ends,
@@ -200,49 +204,49 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_lies_about_its_length_is_refused() {
+    fn rejects_invalid_lengths() {
         assert!(matches!(
-            cut(&[b"Q\0\0\0\x03"]),
+            split(&[b"Q\0\0\0\x03"]),
             Err(MalformedPg::Length {
                 tag: 'Q',
                 length: 3
             })
         ));
         assert!(matches!(
-            cut(&[b"Q\xff\xff\xff\xff"]),
+            split(&[b"Q\xff\xff\xff\xff"]),
             Err(MalformedPg::Length { .. })
         ));
-        let segments = cut(&[b"B\0\0\0\x05\0S\0\0\0\x04"]).unwrap();
+        let segments = split(&[b"B\0\0\0\x05\0S\0\0\0\x04"]).unwrap();
         assert!(segments[0].messages().any(|message| message.is_err()));
     }
 
     proptest! {
         #[test]
-        fn any_chunking_gives_the_same_segments(mut places in prop::collection::vec(0..STREAM.len(), 0..20)) {
-            places.sort_unstable();
+        fn chunking_does_not_affect_segments(mut offsets in prop::collection::vec(0..STREAM.len(), 0..20)) {
+            offsets.sort_unstable();
             let mut chunks = Vec::new();
             let mut start = 0;
-            for place in places {
-                chunks.push(&STREAM[start..place]);
-                start = place;
+            for offset in offsets {
+                chunks.push(&STREAM[start..offset]);
+                start = offset;
             }
             chunks.push(&STREAM[start..]);
-            prop_assert_eq!(cut(&chunks).unwrap(), cut(&[STREAM]).unwrap());
+            prop_assert_eq!(split(&chunks).unwrap(), split(&[STREAM]).unwrap());
         }
 
         #[test]
-        fn no_bytes_make_reading_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-            for segment in cut(&[&bytes]).unwrap_or_default() {
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+            for segment in split(&[&bytes]).unwrap_or_default() {
                 segment.messages().for_each(drop);
             }
         }
 
         #[test]
-        fn no_body_makes_reading_panic(
+        fn arbitrary_bodies_do_not_panic(
             tag in prop::sample::select(b"BCDEFHPQSX".to_vec()),
             body in prop::collection::vec(any::<u8>(), 0..60),
         ) {
-            let _ = Message::read(tag, &body);
+            let _ = Message::parse(tag, &body);
         }
     }
 }

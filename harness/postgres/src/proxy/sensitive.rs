@@ -12,7 +12,7 @@ const CLAUSES: [&str; 7] = ["and", "or", "where", "from", "returning", "order", 
 pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
     let mut parts = column.rsplit('.');
     let (column, table) = (parts.next().unwrap_or_default(), parts.next());
-    let tokens: Vec<Token<'_>> = Lexer::new(statement.sql.written())
+    let tokens: Vec<Token<'_>> = Lexer::new(statement.sql.original())
         .map(|(token, _)| token)
         .collect();
     if table.is_some_and(|table| !tokens.iter().any(|token| is_name(*token, table))) {
@@ -55,18 +55,18 @@ pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
 fn operand<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Option<&'t [Token<'a>]> {
     match tokens {
         [name, rest @ ..] if is_name(*name, column) => Some(expression(rest)),
-        [open, ..] if open.is_sign("(") => {
+        [open, ..] if open.is_symbol("(") => {
             let mut rest = tokens;
             let is_column = |item: &&[Token<'_>]| item.iter().any(|it| is_name(*it, column));
             let position = list(&mut rest)?.iter().position(is_column)?;
             let (operator, mut rest) = rest.split_first()?;
             let whole = expression(rest);
-            let is_row = operator.is_sign("=") && !whole.iter().any(|it| it.is("select"));
+            let is_row = operator.is_symbol("=") && !whole.iter().any(|it| it.is("select"));
             let items = list(&mut rest).filter(|_| is_row);
             let item = items.and_then(|items| items.get(position).copied());
-            (operator.is_sign("=") || operator.is("in")).then(|| item.unwrap_or(whole))
+            (operator.is_symbol("=") || operator.is("in")).then(|| item.unwrap_or(whole))
         }
-        [Token::Parameter(_), equals, rest @ ..] if equals.is_sign("=") => {
+        [Token::Parameter(_), equals, rest @ ..] if equals.is_symbol("=") => {
             let is_column = is_name(*expression(rest).last()?, column);
             is_column.then_some(&tokens[..1])
         }
@@ -83,9 +83,9 @@ fn expression<'t, 'a>(tokens: &'t [Token<'a>]) -> &'t [Token<'a>] {
     let mut depth = 0_usize;
     let end = tokens.iter().position(|token| {
         match token {
-            Token::Sign("(" | "[") => depth += 1,
-            Token::Sign(")" | "]") if depth > 0 => depth -= 1,
-            Token::Sign(")" | "," | ";") => return depth == 0,
+            Token::Symbol("(" | "[") => depth += 1,
+            Token::Symbol(")" | "]") if depth > 0 => depth -= 1,
+            Token::Symbol(")" | "," | ";") => return depth == 0,
             _ => return depth == 0 && CLAUSES.iter().any(|clause| token.is(clause)),
         }
         false
@@ -97,7 +97,7 @@ fn expression<'t, 'a>(tokens: &'t [Token<'a>]) -> &'t [Token<'a>] {
 fn list<'t, 'a>(tokens: &mut &'t [Token<'a>]) -> Option<Vec<&'t [Token<'a>]>> {
     let mut items = Vec::new();
     let mut separator = "(";
-    while tokens.first()?.is_sign(separator) {
+    while tokens.first()?.is_symbol(separator) {
         let item = expression(&tokens[1..]);
         items.push(item);
         *tokens = &tokens[1 + item.len()..];
@@ -105,7 +105,7 @@ fn list<'t, 'a>(tokens: &mut &'t [Token<'a>]) -> Option<Vec<&'t [Token<'a>]>> {
     }
     let (close, rest) = tokens.split_first()?;
     *tokens = rest;
-    close.is_sign(")").then_some(items)
+    close.is_symbol(")").then_some(items)
 }
 
 /// Returns the tokens that an insert puts into `column`, or all tokens if that cannot be
@@ -115,7 +115,7 @@ fn inserted<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Vec<&'t Token<'a>>
         let is_source = |token: &Token<'_>| token.is("values") || token.is("select");
         let open = tokens
             .iter()
-            .position(|it| it.is_sign("(") || is_source(it));
+            .position(|it| it.is_symbol("(") || is_source(it));
         let mut rest = &tokens[open?..];
         let names = list(&mut rest)?;
         let is_column = |item: &&[Token<'_>]| item.iter().any(|it| is_name(*it, column));
@@ -126,7 +126,7 @@ fn inserted<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Vec<&'t Token<'a>>
         rest.first()?.is("values").then_some(())?;
         while rest
             .first()
-            .is_some_and(|it| it.is("values") || it.is_sign(","))
+            .is_some_and(|it| it.is("values") || it.is_symbol(","))
         {
             rest = &rest[1..];
             found.extend(*list(&mut rest)?.get(position)?);

@@ -4,23 +4,23 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::Statement;
-use crate::proxy::table::Watch;
+use crate::proxy::table::TableWatcher;
 
 /// The shared state of the database that the manifest declares.
 #[derive(Clone, Debug, Default)]
-pub struct Shared {
+pub struct DatabaseState {
     /// The database's name, or `None` to accept sessions in any database.
     pub database: Option<String>,
     /// The transactions that are prepared for two-phase commit.
     pub prepared: PreparedTransactions,
     /// Tracks the rows of queue tables.
-    pub(crate) watch: Arc<Watch>,
+    pub(crate) watcher: Arc<TableWatcher>,
 }
 
-impl Shared {
+impl DatabaseState {
     /// Creates the state for a database that has no queue tables.
     #[must_use]
-    pub fn of(database: &str) -> Self {
+    pub fn new(database: &str) -> Self {
         Self {
             database: Some(database.to_owned()),
             ..Self::default()
@@ -28,8 +28,12 @@ impl Shared {
     }
 
     /// Returns a session's database if it is not the declared one.
-    pub(super) fn elsewhere(&self, database: Option<String>) -> Option<String> {
-        database.filter(|name| self.database.as_ref().is_some_and(|meant| meant != name))
+    pub(super) fn other_database(&self, database: Option<String>) -> Option<String> {
+        database.filter(|name| {
+            self.database
+                .as_ref()
+                .is_some_and(|declared| declared != name)
+        })
     }
 }
 

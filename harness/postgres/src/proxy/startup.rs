@@ -4,16 +4,16 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::{Buf, Bytes};
-use rehearsal_core::boundary::Extent;
-use rehearsal_core::sql::of_search_path;
-use rehearsal_proxy::tap::wire::{BufferedSocket, ended};
-use rehearsal_proxy::tap::{ConnectionContext, TapContext};
+use rehearsal_core::call::Extent;
+use rehearsal_core::sql::search_path_schema;
+use rehearsal_proxy::intercept::socket::{BufferedSocket, close_reason};
+use rehearsal_proxy::intercept::{ConnectionContext, ProxyContext};
 use rehearsal_proxy::tls::Stream;
 
-use super::connection::{PgConnection, PgEnding, refuse};
+use super::connection::{PgConnection, PgEnd, reject};
 use super::frame::{Body, MalformedPg, lossy};
 use super::round_trip::RowHandling;
-use super::shared::Shared;
+use super::shared::DatabaseState;
 
 const SSL_REQUEST: u32 = 80_877_103;
 
@@ -22,19 +22,19 @@ const GSS_REQUEST: u32 = 80_877_104;
 const CANCEL_REQUEST: u32 = 80_877_102;
 
 /// The server's own limit on the length of a startup packet.
-const LONGEST: usize = 10_000;
+const MAX_STARTUP_LEN: usize = 10_000;
 
 /// The cancel keys that the server issued for one proxy's connections.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CancelKeys(Arc<Mutex<HashSet<Bytes>>>);
 
 impl CancelKeys {
-    pub(super) fn add(&self, key: Bytes) -> Key {
+    pub(super) fn add(&self, key: Bytes) -> CancelKeyGuard {
         self.0
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .insert(key.clone());
-        Key {
+        CancelKeyGuard {
             keys: self.clone(),
             key,
         }
@@ -49,12 +49,12 @@ impl CancelKeys {
 }
 
 /// Keeps a cancel key registered until it is dropped.
-pub(super) struct Key {
+pub(super) struct CancelKeyGuard {
     keys: CancelKeys,
     key: Bytes,
 }
 
-impl Drop for Key {
+impl Drop for CancelKeyGuard {
     fn drop(&mut self) {
         self.keys
             .0
@@ -65,7 +65,7 @@ impl Drop for Key {
 }
 
 /// The purpose of a new connection.
-enum Opening {
+enum StartupRequest {
     /// A session, with the complete startup packet.
     Session(Bytes),
     /// A request to cancel the current statement of the connection with this key.
@@ -77,40 +77,40 @@ pub(super) async fn serve(
     client: Stream,
     context: ConnectionContext,
     keys: CancelKeys,
-    shared: Shared,
+    shared: DatabaseState,
 ) -> String {
     let mut client = BufferedSocket::new(client);
-    let opening = tokio::select! {
-        opening = open(&mut client, &context.tap) => opening,
+    let request = tokio::select! {
+        request = read_startup(&mut client, &context.proxy) => request,
         () = context.closing.cancelled() => return "the proxy was closed".to_owned(),
     };
-    let startup = match opening {
-        Ok(Opening::Session(startup)) => startup,
-        Ok(Opening::Cancel { packet, key }) => {
+    let startup = match request {
+        Ok(StartupRequest::Session(startup)) => startup,
+        Ok(StartupRequest::Cancel { packet, key }) => {
             return cancel(&context, &keys, &packet, &key).await;
         }
-        Err(PgEnding::Client(reason)) => return format!("the client {reason}"),
-        Err(PgEnding::Malformed(malformed)) => {
-            refuse(&mut client, &malformed).await;
+        Err(PgEnd::Client(reason)) => return format!("the client {reason}"),
+        Err(PgEnd::Malformed(malformed)) => {
+            reject(&mut client, &malformed).await;
             drain(&mut client, &context).await;
             return format!("the proxy rejected the client: {malformed}");
         }
         Err(_) => return "the client disconnected".to_owned(),
     };
-    if context.tap.gate.is_closed() {
+    if context.proxy.gate.is_closed() {
         drain(&mut client, &context).await;
         return "the gate was closed".to_owned();
     }
     let upstream = tokio::select! {
-        connected = context.tap.connect() => connected,
-        reason = client.gone(usize::MAX) => return format!("the client {reason}"),
+        connected = context.proxy.connect() => connected,
+        reason = client.wait_closed(usize::MAX) => return format!("the client {reason}"),
         () = context.closing.cancelled() => return "the proxy was closed".to_owned(),
     };
     let upstream = match upstream {
         Ok(upstream) => upstream,
         Err(error) => {
             // A reset is the closest equivalent to a refused connection.
-            let _ = client.stream.set_zero_linger();
+            let _ = client.stream.reset_on_close();
             return format!("cannot connect to the dependency: {error}");
         }
     };
@@ -118,64 +118,67 @@ pub(super) async fn serve(
         context,
         client,
         BufferedSocket::new(upstream),
-        shared.watch.clone(),
+        shared.watcher.clone(),
     );
-    let tap = &connection.context.tap;
-    if tap.director.reads_replies(&tap.dependency) {
+    let proxy = &connection.context.proxy;
+    if proxy.interceptor.needs_reply_bodies(&proxy.dependency) {
         connection.session.rows = RowHandling::Kept;
-    } else if shared.watch.is_needed() {
-        connection.session.rows = RowHandling::Read;
+    } else if shared.watcher.has_queues() {
+        connection.session.rows = RowHandling::Parsed;
     }
-    connection.session.elsewhere = shared.elsewhere(database(&startup[8..]));
+    connection.session.other_database = shared.other_database(database(&startup[8..]));
     connection
         .session
         .transaction
         .begin_session(schema(&startup[8..]));
     connection.session.prepared = shared.prepared;
     let mut key = None;
-    let ending = match connection.authenticate(&startup, &keys, &mut key).await {
+    let end = match connection.authenticate(&startup, &keys, &mut key).await {
         Ok(()) => connection.run().await,
-        Err(ending) => Err(ending),
+        Err(end) => Err(end),
     };
     drop(key);
-    match ending {
+    match end {
         Ok(()) => "the client disconnected".to_owned(),
-        Err(ending) => connection.end(ending).await,
+        Err(end) => connection.close(end).await,
     }
 }
 
 /// Discards client data until the client disconnects or the proxy closes.
 async fn drain(client: &mut BufferedSocket, context: &ConnectionContext) {
     tokio::select! {
-        () = client.drained() => {}
+        () = client.drain() => {}
         () = context.closing.cancelled() => {}
     }
 }
 
 /// Handles encryption requests until the client sends a startup or cancel packet.
-async fn open(client: &mut BufferedSocket, tap: &TapContext) -> Result<Opening, PgEnding> {
+async fn read_startup(
+    client: &mut BufferedSocket,
+    proxy: &ProxyContext,
+) -> Result<StartupRequest, PgEnd> {
     loop {
         let packet = loop {
             if let Some(packet) = startup_packet(&client.buffer)? {
                 break client.buffer.split_to(packet).freeze();
             }
-            if let Some(reason) = ended(client.fill().await) {
-                return Err(PgEnding::Client(reason));
+            if let Some(reason) = close_reason(client.fill().await) {
+                return Err(PgEnd::Client(reason));
             }
         };
         match (&packet[4..]).get_u32() {
-            request @ (SSL_REQUEST | GSS_REQUEST) => negotiate(request, client, tap)
+            request @ (SSL_REQUEST | GSS_REQUEST) => negotiate(request, client, proxy)
                 .await
-                .map_err(|error| PgEnding::Client(format!("lost its connection: {error}")))?,
+                .map_err(|error| PgEnd::Client(format!("lost its connection: {error}")))?,
             CANCEL_REQUEST => {
-                return Ok(Opening::Cancel {
+                return Ok(StartupRequest::Cancel {
                     key: packet.slice(8..),
                     packet,
                 });
             }
             version => {
                 check(version, &packet[8..])?;
-                return Ok(Opening::Session(packet));
+                return Ok(StartupRequest::Session(packet));
             }
         }
     }
@@ -185,12 +188,12 @@ async fn open(client: &mut BufferedSocket, tap: &TapContext) -> Result<Opening, 
 async fn negotiate(
     request: u32,
     client: &mut BufferedSocket,
-    tap: &TapContext,
+    proxy: &ProxyContext,
 ) -> std::io::Result<()> {
-    match &tap.tls.authority {
+    match &proxy.tls.authority {
         Some(authority) if request == SSL_REQUEST && !client.stream.is_encrypted() => {
             client.stream.write(b"S").await?;
-            tap.accept(authority, &mut client.stream).await
+            proxy.accept(authority, &mut client.stream).await
         }
         _ => client.stream.write(b"N").await,
     }
@@ -202,7 +205,7 @@ fn startup_packet(bytes: &[u8]) -> Result<Option<usize>, MalformedPg> {
         return Ok(None);
     };
     let length = u32::from_be_bytes(*length) as usize;
-    if !(8..=LONGEST).contains(&length) {
+    if !(8..=MAX_STARTUP_LEN).contains(&length) {
         return Err(MalformedPg::Startup(length));
     }
     Ok((bytes.len() >= length).then_some(length))
@@ -255,23 +258,23 @@ fn schema(parameters: &[u8]) -> Option<String> {
     ) {
         match name {
             b"search_path" => path = Some(lossy(value)),
-            b"options" => path = path.or_else(|| search_path_of(&lossy(value))),
+            b"options" => path = path.or_else(|| parse_search_path(&lossy(value))),
             _ => {}
         }
     }
-    of_search_path(&path?)
+    search_path_schema(&path?)
 }
 
 /// Extracts the search path from server options such as `-c search_path=shop,public`.
-fn search_path_of(options: &str) -> Option<String> {
+fn parse_search_path(options: &str) -> Option<String> {
     let (_, setting) = options.rsplit_once("search_path=")?;
     let mut path = String::new();
-    let mut signs = setting.chars();
-    while let Some(sign) = signs.next() {
-        match sign {
-            '\\' => path.extend(signs.next()),
+    let mut chars = setting.chars();
+    while let Some(ch) = chars.next() {
+        match ch {
+            '\\' => path.extend(chars.next()),
             ' ' => break,
-            sign => path.push(sign),
+            ch => path.push(ch),
         }
     }
     Some(path)
@@ -287,20 +290,20 @@ async fn cancel(
     if !keys.contains(key) {
         return "ignored a cancel request for an unknown connection".to_owned();
     }
-    if context.tap.gate.is_closed() {
+    if context.proxy.gate.is_closed() {
         return "dropped a cancel request because the gate was closed".to_owned();
     }
-    let upstream = match context.tap.connect().await {
+    let upstream = match context.proxy.connect().await {
         Ok(upstream) => upstream,
         Err(error) => return format!("cannot connect to the dependency: {error}"),
     };
-    let forwarded = context.tap.gate.forward(upstream.write(packet)).await;
+    let forwarded = context.proxy.gate.forward(upstream.write(packet)).await;
     let mut upstream = BufferedSocket::new(upstream);
-    upstream.finish().await;
+    upstream.shutdown().await;
     // The server closes the connection once it has signaled the other session.
-    upstream.drained().await;
+    upstream.drain().await;
     match forwarded {
-        Ok(Extent::Whole) => "forwarded a cancel request".to_owned(),
+        Ok(Extent::Full) => "forwarded a cancel request".to_owned(),
         Ok(_) => "dropped a cancel request because the gate was closed".to_owned(),
         Err(error) => format!("cannot forward a cancel request: {error}"),
     }

@@ -15,7 +15,7 @@ pub struct Statements {
 
 struct Link {
     statement: Statement,
-    before: Option<Arc<Link>>,
+    previous: Option<Arc<Link>>,
 }
 
 impl Statements {
@@ -29,7 +29,7 @@ impl Statements {
 
     /// Returns the statements from first to last.
     pub fn in_order(&self) -> Vec<&Statement> {
-        let links = std::iter::successors(self.last.as_deref(), |link| link.before.as_deref());
+        let links = std::iter::successors(self.last.as_deref(), |link| link.previous.as_deref());
         let mut all: Vec<&Statement> = links.map(|link| &link.statement).collect();
         all.reverse();
         all
@@ -38,7 +38,7 @@ impl Statements {
     /// Keeps only the first `len` statements.
     pub(super) fn truncate(&mut self, len: usize) {
         while self.len > len {
-            self.last = self.last.as_ref().and_then(|link| link.before.clone());
+            self.last = self.last.as_ref().and_then(|link| link.previous.clone());
             self.len -= 1;
         }
     }
@@ -47,8 +47,11 @@ impl Statements {
 impl Extend<Statement> for Statements {
     fn extend<I: IntoIterator<Item = Statement>>(&mut self, statements: I) {
         for statement in statements {
-            let before = self.last.take();
-            self.last = Some(Arc::new(Link { statement, before }));
+            let previous = self.last.take();
+            self.last = Some(Arc::new(Link {
+                statement,
+                previous,
+            }));
             self.len += 1;
         }
     }
@@ -57,9 +60,9 @@ impl Extend<Statement> for Statements {
 impl Drop for Link {
     /// Drops the links iteratively, because recursion would overflow the stack.
     fn drop(&mut self) {
-        let mut before = self.before.take();
-        while let Some(mut link) = before.and_then(Arc::into_inner) {
-            before = link.before.take();
+        let mut previous = self.previous.take();
+        while let Some(mut link) = previous.and_then(Arc::into_inner) {
+            previous = link.previous.take();
         }
     }
 }
@@ -80,19 +83,19 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_stays_as_it_was() {
-        let of = |sql| Statement::new(sql, Vec::new());
+    fn clone_is_unaffected_by_changes() {
+        let statement = |sql| Statement::new(sql, Vec::new());
         let mut statements = Statements::default();
-        statements.extend([of("a"), of("b")]);
+        statements.extend([statement("a"), statement("b")]);
         let copy = statements.clone();
         statements.truncate(1);
-        statements.extend([of("c")]);
+        statements.extend([statement("c")]);
         assert_eq!(texts(&statements), ["a", "c"]);
         assert_eq!(texts(&copy), ["a", "b"]);
     }
 
     #[test]
-    fn a_long_transaction_is_dropped_without_recursion() {
+    fn drops_long_list_without_recursion() {
         let mut statements = Statements::default();
         let one = Statement::new("select 1", Vec::new());
         statements.extend(std::iter::repeat_n(one, 200_000));

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use rehearsal_core::sql::Meanings;
+use rehearsal_core::sql::NameScope;
 
 /// The temporary tables and the search path of a session.
 #[derive(Clone, Debug, Default)]
@@ -14,28 +14,28 @@ pub(super) struct TableNames {
     /// The first schema in the search path, if the session chose one.
     schema: Option<String>,
     /// The value of `schema` at the start of the session.
-    at_first: Option<String>,
+    initial_schema: Option<String>,
     /// The value to restore after a `SET LOCAL`, when the transaction ends.
-    after_commit: Option<Path>,
+    after_commit: Option<SavedSchema>,
 }
 
 /// A saved value of `schema`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Path(Option<String>);
+struct SavedSchema(Option<String>);
 
 impl TableNames {
     /// Sets the schema at the start of the session.
     pub(super) fn begin(&mut self, schema: Option<String>) {
         self.schema.clone_from(&schema);
-        self.at_first = schema;
+        self.initial_schema = schema;
     }
 
     /// Returns the session's name resolution, or `None` if it is the default.
-    pub(super) fn meanings(&self) -> Option<Meanings<'_>> {
+    pub(super) fn resolution(&self) -> Option<NameScope<'_>> {
         if self.temporary.is_empty() && self.schema.is_none() {
             return None;
         }
-        Some(Meanings {
+        Some(NameScope {
             temporary: Some(&self.temporary),
             schema: self.schema.as_deref(),
         })
@@ -61,18 +61,18 @@ impl TableNames {
         self.until_commit.clear();
     }
 
-    pub(super) fn look_in(&mut self, schema: Option<String>, until_commit: bool) {
+    pub(super) fn set_schema(&mut self, schema: Option<String>, until_commit: bool) {
         if until_commit {
             self.after_commit
-                .get_or_insert_with(|| Path(self.schema.clone()));
+                .get_or_insert_with(|| SavedSchema(self.schema.clone()));
         } else {
             self.after_commit = None;
         }
         self.schema = schema;
     }
 
-    pub(super) fn look_where_it_did_at_first(&mut self) {
-        self.look_in(self.at_first.clone(), false);
+    pub(super) fn reset_schema(&mut self) {
+        self.set_schema(self.initial_schema.clone(), false);
     }
 
     /// Drops the tables and settings that last only until commit.
@@ -80,7 +80,7 @@ impl TableNames {
         for name in std::mem::take(&mut self.until_commit) {
             self.temporary.remove(&name);
         }
-        if let Some(Path(schema)) = self.after_commit.take() {
+        if let Some(SavedSchema(schema)) = self.after_commit.take() {
             self.schema = schema;
         }
     }

@@ -2,9 +2,9 @@
 
 use rehearsal_core::sql::StatementKind;
 
-use super::names::Executed;
+use super::names::Execution;
+use super::net_writes;
 use super::table_names::TableNames;
-use super::undoing;
 use super::{Statement, Statements, TransactionStatus};
 
 /// The transaction state of one session.
@@ -13,7 +13,7 @@ pub(super) struct Transaction {
     /// The status in the last `ReadyForQuery`.
     status: TransactionStatus,
     /// The statements that have not been rolled back, excluding transaction control statements.
-    executed: Vec<Executed>,
+    executed: Vec<Execution>,
     /// The prefix of `executed` that was already shared with calls.
     shared: Statements,
     /// The indexes in `executed` of suspended portals.
@@ -21,7 +21,7 @@ pub(super) struct Transaction {
     savepoints: Vec<Savepoint>,
     tables: TableNames,
     /// The value of `tables` before the transaction began.
-    before: TableNames,
+    tables_at_start: TableNames,
 }
 
 /// An open savepoint and the state to roll back to.
@@ -41,7 +41,7 @@ impl Default for Transaction {
             suspended: Vec::new(),
             savepoints: Vec::new(),
             tables: TableNames::default(),
-            before: TableNames::default(),
+            tables_at_start: TableNames::default(),
         }
     }
 }
@@ -50,7 +50,7 @@ impl Transaction {
     /// Sets the first schema of the search path at the start of the session.
     pub(super) fn begin_session(&mut self, schema: Option<String>) {
         self.tables.begin(schema);
-        self.before.clone_from(&self.tables);
+        self.tables_at_start.clone_from(&self.tables);
     }
 
     pub(super) fn status(&self) -> TransactionStatus {
@@ -75,7 +75,7 @@ impl Transaction {
     pub(super) fn commits<'a>(
         &self,
         kinds: impl Iterator<Item = &'a StatementKind>,
-        ends: bool,
+        ends_implicit: bool,
     ) -> bool {
         let mut block = self.status != TransactionStatus::Idle;
         let mut failed = self.status == TransactionStatus::Failed;
@@ -99,14 +99,14 @@ impl Transaction {
                 _ => pending |= !block,
             }
         }
-        commits || (ends && !block && pending)
+        commits || (ends_implicit && !block && pending)
     }
 
     /// Records a completed statement. For a `COMMIT`, appends the transaction's statements to
     /// `durable`.
-    pub(super) fn completed(
+    pub(super) fn on_completed(
         &mut self,
-        executed: Executed,
+        executed: Execution,
         tag: &str,
         durable: &mut Vec<Statement>,
     ) {
@@ -115,13 +115,13 @@ impl Transaction {
             // transaction had failed.
             StatementKind::Commit { .. } => {
                 if tag == "COMMIT" {
-                    durable.extend(self.committed());
+                    durable.extend(self.commit());
                 } else {
-                    self.rolled_back();
+                    self.roll_back();
                 }
             }
             StatementKind::Rollback { .. } | StatementKind::PrepareTransaction(_) => {
-                self.rolled_back();
+                self.roll_back();
             }
             StatementKind::Savepoint(name) => self.savepoints.push(Savepoint {
                 name,
@@ -147,22 +147,22 @@ impl Transaction {
 
     /// Records a partly executed portal. It has taken effect, but its command tag only comes at the
     /// end.
-    pub(super) fn suspended(&mut self, executed: Executed) {
-        match self.begun(&executed) {
-            Some(begun) => {
-                begun.returned += executed.returned;
-                begun.statement.add_returned(&executed.statement);
+    pub(super) fn suspended(&mut self, executed: Execution) {
+        match self.find_suspended(&executed) {
+            Some(earlier) => {
+                earlier.returned += executed.returned;
+                earlier.statement.add_returned(&executed.statement);
             }
             None => self.push(executed, ""),
         }
     }
 
-    fn push(&mut self, mut executed: Executed, tag: &str) {
-        let wrote = rows_written(tag, &executed.kind);
-        if let Some(begun) = self.begun(&executed) {
-            begun.statement.wrote = wrote.map(|rows| rows + begun.returned);
-            begun.statement.add_returned(&executed.statement);
-            begun.portal = None;
+    fn push(&mut self, mut executed: Execution, tag: &str) {
+        let row_count = rows_written(tag, &executed.kind);
+        if let Some(earlier) = self.find_suspended(&executed) {
+            earlier.statement.row_count = row_count.map(|rows| rows + earlier.returned);
+            earlier.statement.add_returned(&executed.statement);
+            earlier.portal = None;
             let all = &self.executed;
             self.suspended.retain(|&at| all[at].portal.is_some());
             return;
@@ -175,18 +175,18 @@ impl Transaction {
             StatementKind::DiscardTemporary => self.tables.discard_temporary(),
             StatementKind::DiscardAll => {
                 self.tables.discard_temporary();
-                self.tables.look_where_it_did_at_first();
+                self.tables.reset_schema();
             }
             StatementKind::SearchPath {
                 schema,
                 until_commit,
-            } => self.tables.look_in(schema.clone(), *until_commit),
-            StatementKind::ResetSearchPath => self.tables.look_where_it_did_at_first(),
+            } => self.tables.set_schema(schema.clone(), *until_commit),
+            StatementKind::ResetSearchPath => self.tables.reset_schema(),
             _ => {}
         }
-        executed.statement.wrote = wrote;
-        if let Some(meanings) = self.tables.meanings() {
-            executed.statement.sql = executed.statement.sql.in_session(meanings);
+        executed.statement.row_count = row_count;
+        if let Some(resolution) = self.tables.resolution() {
+            executed.statement.sql = executed.statement.sql.in_session(resolution);
         }
         // Only a suspended portal can be executed again.
         if !tag.is_empty() {
@@ -199,10 +199,10 @@ impl Transaction {
     }
 
     /// Returns the suspended execution that this one continues.
-    fn begun(&mut self, executed: &Executed) -> Option<&mut Executed> {
+    fn find_suspended(&mut self, executed: &Execution) -> Option<&mut Execution> {
         let portal = executed.portal.as_ref()?;
-        let mut places = self.suspended.iter().copied();
-        let at = places.rfind(|&at| self.executed[at].portal.as_ref() == Some(portal))?;
+        let mut indexes = self.suspended.iter().copied();
+        let at = indexes.rfind(|&at| self.executed[at].portal.as_ref() == Some(portal))?;
         self.shared.truncate(at);
         self.executed.get_mut(at)
     }
@@ -216,7 +216,7 @@ impl Transaction {
 
     /// Handles `ReadyForQuery`. Appends the statements of a committed implicit transaction to
     /// `durable`.
-    pub(super) fn ready(
+    pub(super) fn on_ready(
         &mut self,
         status: TransactionStatus,
         failed: bool,
@@ -225,33 +225,33 @@ impl Transaction {
         self.status = status;
         if status == TransactionStatus::Idle {
             if failed {
-                self.rolled_back();
+                self.roll_back();
             } else {
-                durable.extend(self.committed());
+                durable.extend(self.commit());
             }
         }
     }
 
     /// Removes and returns the statements for `PREPARE TRANSACTION`, which detaches them from the
     /// session.
-    pub(super) fn prepared(&mut self) -> Vec<Statement> {
-        self.committed().collect()
+    pub(super) fn take_prepared(&mut self) -> Vec<Statement> {
+        self.commit().collect()
     }
 
-    fn committed(&mut self) -> impl Iterator<Item = Statement> + use<> {
+    fn commit(&mut self) -> impl Iterator<Item = Statement> + use<> {
         self.savepoints.clear();
         self.tables.commit();
-        self.before.clone_from(&self.tables);
+        self.tables_at_start.clone_from(&self.tables);
         let mut executed = std::mem::take(&mut self.executed);
         self.truncate(0);
-        undoing::apply(&mut executed);
+        net_writes::discount_removed_rows(&mut executed);
         executed.into_iter().map(|executed| executed.statement)
     }
 
-    fn rolled_back(&mut self) {
+    fn roll_back(&mut self) {
         self.truncate(0);
         self.savepoints.clear();
-        self.tables.clone_from(&self.before);
+        self.tables.clone_from(&self.tables_at_start);
     }
 
     fn savepoint(&self, name: &str) -> Option<usize> {

@@ -8,10 +8,7 @@
 //! resource limits or the parent-death signal. A `fork` would copy the page tables and cause extra
 //! page faults, which gets slower with every running rehearsal.
 
-#![expect(
-    unsafe_code,
-    reason = "setting up a child before `exec` requires it"
-)]
+#![expect(unsafe_code, reason = "setting up a child before `exec` requires it")]
 
 use std::convert::Infallible;
 use std::ffi::{CString, OsStr, OsString, c_char};
@@ -31,15 +28,15 @@ use nix::unistd::{
 };
 use rustix::process::{WaitOptions, waitpid};
 
-use super::mark::Mark;
+use super::marker::Marker;
 use crate::ExitOutcome;
 use crate::kernel;
 use crate::variables::Variables;
 
 /// The search path if `PATH` is not set, as in execvp(3).
-const USUAL_PATH: &str = "/bin:/usr/bin";
+const DEFAULT_PATH: &str = "/bin:/usr/bin";
 /// The child's stack size in bytes, not counting the copy of its argument list.
-const STACK: usize = 128 * 1024;
+const STACK_SIZE: usize = 128 * 1024;
 
 /// The user and group to run a process as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,13 +60,13 @@ pub(crate) struct Launch {
     /// The memory limit in bytes.
     pub(crate) memory: Option<u64>,
     /// The marker that identifies the process and its descendants.
-    pub(crate) mark: Option<Mark>,
-    pub(crate) ties: Ties,
+    pub(crate) marker: Option<Marker>,
+    pub(crate) isolation: Isolation,
 }
 
 /// The way a process is isolated from the harness and tied to its lifetime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ties {
+pub(crate) enum Isolation {
     /// A new process group. The process is killed when the thread that started it exits.
     Group,
     /// Like `Group`, but the process is also PID 1 of a new namespace, so the kernel kills all its
@@ -78,36 +75,36 @@ pub(crate) enum Ties {
     /// Requires `CAP_SYS_ADMIN`. The calling thread cannot start other processes afterward.
     Namespace,
     /// A new session that outlives the harness.
-    None,
+    Detached,
 }
 
 impl Launch {
     /// Spawns the process from this thread. The caller must [`reap`] it.
     pub(crate) fn spawn(self) -> io::Result<Pid> {
-        let exec = Exec::of(&self)?;
-        let (mut failure, tell) = io::pipe()?;
+        let exec = Exec::new(&self)?;
+        let (mut failure, failure_writer) = io::pipe()?;
         let harness = Pid::this();
-        keep_statuses()?;
-        if self.ties == Ties::Namespace {
+        restore_sigchld()?;
+        if self.isolation == Isolation::Namespace {
             kernel::unshare_pids()?;
         }
         let child = || {
             let Err(error) = self.prepare(harness).and_then(|()| exec.run());
-            let _ = nix::unistd::write(&tell, &(error as i32).to_ne_bytes());
+            let _ = nix::unistd::write(&failure_writer, &(error as i32).to_ne_bytes());
         };
-        let mut stack = vec![0; STACK + size_of_val(exec.arguments.pointers.as_slice())];
+        let mut stack = vec![0; STACK_SIZE + size_of_val(exec.arguments.pointers.as_slice())];
         // A process of another user must never have access to the harness's memory.
         let shares_memory = self.account.is_none();
         // The harness's signal handlers must not run in the child.
         let unblocked = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
         // SAFETY: all signals are blocked, and `child` only makes system calls. It does not
         // allocate, lock or panic.
-        let born = unsafe { kernel::vfork(child, &mut stack, shares_memory) };
+        let spawned = unsafe { kernel::vfork(child, &mut stack, shares_memory) };
         unblocked
             .thread_set_mask()
             .expect("the previous signal mask is valid");
-        let pid = born?;
-        drop(tell);
+        let pid = spawned?;
+        drop(failure_writer);
         // A successful `exec` closes the pipe without writing to it.
         let mut number = [0; 4];
         if failure.read_exact(&mut number).is_err() {
@@ -125,14 +122,14 @@ impl Launch {
         if let Some(Account { user, group }) = self.account {
             kernel::change_account(user, group)?;
         }
-        forget_the_harness()?;
-        if let Some(mark) = self.mark {
-            mark.put();
+        reset_inherited_state()?;
+        if let Some(marker) = self.marker {
+            marker.apply();
         }
-        if let Some(most) = self.memory {
-            bound_memory(most)?;
+        if let Some(limit) = self.memory {
+            limit_memory(limit)?;
         }
-        if self.ties == Ties::None {
+        if self.isolation == Isolation::Detached {
             setsid()?;
         } else {
             setpgid(Pid::from_raw(0), Pid::from_raw(0))?;
@@ -140,7 +137,7 @@ impl Launch {
         }
         // The harness may have exited before the parent-death signal was set. A process in a new
         // namespace cannot detect this, so the watchdog covers that case.
-        if self.ties == Ties::Group && getppid() != harness {
+        if self.isolation == Isolation::Group && getppid() != harness {
             return Err(Errno::ESRCH);
         }
         SigSet::empty().thread_set_mask()
@@ -160,26 +157,26 @@ pub(crate) fn reap(pid: Pid) -> ExitOutcome {
 struct Exec {
     directory: CString,
     /// The paths to try, from the child's `PATH`. Each one contains a slash.
-    places: Vec<CString>,
-    arguments: List,
-    variables: List,
+    candidates: Vec<CString>,
+    arguments: CStringArray,
+    variables: CStringArray,
 }
 
 /// A null-terminated array of C strings.
-struct List {
+struct CStringArray {
     /// Pointers into the strings, followed by a null pointer.
     pointers: Vec<*const c_char>,
-    _texts: Vec<CString>,
+    _strings: Vec<CString>,
 }
 
 impl Exec {
-    fn of(launch: &Launch) -> io::Result<Self> {
+    fn new(launch: &Launch) -> io::Result<Self> {
         let program = launch.program.as_os_str();
-        let places = if program.as_bytes().contains(&b'/') {
+        let candidates = if program.as_bytes().contains(&b'/') {
             vec![c_string(program)?]
         } else {
             let path = launch.variables.get(OsStr::new("PATH"));
-            std::env::split_paths(path.map_or(USUAL_PATH.as_ref(), OsString::as_os_str))
+            std::env::split_paths(path.map_or(DEFAULT_PATH.as_ref(), OsString::as_os_str))
                 .map(|directory| c_string(PathBuf::from(".").join(directory).join(program)))
                 .collect::<io::Result<_>>()?
         };
@@ -187,9 +184,9 @@ impl Exec {
         let variables = launch.variables.iter();
         Ok(Self {
             directory: c_string(&launch.directory)?,
-            places,
-            arguments: List::of([program].into_iter().chain(arguments))?,
-            variables: List::of(
+            candidates,
+            arguments: CStringArray::new([program].into_iter().chain(arguments))?,
+            variables: CStringArray::new(
                 variables.map(|(name, value)| [name.as_os_str(), value].join("=".as_ref())),
             )?,
         })
@@ -198,27 +195,32 @@ impl Exec {
     /// Executes the program, and only returns on failure. Runs in the child.
     fn run(&self) -> nix::Result<Infallible> {
         chdir(self.directory.as_c_str())?;
-        let mut why = Errno::ENOENT;
-        for place in &self.places {
+        let mut error = Errno::ENOENT;
+        for candidate in &self.candidates {
             // SAFETY: a `List` is null-terminated and owns the strings it points to.
-            match unsafe { kernel::exec(place, &self.arguments.pointers, &self.variables.pointers) }
-            {
+            match unsafe {
+                kernel::exec(
+                    candidate,
+                    &self.arguments.pointers,
+                    &self.variables.pointers,
+                )
+            } {
                 Errno::ENOENT | Errno::ENOTDIR => {}
-                Errno::EACCES => why = Errno::EACCES,
+                Errno::EACCES => error = Errno::EACCES,
                 other => return Err(other),
             }
         }
-        Err(why)
+        Err(error)
     }
 }
 
-impl List {
-    fn of(texts: impl Iterator<Item: AsRef<OsStr>>) -> io::Result<Self> {
-        let texts: Vec<CString> = texts.map(c_string).collect::<io::Result<_>>()?;
-        let pointers = texts.iter().map(|text| text.as_ptr());
+impl CStringArray {
+    fn new(strings: impl Iterator<Item: AsRef<OsStr>>) -> io::Result<Self> {
+        let strings: Vec<CString> = strings.map(c_string).collect::<io::Result<_>>()?;
+        let pointers = strings.iter().map(|text| text.as_ptr());
         Ok(Self {
             pointers: pointers.chain([std::ptr::null()]).collect(),
-            _texts: texts,
+            _strings: strings,
         })
     }
 }
@@ -231,7 +233,7 @@ fn c_string(text: impl AsRef<OsStr>) -> io::Result<CString> {
 ///
 /// Signals that the harness ignores, for example under `nohup`, must still reach the process. A
 /// core dump would delay its exit.
-fn forget_the_harness() -> nix::Result<()> {
+fn reset_inherited_state() -> nix::Result<()> {
     for number in Signal::iterator() {
         // SAFETY: the default disposition runs no handler. The call fails harmlessly for SIGKILL
         // and SIGSTOP.
@@ -246,14 +248,14 @@ fn forget_the_harness() -> nix::Result<()> {
 ///
 /// This limits writable memory instead of address space, because many runtimes reserve far more
 /// than they use.
-fn bound_memory(most: u64) -> nix::Result<()> {
+fn limit_memory(limit: u64) -> nix::Result<()> {
     let (_, hard) = getrlimit(Resource::RLIMIT_DATA)?;
-    setrlimit(Resource::RLIMIT_DATA, hard.min(most), hard.min(most))
+    setrlimit(Resource::RLIMIT_DATA, hard.min(limit), hard.min(limit))
 }
 
 /// Restores the default SIGCHLD disposition. While it is ignored, the kernel discards exit statuses
 /// and reuses PIDs immediately.
-fn keep_statuses() -> io::Result<()> {
+fn restore_sigchld() -> io::Result<()> {
     let status = fs::read_to_string("/proc/self/status")?;
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = ignored

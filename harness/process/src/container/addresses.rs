@@ -8,19 +8,19 @@ use std::net::{IpAddr, Ipv4Addr};
 
 /// The unused addresses of a subnet.
 #[derive(Debug)]
-pub(super) struct Addresses {
+pub(super) struct AddressPool {
     /// The next address that has never been allocated.
     next: u32,
     /// The broadcast address, which is the exclusive upper bound.
     end: u32,
     /// The host's address, which is never allocated.
     gateway: Ipv4Addr,
-    returned: VecDeque<Ipv4Addr>,
+    released: VecDeque<Ipv4Addr>,
 }
 
-impl Addresses {
+impl AddressPool {
     /// Creates a pool for a subnet such as `172.18.0.0/16`. Returns `None` unless it is valid IPv4.
-    pub(super) fn of(subnet: &str, gateway: IpAddr) -> Option<Self> {
+    pub(super) fn new(subnet: &str, gateway: IpAddr) -> Option<Self> {
         let IpAddr::V4(gateway) = gateway else {
             return None;
         };
@@ -32,7 +32,7 @@ impl Addresses {
             next: first.saturating_add(1),
             end: last,
             gateway,
-            returned: VecDeque::new(),
+            released: VecDeque::new(),
         })
     }
 
@@ -40,7 +40,7 @@ impl Addresses {
     ///
     /// Released addresses are reused last, so that a new owner is unlikely to be confused with the
     /// previous one.
-    pub(super) fn take(&mut self) -> Option<Ipv4Addr> {
+    pub(super) fn allocate(&mut self) -> Option<Ipv4Addr> {
         if Ipv4Addr::from(self.next) == self.gateway {
             self.next += 1;
         }
@@ -48,11 +48,11 @@ impl Addresses {
             self.next += 1;
             return Some(Ipv4Addr::from(self.next - 1));
         }
-        self.returned.pop_front()
+        self.released.pop_front()
     }
 
-    pub(super) fn give_back(&mut self, address: Ipv4Addr) {
-        self.returned.push_back(address);
+    pub(super) fn release(&mut self, address: Ipv4Addr) {
+        self.released.push_back(address);
     }
 }
 
@@ -61,14 +61,14 @@ mod tests {
     use super::*;
 
     fn all(subnet: &str, gateway: &str) -> Vec<String> {
-        let mut addresses = Addresses::of(subnet, gateway.parse().unwrap()).unwrap();
-        std::iter::from_fn(|| addresses.take())
+        let mut addresses = AddressPool::new(subnet, gateway.parse().unwrap()).unwrap();
+        std::iter::from_fn(|| addresses.allocate())
             .map(|address| address.to_string())
             .collect()
     }
 
     #[test]
-    fn each_address_but_the_first_the_gateways_and_the_last_is_given_out_once() {
+    fn allocates_each_usable_address_once() {
         assert_eq!(
             all("10.1.2.8/29", "10.1.2.9"),
             [
@@ -86,20 +86,20 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_back_is_given_out_when_nothing_else_is_left() {
-        let mut addresses = Addresses::of("10.0.0.0/29", "10.0.0.1".parse().unwrap()).unwrap();
-        let first = addresses.take().unwrap();
-        addresses.give_back(first);
-        let rest: Vec<Ipv4Addr> = std::iter::from_fn(|| addresses.take()).collect();
+    fn reuses_released_addresses_last() {
+        let mut addresses = AddressPool::new("10.0.0.0/29", "10.0.0.1".parse().unwrap()).unwrap();
+        let first = addresses.allocate().unwrap();
+        addresses.release(first);
+        let rest: Vec<Ipv4Addr> = std::iter::from_fn(|| addresses.allocate()).collect();
         assert_eq!(rest.len(), 5);
         assert_eq!(rest.last(), Some(&first));
     }
 
     #[test]
-    fn what_is_no_range_is_refused() {
+    fn rejects_invalid_subnets() {
         for subnet in ["", "10.0.0.0", "10.0.0.0/33", "fd00::/64", "10.0.0/8"] {
-            assert!(Addresses::of(subnet, "10.0.0.1".parse().unwrap()).is_none());
+            assert!(AddressPool::new(subnet, "10.0.0.1".parse().unwrap()).is_none());
         }
-        assert!(Addresses::of("10.0.0.0/8", "fd00::1".parse().unwrap()).is_none());
+        assert!(AddressPool::new("10.0.0.0/8", "fd00::1".parse().unwrap()).is_none());
     }
 }

@@ -18,14 +18,14 @@ use super::error::EngineError;
 use super::image::{self, Image};
 use super::network::Network;
 use super::output::{Copied, pump_into};
-use super::pause::{PauseContainer, PauseContainers};
+use super::pause::{PauseContainer, PausePool};
 use crate::output::Logs;
 
 /// The interval between retries.
-const TICK: Duration = Duration::from_millis(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The time to keep retrying a failed pause request.
-const FREEZING: Duration = Duration::from_secs(10);
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The configuration of a dependency container.
 #[derive(Clone, Debug)]
@@ -49,7 +49,7 @@ pub struct DependencyContainer {
     engine: Engine,
     options: ContainerOptions,
     container: String,
-    pauses: PauseContainers,
+    pauses: PausePool,
     /// `None` after the container has been removed.
     pause: Mutex<Option<PauseContainer>>,
     address: SocketAddr,
@@ -72,29 +72,29 @@ impl DependencyContainer {
     pub async fn start(
         engine: &Engine,
         options: ContainerOptions,
-        within: Duration,
-        tell: &(dyn Fn(&str) + Send + Sync),
+        timeout: Duration,
+        progress: &(dyn Fn(&str) + Send + Sync),
     ) -> Result<Self, EngineError> {
-        Image::Process.ensure(engine, tell).await?;
-        options.image.ensure(engine, tell).await?;
-        tell(&format!(
+        Image::Process.ensure(engine, progress).await?;
+        options.image.ensure(engine, progress).await?;
+        progress(&format!(
             "starting {} for `{}`",
             options.image.name(),
             options.name
         ));
         let part = format!("dependency-{}", options.name);
-        let network = Network::make(engine, &part).await?;
-        let pauses = PauseContainers::new(engine.clone(), network, &part)?;
+        let network = Network::create(engine, &part).await?;
+        let pauses = PausePool::new(engine.clone(), network, &part)?;
         let pause = pauses.take().await?;
-        let volumes = make_volumes(engine, &options).await?;
+        let volumes = create_volumes(engine, &options).await?;
         let name = engine.labels.name(&format!("{part}-server"));
         let (repository, tag) = image::split(options.image.name());
-        let joined = format!("container:{}", pause.id());
+        let network_mode = format!("container:{}", pause.id());
         let mut request = GenericImage::new(repository, tag)
             .with_cmd(options.arguments.iter())
-            .with_labels(engine.labels.of(&part))
+            .with_labels(engine.labels.for_part(&part))
             .with_host_config_modifier(move |host| {
-                host.network_mode = Some(joined.clone());
+                host.network_mode = Some(network_mode.clone());
                 host.publish_all_ports = Some(false);
             });
         for (name, value) in &options.environment {
@@ -122,7 +122,7 @@ impl DependencyContainer {
             volumes: volumes.into_iter().map(|(volume, _)| volume).collect(),
             output: tokio::sync::Mutex::new(output),
         };
-        started.answering(within).await?;
+        started.wait_until_listening(timeout).await?;
         Ok(started)
     }
 
@@ -140,28 +140,28 @@ impl DependencyContainer {
     ///
     /// # Errors
     /// Fails if the container exits or does not listen within the timeout.
-    pub async fn answering(&self, within: Duration) -> Result<(), EngineError> {
-        let useless = |reason: String| EngineError::Dependency {
+    pub async fn wait_until_listening(&self, timeout: Duration) -> Result<(), EngineError> {
+        let failed = |reason: String| EngineError::Dependency {
             name: self.options.name.clone(),
             image: self.options.image.name().to_owned(),
             reason,
             output: self.options.logs.last_lines(10).join("\n"),
         };
-        let trying = async {
+        let connected = async {
             while TcpStream::connect(self.address()).await.is_err() {
-                tokio::time::sleep(TICK).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
         };
         tokio::select! {
-            () = trying => Ok(()),
-            () = self.ended() => Err(useless("it exited before accepting connections".to_owned())),
-            () = tokio::time::sleep(within) => {
-                Err(useless(format!("port {} did not accept connections within {within:?}", self.options.port)))
+            () = connected => Ok(()),
+            () = self.exited() => Err(failed("it exited before accepting connections".to_owned())),
+            () = tokio::time::sleep(timeout) => {
+                Err(failed(format!("port {} did not accept connections within {timeout:?}", self.options.port)))
             }
         }
     }
 
-    async fn ended(&self) {
+    async fn exited(&self) {
         use futures::StreamExt as _;
         let options = WaitContainerOptionsBuilder::new()
             .condition("not-running")
@@ -179,18 +179,18 @@ impl DependencyContainer {
     /// # Errors
     /// Fails if the engine rejects the request.
     pub async fn pause(&self) -> Result<(), EngineError> {
-        let begun = tokio::time::Instant::now();
+        let started_at = tokio::time::Instant::now();
         loop {
             let paused = self.engine.docker().pause_container(&self.container).await;
             match paused {
                 // The cgroup v1 freezer can give up under load, which leaves the container running.
-                Err(refusal)
-                    if refusal.to_string().contains("unable to freeze")
-                        && begun.elapsed() < FREEZING =>
+                Err(error)
+                    if error.to_string().contains("unable to freeze")
+                        && started_at.elapsed() < PAUSE_TIMEOUT =>
                 {
-                    tokio::time::sleep(TICK).await;
+                    tokio::time::sleep(RETRY_INTERVAL).await;
                 }
-                paused => return paused.map_err(self.engine.refused("pause a dependency")),
+                paused => return paused.map_err(self.engine.request_error("pause a dependency")),
             }
         }
     }
@@ -212,8 +212,8 @@ impl DependencyContainer {
             .docker()
             .kill_container(&self.container, None::<KillContainerOptions>)
             .await;
-        killed.map_err(self.engine.refused("kill a dependency"))?;
-        self.ended().await;
+        killed.map_err(self.engine.request_error("kill a dependency"))?;
+        self.exited().await;
         Ok(())
     }
 
@@ -221,13 +221,13 @@ impl DependencyContainer {
     ///
     /// # Errors
     /// Fails if the engine rejects the request or the server does not listen within the timeout.
-    pub async fn restart(&self, within: Duration) -> Result<(), EngineError> {
+    pub async fn restart(&self, timeout: Duration) -> Result<(), EngineError> {
         let started = self
             .engine
             .docker()
             .start_container(&self.container, None::<StartContainerOptions>)
             .await;
-        started.map_err(self.engine.refused("restart a dependency"))?;
+        started.map_err(self.engine.request_error("restart a dependency"))?;
         {
             let mut output = self.output.lock().await;
             if let Some(copying) = output.copying.take() {
@@ -236,7 +236,7 @@ impl DependencyContainer {
             let (engine, logs) = (&self.engine, &self.options.logs);
             output.copying = pump_into(engine, &self.container, logs, output.copied);
         }
-        self.answering(within).await
+        self.wait_until_listening(timeout).await
     }
 
     /// Removes the container, its volumes and its network.
@@ -258,27 +258,27 @@ impl DependencyContainer {
 }
 
 /// Creates a labeled volume for each path where the image declares an anonymous one.
-async fn make_volumes(
+async fn create_volumes(
     engine: &Engine,
     options: &ContainerOptions,
 ) -> Result<Vec<(String, String)>, EngineError> {
     let image = engine.docker().inspect_image(options.image.name()).await;
-    let image = image.map_err(engine.refused("inspect an image"))?;
-    let places = image
+    let image = image.map_err(engine.request_error("inspect an image"))?;
+    let paths = image
         .config
         .and_then(|config| config.volumes)
         .unwrap_or_default();
     let mut volumes = Vec::new();
-    for (number, place) in places.into_iter().enumerate() {
+    for (number, path) in paths.into_iter().enumerate() {
         let name = engine.labels.name(&format!("{}-{number}", options.name));
         let request = testcontainers::bollard::models::VolumeCreateRequest {
             name: Some(name.clone()),
-            labels: Some(engine.labels.of("data")),
+            labels: Some(engine.labels.for_part("data")),
             ..Default::default()
         };
-        let made = engine.docker().create_volume(request).await;
-        made.map_err(engine.refused("create a volume"))?;
-        volumes.push((name, place));
+        let created = engine.docker().create_volume(request).await;
+        created.map_err(engine.request_error("create a volume"))?;
+        volumes.push((name, path));
     }
     Ok(volumes)
 }

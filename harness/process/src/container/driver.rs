@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use futures::future::BoxFuture;
-use rehearsal_core::driver::Room;
+use rehearsal_core::driver::ContainerSettings;
 use tokio_util::task::TaskTracker;
 
 use super::engine::Engine;
@@ -15,16 +15,16 @@ use super::error::EngineError;
 use super::image::Image;
 use super::incarnation;
 use super::network::Network;
-use super::pause::{PauseContainer, PauseContainers};
-use crate::{Child, Driver, Opened, Placement, PlacementError, Port, Start, StartError};
+use super::pause::{PauseContainer, PausePool};
+use crate::{Child, Driver, OpenFuture, Placement, PlacementError, Port, ProcessSpec, StartError};
 
 /// The driver that runs each process in its own container.
 #[derive(Clone, Debug)]
 pub struct Containers {
     engine: Engine,
-    pauses: PauseContainers,
+    pauses: PausePool,
     started: Arc<AtomicU32>,
-    watched: TaskTracker,
+    watchers: TaskTracker,
 }
 
 #[derive(Debug)]
@@ -35,12 +35,12 @@ struct Pod {
 
 pub(crate) fn open<'a>(
     engine: Option<&'a Engine>,
-    rooms: &'a [&'a Room],
-    tell: &'a (dyn Fn(&str) + Send + Sync),
-) -> Opened<'a> {
+    settings: &'a [&'a ContainerSettings],
+    progress: &'a (dyn Fn(&str) + Send + Sync),
+) -> OpenFuture<'a> {
     Box::pin(async move {
         let engine = engine.expect("this driver sets `needs_engine`");
-        let opened = Containers::open(engine, rooms, tell).await?;
+        let opened = Containers::open(engine, settings, progress).await?;
         Ok(Arc::new(opened) as _)
     })
 }
@@ -52,26 +52,26 @@ impl Containers {
     /// Fails if an image is unavailable or the network cannot be created.
     pub async fn open(
         engine: &Engine,
-        rooms: &[&Room],
-        tell: &(dyn Fn(&str) + Send + Sync),
+        settings: &[&ContainerSettings],
+        progress: &(dyn Fn(&str) + Send + Sync),
     ) -> Result<Self, EngineError> {
-        let named: BTreeSet<String> = rooms.iter().filter_map(|room| room.image.clone()).collect();
-        Image::Process.ensure(engine, tell).await?;
+        let named: BTreeSet<String> = settings.iter().filter_map(|it| it.image.clone()).collect();
+        Image::Process.ensure(engine, progress).await?;
         for name in named {
-            Image::Named(name).ensure(engine, tell).await?;
+            Image::Named(name).ensure(engine, progress).await?;
         }
-        let network = Network::make(engine, "processes").await?;
+        let network = Network::create(engine, "processes").await?;
         Ok(Self {
             engine: engine.clone(),
-            pauses: PauseContainers::new(engine.clone(), network, "processes")?,
+            pauses: PausePool::new(engine.clone(), network, "processes")?,
             started: Arc::default(),
-            watched: TaskTracker::new(),
+            watchers: TaskTracker::new(),
         })
     }
 }
 
 impl Driver for Containers {
-    fn near_side(&self) -> IpAddr {
+    fn host_address(&self) -> IpAddr {
         self.pauses.network().gateway
     }
 
@@ -92,8 +92,8 @@ impl Driver for Containers {
 
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
-            self.watched.close();
-            self.watched.wait().await;
+            self.watchers.close();
+            self.watchers.wait().await;
             self.pauses.close().await;
         })
     }
@@ -102,22 +102,22 @@ impl Driver for Containers {
 impl Placement for Pod {
     fn start<'a>(
         &'a self,
-        start: Start,
-        room: &'a Room,
+        start: ProcessSpec,
+        settings: &'a ContainerSettings,
     ) -> BoxFuture<'a, Result<Child, StartError>> {
         Box::pin(async move {
             let Containers {
                 engine,
                 started,
-                watched,
+                watchers,
                 ..
             } = &self.driver;
             let number = started.fetch_add(1, Ordering::Relaxed) + 1;
-            let plain = start
+            let safe_name = start
                 .name
                 .replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
-            let name = engine.labels.name(&format!("{number}-{plain}"));
-            incarnation::start(engine, watched, &self.pause, &name, start, room).await
+            let name = engine.labels.name(&format!("{number}-{safe_name}"));
+            incarnation::start(engine, watchers, &self.pause, &name, start, settings).await
         })
     }
 
@@ -125,7 +125,7 @@ impl Placement for Pod {
         let port = self.pause.next_port();
         Ok(Port {
             listen: (Ipv4Addr::UNSPECIFIED, port).into(),
-            reached: (self.pause.address(), port).into(),
+            connect: (self.pause.address(), port).into(),
         })
     }
 
@@ -133,19 +133,19 @@ impl Placement for Pod {
         false
     }
 
-    fn cut_off(&self) -> BoxFuture<'_, Result<(), PlacementError>> {
-        Box::pin(async { self.pause.cut_off().await.map_err(refused) })
+    fn partition(&self) -> BoxFuture<'_, Result<(), PlacementError>> {
+        Box::pin(async { self.pause.partition().await.map_err(driver_error) })
     }
 
-    fn is_cut_off(&self) -> BoxFuture<'_, Result<bool, PlacementError>> {
-        Box::pin(async { self.pause.is_cut_off().await.map_err(refused) })
+    fn is_partitioned(&self) -> BoxFuture<'_, Result<bool, PlacementError>> {
+        Box::pin(async { self.pause.is_partitioned().await.map_err(driver_error) })
     }
 
-    fn join(&self) -> BoxFuture<'_, Result<(), PlacementError>> {
-        Box::pin(async { self.pause.join().await.map_err(refused) })
+    fn heal(&self) -> BoxFuture<'_, Result<(), PlacementError>> {
+        Box::pin(async { self.pause.heal().await.map_err(driver_error) })
     }
 }
 
-fn refused(error: EngineError) -> PlacementError {
+fn driver_error(error: EngineError) -> PlacementError {
     PlacementError::Driver(error.into())
 }

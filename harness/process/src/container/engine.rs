@@ -19,14 +19,14 @@ use crate::registry::{Leftover, Registry};
 use crate::variables::Variables;
 
 /// The oldest API version that has been tested.
-const NEEDED: ClientVersion = ClientVersion {
+const MIN_API_VERSION: ClientVersion = ClientVersion {
     major_version: 1,
     minor_version: 41,
 };
 
-const PATIENCE: u64 = 60;
+const REQUEST_TIMEOUT_SECS: u64 = 60;
 
-const GREETING: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 const SCHEME: &str = "unix://";
 
@@ -47,14 +47,14 @@ impl Engine {
     /// # Errors
     /// Fails if the engine is unreachable, remote or too old.
     pub async fn connect(registry: &Registry) -> Result<Self, EngineError> {
-        let host = host(registry.ambient());
+        let host = host(registry.environment());
         let docker = open(&host).await?;
         let version = docker.client_version();
-        if version < NEEDED {
+        if version < MIN_API_VERSION {
             return Err(EngineError::TooOld {
                 host,
-                version: shown(&version),
-                needed: shown(&NEEDED),
+                version: format_version(&version),
+                required: format_version(&MIN_API_VERSION),
             });
         }
         let labels = Labels::new(registry.run(), registry.directory());
@@ -67,8 +67,8 @@ impl Engine {
         };
         registry
             .register(&Leftover::Engine { host })
-            .map_err(|error| EngineError::Refused {
-                what: "register the run for cleanup".to_owned(),
+            .map_err(|error| EngineError::Request {
+                action: "register the run for cleanup".to_owned(),
                 reason: error.to_string(),
             })?;
         Ok(engine)
@@ -83,9 +83,9 @@ impl Engine {
     /// # Errors
     /// Fails if the engine does not respond.
     pub async fn version(&self) -> Result<String, EngineError> {
-        let answer = self.docker.version().await;
-        let answer = answer.map_err(self.refused("report its version"))?;
-        Ok(answer.version.unwrap_or_default())
+        let response = self.docker.version().await;
+        let response = response.map_err(self.request_error("report its version"))?;
+        Ok(response.version.unwrap_or_default())
     }
 
     pub(super) fn docker(&self) -> &Docker {
@@ -97,20 +97,20 @@ impl Engine {
     }
 
     /// Returns a function that converts an API error from the given action into an [`EngineError`].
-    pub(super) fn refused(&self, what: &str) -> impl Fn(ApiError) -> EngineError {
-        let (host, what) = (self.host.clone(), what.to_owned());
-        move |refusal| EngineError::of(&host, &what, &refusal)
+    pub(super) fn request_error(&self, action: &str) -> impl Fn(ApiError) -> EngineError {
+        let (host, action) = (self.host.clone(), action.to_owned());
+        move |error| EngineError::from_api(&host, &action, &error)
     }
 
     /// Starts a container and returns its ID. The container is removed if it fails to start.
     pub(super) async fn launch(
         &self,
-        what: &str,
+        action: &str,
         name: &str,
         request: ContainerRequest<GenericImage>,
     ) -> Result<String, EngineError> {
         ANCHOR.get_or_try_init(|| self.anchor()).await?;
-        let container = self.run(what, name, request).await?;
+        let container = self.run(action, name, request).await?;
         let id = container.id().to_owned();
         // Dropping the handle would remove the container, and would panic outside a runtime. The
         // caller removes it instead, or else the cleanup at the end of the run.
@@ -120,7 +120,7 @@ impl Engine {
 
     async fn run(
         &self,
-        what: &str,
+        action: &str,
         name: &str,
         request: ContainerRequest<GenericImage>,
     ) -> Result<ContainerAsync<GenericImage>, EngineError> {
@@ -129,7 +129,7 @@ impl Engine {
             Ok(container) => Ok(container),
             Err(error) => {
                 self.remove_container(name).await;
-                Err(EngineError::of_start(&self.host, what, &error))
+                Err(EngineError::from_start(&self.host, action, &error))
             }
         }
     }
@@ -143,9 +143,9 @@ impl Engine {
         let name = self.labels.name("anchor");
         let (repository, tag) = image::split(Image::Process.name());
         let request = GenericImage::new(repository, tag)
-            .with_labels(self.labels.of("anchor"))
+            .with_labels(self.labels.for_part("anchor"))
             .with_host_config_modifier(|host| {
-                agree_on_version();
+                negotiate_version();
                 host.network_mode = Some("none".to_owned());
                 host.publish_all_ports = Some(false);
             });
@@ -170,8 +170,8 @@ impl Engine {
 static ANCHOR: OnceCell<ContainerAsync<GenericImage>> = OnceCell::const_new();
 
 /// Negotiates the API version on another thread, because the caller is inside an async poll.
-fn agree_on_version() {
-    let asking = || {
+fn negotiate_version() {
+    let request = || {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build();
@@ -184,7 +184,7 @@ fn agree_on_version() {
         });
     };
     std::thread::scope(|scope| {
-        let _ = scope.spawn(asking).join();
+        let _ = scope.spawn(request).join();
     });
 }
 
@@ -196,7 +196,7 @@ fn agree_on_version() {
 /// Fails if the engine is unreachable.
 pub(super) fn blocking<T: Send>(
     host: &str,
-    asking: impl AsyncFnOnce(&Docker) -> T + Send,
+    request: impl AsyncFnOnce(&Docker) -> T + Send,
 ) -> Result<T, String> {
     let work = || {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -205,7 +205,7 @@ pub(super) fn blocking<T: Send>(
             .map_err(|error| error.to_string())?;
         runtime.block_on(async {
             let docker = open(host).await.map_err(|error| error.to_string())?;
-            Ok(asking(&docker).await)
+            Ok(request(&docker).await)
         })
     };
     std::thread::scope(|scope| scope.spawn(work).join())
@@ -219,52 +219,59 @@ pub(super) async fn open(host: &str) -> Result<Docker, EngineError> {
             host: host.to_owned(),
         });
     };
-    let absent = |reason: String| EngineError::Absent {
+    let unreachable = |reason: String| EngineError::Unreachable {
         host: host.to_owned(),
         reason,
     };
-    let refused = |refusal: ApiError| match EngineError::of(host, "report its version", &refusal) {
-        EngineError::Refused { reason, .. } => {
-            absent(format!("the socket is not a container engine: {reason}"))
-        }
-        other => other,
-    };
+    let request_error =
+        |error: ApiError| match EngineError::from_api(host, "report its version", &error) {
+            EngineError::Request { reason, .. } => {
+                unreachable(format!("the socket is not a container engine: {reason}"))
+            }
+            other => other,
+        };
     if !Path::new(path).exists() {
-        return Err(absent("the socket does not exist".to_owned()));
+        return Err(unreachable("the socket does not exist".to_owned()));
     }
     let newest = testcontainers::bollard::API_DEFAULT_VERSION;
-    let docker = Docker::connect_with_unix(path, PATIENCE, newest).map_err(refused)?;
-    match tokio::time::timeout(GREETING, docker.negotiate_version()).await {
-        Ok(agreed) => agreed.map_err(refused),
-        Err(_) => Err(absent(format!("no response within {GREETING:?}"))),
+    let docker =
+        Docker::connect_with_unix(path, REQUEST_TIMEOUT_SECS, newest).map_err(request_error)?;
+    match tokio::time::timeout(CONNECT_TIMEOUT, docker.negotiate_version()).await {
+        Ok(negotiated) => negotiated.map_err(request_error),
+        Err(_) => Err(unreachable(format!(
+            "no response within {CONNECT_TIMEOUT:?}"
+        ))),
     }
 }
 
 /// Returns `DOCKER_HOST`, or else the first default socket that exists. `testcontainers` uses the
 /// same rules.
-pub(crate) fn host(ambient: &Variables) -> String {
+pub(crate) fn host(environment: &Variables) -> String {
     let variable = |name: &str| {
-        ambient
+        environment
             .get(OsStr::new(name))
             .filter(|value| !value.is_empty())
     };
     if let Some(host) = variable("DOCKER_HOST") {
         return host.to_string_lossy().into_owned();
     }
-    let below = |name: &str, path: &str| Some(PathBuf::from(variable(name)?).join(path));
-    let usual = Some(PathBuf::from("/var/run/docker.sock"));
-    let places = [
-        usual.clone(),
-        below("XDG_RUNTIME_DIR", ".docker/run/docker.sock"),
-        below("HOME", ".docker/run/docker.sock"),
-        below("HOME", ".docker/desktop/docker.sock"),
+    let under = |name: &str, path: &str| Some(PathBuf::from(variable(name)?).join(path));
+    let default = Some(PathBuf::from("/var/run/docker.sock"));
+    let candidates = [
+        default.clone(),
+        under("XDG_RUNTIME_DIR", ".docker/run/docker.sock"),
+        under("HOME", ".docker/run/docker.sock"),
+        under("HOME", ".docker/desktop/docker.sock"),
     ];
-    let found = places.into_iter().flatten().find(|place| place.exists());
-    let place = found.or(usual).unwrap_or_default();
-    format!("{SCHEME}{}", place.display())
+    let found = candidates
+        .into_iter()
+        .flatten()
+        .find(|socket| socket.exists());
+    let socket = found.or(default).unwrap_or_default();
+    format!("{SCHEME}{}", socket.display())
 }
 
-fn shown(version: &ClientVersion) -> String {
+fn format_version(version: &ClientVersion) -> String {
     format!("{}.{}", version.major_version, version.minor_version)
 }
 
@@ -273,15 +280,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_variable_says_where_the_engine_is() {
-        let ambient = Variables::from([("DOCKER_HOST".into(), "tcp://10.0.0.1:2375".into())]);
-        assert_eq!(host(&ambient), "tcp://10.0.0.1:2375");
+    fn docker_host_overrides_default_socket() {
+        let environment = Variables::from([("DOCKER_HOST".into(), "tcp://10.0.0.1:2375".into())]);
+        assert_eq!(host(&environment), "tcp://10.0.0.1:2375");
         let empty = Variables::from([("DOCKER_HOST".into(), "".into())]);
         assert!(host(&empty).starts_with("unix:///"));
     }
 
     #[tokio::test]
-    async fn an_engine_elsewhere_or_nowhere_is_refused_in_words() {
+    async fn rejects_remote_or_missing_engine() {
         let error = open("tcp://10.0.0.1:2375").await.unwrap_err();
         assert!(matches!(error, EngineError::Remote { .. }));
         let error = open("unix:///nonexistent/docker.sock").await.unwrap_err();
@@ -290,11 +297,11 @@ mod tests {
          and `provide: embedded`";
         assert_eq!(error.to_string(), expected);
         let directory = tempfile::tempdir().unwrap();
-        let deaf = directory.path().join("docker.sock");
-        drop(std::os::unix::net::UnixListener::bind(&deaf).unwrap());
-        let error = open(&format!("unix://{}", deaf.display()))
+        let closed_socket = directory.path().join("docker.sock");
+        drop(std::os::unix::net::UnixListener::bind(&closed_socket).unwrap());
+        let error = open(&format!("unix://{}", closed_socket.display()))
             .await
             .unwrap_err();
-        assert!(matches!(error, EngineError::Absent { .. }), "{error}");
+        assert!(matches!(error, EngineError::Unreachable { .. }), "{error}");
     }
 }

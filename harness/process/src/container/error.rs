@@ -6,43 +6,44 @@ use testcontainers::TestcontainersError;
 use testcontainers::bollard::errors::Error as ApiError;
 
 /// The hint appended to errors that prevent the use of containers.
-const INSTEAD: &str =
+const WITHOUT_CONTAINERS: &str =
     "or run without containers using `--driver processes` and `provide: embedded`";
 
 /// An error from the container engine.
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
-    #[error("cannot connect to a container engine at {host} ({reason}); start Docker, {INSTEAD}")]
-    Absent {
-        host: String,
-        reason: String,
-    },
+    #[error(
+        "cannot connect to a container engine at {host} ({reason}); start Docker, {WITHOUT_CONTAINERS}"
+    )]
+    Unreachable { host: String, reason: String },
     #[error(
         "permission denied for the container engine at {host}; add your user to the `docker` \
-         group, {INSTEAD}"
+         group, {WITHOUT_CONTAINERS}"
     )]
-    Denied { host: String },
+    PermissionDenied { host: String },
     #[error(
-        "the container engine at {host} has API version {version}, but {needed} (Docker 20.10) \
-         is required; upgrade it, {INSTEAD}"
+        "the container engine at {host} has API version {version}, but {required} (Docker 20.10) \
+         is required; upgrade it, {WITHOUT_CONTAINERS}"
     )]
     TooOld {
         host: String,
         version: String,
-        needed: String,
+        required: String,
     },
     #[error(
         "the container engine at {host} is remote, so its containers cannot reach the proxies \
-         on this machine; unset DOCKER_HOST to use a local engine, {INSTEAD}"
+         on this machine; unset DOCKER_HOST to use a local engine, {WITHOUT_CONTAINERS}"
     )]
     Remote { host: String },
     /// A user-specified image is missing and cannot be pulled.
     #[error(
-        "cannot pull image `{image}` ({reason}); check its name, pull or build it manually, {INSTEAD}"
+        "cannot pull image `{image}` ({reason}); check its name, pull or build it manually, {WITHOUT_CONTAINERS}"
     )]
     NoImage { image: String, reason: String },
     /// A built-in image could not be built.
-    #[error("cannot build image `{image}` with docker/build: {output}\nfix the error above, {INSTEAD}")]
+    #[error(
+        "cannot build image `{image}` with docker/build: {output}\nfix the error above, {WITHOUT_CONTAINERS}"
+    )]
     Build {
         image: String,
         /// The last lines of the build output.
@@ -50,11 +51,9 @@ pub enum EngineError {
     },
     #[error(
         "the container engine is out of disk space ({reason}); free some with `docker image \
-         prune`, {INSTEAD}"
+         prune`, {WITHOUT_CONTAINERS}"
     )]
-    NoSpace {
-        reason: String,
-    },
+    NoSpace { reason: String },
     /// A dependency's container exited or never accepted connections.
     #[error("the container for `{name}` ({image}) did not become ready: {reason}\n{output}")]
     Dependency {
@@ -65,64 +64,64 @@ pub enum EngineError {
         output: String,
     },
     /// Any other failed request.
-    #[error("the container engine failed to {what}: {reason}")]
-    Refused {
+    #[error("the container engine failed to {action}: {reason}")]
+    Request {
         /// The action, as a verb phrase such as `create a network`.
-        what: String,
+        action: String,
         reason: String,
     },
 }
 
 impl EngineError {
     /// Classifies an error from the Docker API.
-    pub(super) fn of(host: &str, what: &str, refusal: &ApiError) -> Self {
-        let reason = innermost(refusal);
-        if let Some(kind) = io_kind(refusal) {
+    pub(super) fn from_api(host: &str, action: &str, api_error: &ApiError) -> Self {
+        let reason = innermost(api_error);
+        if let Some(kind) = io_kind(api_error) {
             return match kind {
-                io::ErrorKind::PermissionDenied => Self::Denied {
+                io::ErrorKind::PermissionDenied => Self::PermissionDenied {
                     host: host.to_owned(),
                 },
-                _ => Self::Absent {
+                _ => Self::Unreachable {
                     host: host.to_owned(),
                     reason,
                 },
             };
         }
-        Self::of_reason(host, what, reason)
+        Self::from_reason(host, action, reason)
     }
 
     /// Classifies an error from starting a container with `testcontainers`.
-    pub(super) fn of_start(host: &str, what: &str, error: &TestcontainersError) -> Self {
+    pub(super) fn from_start(host: &str, action: &str, error: &TestcontainersError) -> Self {
         if let TestcontainersError::Client(client) = error {
             let mut source: Option<&(dyn std::error::Error + 'static)> = Some(client);
             while let Some(error) = source {
-                if let Some(refusal) = error.downcast_ref::<ApiError>() {
-                    return Self::of(host, what, refusal);
+                if let Some(api_error) = error.downcast_ref::<ApiError>() {
+                    return Self::from_api(host, action, api_error);
                 }
                 source = error.source();
             }
         }
-        Self::of_reason(host, what, innermost(error))
+        Self::from_reason(host, action, innermost(error))
     }
 
-    fn of_reason(_: &str, what: &str, reason: String) -> Self {
+    fn from_reason(_: &str, action: &str, reason: String) -> Self {
         if reason.contains("no space left on device") {
             return Self::NoSpace { reason };
         }
-        Self::Refused {
-            what: what.to_owned(),
+        Self::Request {
+            action: action.to_owned(),
             reason,
         }
     }
 }
 
 /// Returns whether the resource does not exist.
-pub(super) fn is_missing(refusal: &ApiError) -> bool {
-    has_status(refusal, 404)
+pub(super) fn is_missing(api_error: &ApiError) -> bool {
+    has_status(api_error, 404)
 }
 
-pub(super) fn has_status(refusal: &ApiError, status: u16) -> bool {
-    matches!(refusal, ApiError::DockerResponseServerError { status_code, .. } if *status_code == status)
+pub(super) fn has_status(api_error: &ApiError, status: u16) -> bool {
+    matches!(api_error, ApiError::DockerResponseServerError { status_code, .. } if *status_code == status)
 }
 
 fn io_kind(error: &(dyn std::error::Error + 'static)) -> Option<io::ErrorKind> {
@@ -149,18 +148,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_is_told_from_other_refusals() {
+    fn detects_full_disk() {
         let full = ApiError::DockerResponseServerError {
             status_code: 500,
             message: "mkdir /var/lib/docker: no space left on device".to_owned(),
         };
-        let error = EngineError::of("unix:///x", "start a container", &full);
+        let error = EngineError::from_api("unix:///x", "start a container", &full);
         assert!(matches!(error, EngineError::NoSpace { .. }), "{error}");
         let other = ApiError::DockerResponseServerError {
             status_code: 500,
             message: "no".to_owned(),
         };
-        let error = EngineError::of("unix:///x", "start a container", &other);
+        let error = EngineError::from_api("unix:///x", "start a container", &other);
         assert_eq!(
             error.to_string(),
             "the container engine failed to start a container: Docker responded with status \
@@ -169,18 +168,18 @@ mod tests {
     }
 
     #[test]
-    fn every_error_that_stops_a_run_says_what_to_do_instead() {
+    fn fatal_errors_suggest_processes_driver() {
         let (host, reason) = ("unix:///x".to_owned(), String::new());
         for error in [
-            EngineError::Absent {
+            EngineError::Unreachable {
                 host: host.clone(),
                 reason: reason.clone(),
             },
-            EngineError::Denied { host: host.clone() },
+            EngineError::PermissionDenied { host: host.clone() },
             EngineError::TooOld {
                 host: host.clone(),
                 version: reason.clone(),
-                needed: reason.clone(),
+                required: reason.clone(),
             },
             EngineError::Remote { host },
             EngineError::NoImage {

@@ -17,12 +17,12 @@ use crate::variables;
 use crate::variables::RUN_ID_VARIABLE;
 
 /// The script that builds the built-in images. It can also be run manually.
-const BUILD: &str = include_str!("../../reference/docker-build");
+const BUILD_SCRIPT: &str = include_str!("../../reference/docker-build");
 const PROCESS: &str = "rehearsal/process:1";
 const POSTGRES: &str = "rehearsal/postgres:1";
 const QUEUE: &str = "rehearsal/queue";
 /// The number of lines of build output to include in an error.
-const LINES: usize = 8;
+const ERROR_LINES: usize = 8;
 
 /// A container image.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,8 +40,8 @@ pub enum Image {
 impl Image {
     /// Returns the image for the embedded SQS server. Its tag changes whenever the binary does.
     pub fn queue(program: &Path) -> Self {
-        let written = std::fs::metadata(program).map(|file| (file.len(), file.modified().ok()));
-        let digest = Sha256::digest(format!("{}{written:?}", program.display()));
+        let metadata = std::fs::metadata(program).map(|file| (file.len(), file.modified().ok()));
+        let digest = Sha256::digest(format!("{}{metadata:?}", program.display()));
         let tag = digest
             .iter()
             .take(6)
@@ -64,54 +64,57 @@ impl Image {
     pub async fn ensure(
         &self,
         engine: &Engine,
-        tell: &(dyn Fn(&str) + Send + Sync),
+        progress: &(dyn Fn(&str) + Send + Sync),
     ) -> Result<(), EngineError> {
         match engine.docker().inspect_image(self.name()).await {
-            Ok(image) if !self.hands_down_labels(&image) => return Ok(()),
+            Ok(image) if !self.has_stale_labels(&image) => return Ok(()),
             Ok(_) => {}
-            Err(refusal) if is_missing(&refusal) => {}
-            Err(refusal) => return Err(engine.refused("inspect an image")(refusal)),
+            Err(error) if is_missing(&error) => {}
+            Err(error) => return Err(engine.request_error("inspect an image")(error)),
         }
         match self {
             Self::Named(name) => {
-                tell(&format!("pulling image {name}"));
+                progress(&format!("pulling image {name}"));
                 pull(engine, name).await
             }
-            Self::Process => self.build(engine, &["process"], tell).await,
-            Self::Postgres => self.build(engine, &["postgres"], tell).await,
+            Self::Process => self.build(engine, &["process"], progress).await,
+            Self::Postgres => self.build(engine, &["postgres"], progress).await,
             Self::Queue(program, _) => {
                 let program = program.display().to_string();
-                self.build(engine, &["queue", &program], tell).await
+                self.build(engine, &["queue", &program], progress).await
             }
         }
     }
 
     /// Returns whether this is an outdated built-in image that has a run's label. Containers would
     /// inherit that label, so the image must be rebuilt.
-    fn hands_down_labels(&self, image: &ImageInspect) -> bool {
-        let labels = image.config.as_ref().and_then(|had| had.labels.as_ref());
+    fn has_stale_labels(&self, image: &ImageInspect) -> bool {
+        let labels = image
+            .config
+            .as_ref()
+            .and_then(|config| config.labels.as_ref());
         !matches!(self, Self::Named(_)) && labels.is_some_and(|labels| labels.contains_key(RUN))
     }
 
     async fn build(
         &self,
         engine: &Engine,
-        words: &[&str],
-        tell: &(dyn Fn(&str) + Send + Sync),
+        arguments: &[&str],
+        progress: &(dyn Fn(&str) + Send + Sync),
     ) -> Result<(), EngineError> {
-        tell(&format!("building image {}", self.name()));
+        progress(&format!("building image {}", self.name()));
         let failed = |output: String| EngineError::Build {
             image: self.name().to_owned(),
             output,
         };
-        let ambient = engine.registry().ambient().clone();
-        let allowed = ambient
+        let environment = engine.registry().environment().clone();
+        let allowed = environment
             .into_iter()
             .filter(|(name, _)| variables::is_allowed(name));
-        let mut building = Command::new("sh")
+        let mut builder = Command::new("sh")
             .arg("-s")
             .arg("--")
-            .args(words)
+            .args(arguments)
             .env_clear()
             .envs(allowed)
             .env("DOCKER_HOST", engine.host())
@@ -120,7 +123,7 @@ impl Image {
                 "LABELS",
                 engine
                     .labels
-                    .of("build")
+                    .for_part("build")
                     .iter()
                     .fold(String::new(), |labels, (name, value)| {
                         format!("{labels} --label {name}={value}")
@@ -133,20 +136,20 @@ impl Image {
             .kill_on_drop(true)
             .spawn()
             .map_err(|error| failed(error.to_string()))?;
-        if let Some(mut input) = building.stdin.take() {
+        if let Some(mut input) = builder.stdin.take() {
             // If the script exits early, its standard error explains why.
-            let _ = input.write_all(BUILD.as_bytes()).await;
+            let _ = input.write_all(BUILD_SCRIPT.as_bytes()).await;
         }
-        let built = building
+        let built = builder
             .wait_with_output()
             .await
             .map_err(|error| failed(error.to_string()))?;
         if built.status.success() {
             return Ok(());
         }
-        let said = String::from_utf8_lossy(&built.stderr);
-        let lines: Vec<&str> = said.lines().collect();
-        let last = lines[lines.len().saturating_sub(LINES)..].join("\n");
+        let stderr = String::from_utf8_lossy(&built.stderr);
+        let lines: Vec<&str> = stderr.lines().collect();
+        let last = lines[lines.len().saturating_sub(ERROR_LINES)..].join("\n");
         if last.to_lowercase().contains("no space left on device") {
             return Err(EngineError::NoSpace { reason: last });
         }
@@ -164,10 +167,10 @@ async fn pull(engine: &Engine, name: &str) -> Result<(), EngineError> {
         .docker()
         .create_image(Some(options), None, None)
         .try_for_each(|_| async { Ok(()) });
-    pulled.await.map_err(|refusal| {
-        let refused = engine.refused("pull an image")(refusal);
-        match refused {
-            EngineError::Refused { reason, .. } => EngineError::NoImage {
+    pulled.await.map_err(|error| {
+        let engine_error = engine.request_error("pull an image")(error);
+        match engine_error {
+            EngineError::Request { reason, .. } => EngineError::NoImage {
                 image: name.to_owned(),
                 reason,
             },
@@ -190,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tag_is_told_from_a_port() {
+    fn splits_name_and_tag() {
         let split = |image| {
             let (name, tag) = split(image);
             format!("{name} {tag}")
@@ -203,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn another_build_of_the_program_is_another_image() {
+    fn queue_image_changes_with_binary() {
         let directory = tempfile::tempdir().unwrap();
         let program = directory.path().join("rehearse");
         std::fs::write(&program, "one").unwrap();

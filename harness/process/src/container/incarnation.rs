@@ -26,30 +26,30 @@ use super::error::{EngineError, has_status, is_missing};
 use super::image::{self, Image};
 use super::output::{Copied, pump};
 use super::pause::PauseContainer;
-use crate::child::{Child, Control, ProcessState, Shared, Start, StartError};
-use crate::deaths;
-use crate::driver::Room;
+use crate::child::{Child, Control, ProcessSpec, ProcessState, Shared, StartError};
+use crate::driver::ContainerSettings;
 use crate::exit::ExitOutcome;
 use crate::kernel;
+use crate::kill;
 use crate::procfs;
 use crate::procfs::{StartTime, Stat};
 use crate::variables::RUN_ID_VARIABLE;
 
 /// The directory where a host program is mounted in the container.
-const PROGRAMS: &str = "/program";
+const PROGRAM_DIRECTORY: &str = "/program";
 /// The interval for polling whether the process is suspended. It is not a child of the harness, so
 /// `wait` does not report this.
-const TICK: Duration = Duration::from_millis(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(4);
 /// The time to wait for SIGSTOP to take effect. An uninterruptible system call can delay it.
-const STOP: Duration = Duration::from_millis(500);
+const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 /// The interval for polling after SIGSTOP. The first poll usually succeeds.
-const STOP_TICK: Duration = Duration::from_micros(200);
+const STOP_POLL_INTERVAL: Duration = Duration::from_micros(200);
 /// The time to wait for remaining output after the process exits.
-const LAST_WORDS: Duration = Duration::from_secs(5);
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time to wait for descendants to exit after SIGKILL.
-const OFFSPRING_DEATH: Duration = Duration::from_secs(5);
+const DESCENDANT_KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The engine reports an exit by signal N as this value plus N.
-const SIGNALLED: i64 = 128;
+const SIGNAL_EXIT_BASE: i64 = 128;
 
 /// Starts an incarnation in the namespaces of a pause container.
 pub(super) async fn start(
@@ -57,77 +57,79 @@ pub(super) async fn start(
     tasks: &TaskTracker,
     pause: &PauseContainer,
     container_name: &str,
-    start: Start,
-    room: &Room,
+    spec: ProcessSpec,
+    settings: &ContainerSettings,
 ) -> Result<Child, StartError> {
-    let refused = |source: EngineError| StartError::Engine {
-        name: start.name.clone(),
+    let engine_error = |source: EngineError| StartError::Engine {
+        name: spec.name.clone(),
         source: Box::new(source),
     };
-    start.register_secrets();
-    let (stdout, stderr) = start
-        .logs
-        .open()
-        .map_err(|(path, source)| StartError::Log {
-            name: start.name.clone(),
-            path,
-            source,
-        })?;
-    let request = request(engine, pause, &start, room)?;
+    spec.register_secrets();
+    let (stdout, stderr) = spec.logs.open().map_err(|(path, source)| StartError::Log {
+        name: spec.name.clone(),
+        path,
+        source,
+    })?;
+    let request = request(engine, pause, &spec, settings)?;
     let container = engine
         .launch("start a process", container_name, request)
         .await
-        .map_err(refused)?;
+        .map_err(engine_error)?;
     let pump = pump(engine, &container, stdout, stderr, Copied::default());
-    let seen = engine
+    let inspected = engine
         .docker()
         .inspect_container(&container, None::<InspectContainerOptions>)
         .await;
-    let pid = seen.ok().and_then(|seen| seen.state?.pid);
-    let body = pid.and_then(|pid| Body::find(i32::try_from(pid).ok()?, &container));
-    let pid = body.as_ref().map_or(Pid::from_raw(0), |body| body.pid);
+    let pid = inspected.ok().and_then(|inspected| inspected.state?.pid);
+    let process = pid.and_then(|pid| HostProcess::find(i32::try_from(pid).ok()?, &container));
+    let pid = process
+        .as_ref()
+        .map_or(Pid::from_raw(0), |process| process.pid);
     let started = procfs::stat(pid).map_or(StartTime(0), |stat| stat.started);
-    let inside = Inside {
+    let control = ContainerControl {
         engine: engine.clone(),
         id: container.clone(),
-        body: body.clone(),
+        process: process.clone(),
         killed: Arc::default(),
     };
-    let killed = Arc::clone(&inside.killed);
-    let shared = Arc::new(Shared::new(start.name, pid, started, start.logs, inside));
-    let child = Child::of(&shared);
-    let watching = Watching {
+    let killed = Arc::clone(&control.killed);
+    let shared = Arc::new(Shared::new(spec.name, pid, started, spec.logs, control));
+    let child = Child::new(&shared);
+    let watcher = Watcher {
         engine: engine.clone(),
         container,
         shared,
-        body,
+        process,
         killed,
         pump,
     };
-    tasks.spawn_on(watching.run(), &engine.runtime);
+    tasks.spawn_on(watcher.run(), &engine.runtime);
     let logs = child.logs().clone();
-    engine.registry().cut_logs().keep(logs, child.exited());
+    engine.registry().log_limiter().watch(logs, child.exited());
     Ok(child)
 }
 
 /// Returns the program's path in the container, and a bind mount if it comes from the host.
-fn program(start: &Start, room: &Room) -> Result<(String, Option<Mount>), StartError> {
-    let written = start.program.to_string_lossy().into_owned();
-    if room.image.is_some() || !written.contains('/') {
-        return Ok((written, None));
+fn program(
+    spec: &ProcessSpec,
+    settings: &ContainerSettings,
+) -> Result<(String, Option<Mount>), StartError> {
+    let configured = spec.program.to_string_lossy().into_owned();
+    if settings.image.is_some() || !configured.contains('/') {
+        return Ok((configured, None));
     }
-    let on_host = start.directory.join(&start.program);
+    let on_host = spec.directory.join(&spec.program);
     let file = on_host
         .canonicalize()
         .map_err(|source| StartError::Launch {
-            name: start.name.clone(),
+            name: spec.name.clone(),
             reason: format!(
-                "`{written}` was not found in {}; check that it has been built",
-                start.directory.display()
+                "`{configured}` was not found in {}; check that it has been built",
+                spec.directory.display()
             ),
             source,
         })?;
-    let inside = Path::new(PROGRAMS).join(file.file_name().unwrap_or(file.as_os_str()));
+    let inside = Path::new(PROGRAM_DIRECTORY).join(file.file_name().unwrap_or(file.as_os_str()));
     let inside = inside.display().to_string();
     let mount = Mount::bind_mount(file.display().to_string(), inside.clone())
         .with_access_mode(AccessMode::ReadOnly);
@@ -137,32 +139,31 @@ fn program(start: &Start, room: &Room) -> Result<(String, Option<Mount>), StartE
 fn request(
     engine: &Engine,
     pause: &PauseContainer,
-    start: &Start,
-    room: &Room,
+    spec: &ProcessSpec,
+    settings: &ContainerSettings,
 ) -> Result<ContainerRequest<GenericImage>, StartError> {
-    let (program, mount) = program(start, room)?;
-    let image = room.image.as_deref().unwrap_or(Image::Process.name());
+    let (program, mount) = program(spec, settings)?;
+    let image = settings.image.as_deref().unwrap_or(Image::Process.name());
     let (repository, tag) = image::split(image);
-    let joined = format!("container:{}", pause.id());
-    let ours = room.image.is_none();
-    let (memory, cpus) = (start.memory, room.cpus);
+    let pause_namespace = format!("container:{}", pause.id());
+    let is_built_in_image = settings.image.is_none();
+    let (memory, cpus) = (spec.memory, settings.cpus);
     let mut request = GenericImage::new(repository, tag)
         .with_entrypoint(&program)
         .with_cmd(
-            start
-                .arguments
+            spec.arguments
                 .iter()
-                .map(|word| word.to_string_lossy().into_owned()),
+                .map(|argument| argument.to_string_lossy().into_owned()),
         )
-        .with_labels(engine.labels.of("process"))
+        .with_labels(engine.labels.for_part("process"))
         .with_host_config_modifier(move |host| {
-            host.network_mode = Some(joined.clone());
-            if ours {
+            host.network_mode = Some(pause_namespace.clone());
+            if is_built_in_image {
                 // Share the PID namespace, because PID 1 ignores signals that it does not handle.
-                host.pid_mode = Some(joined.clone());
+                host.pid_mode = Some(pause_namespace.clone());
                 // Skipping the IPC mount and the seccomp filter cuts startup time by a third. The
                 // program has neither when it runs on the host.
-                host.ipc_mode = Some(joined.clone());
+                host.ipc_mode = Some(pause_namespace.clone());
                 host.security_opt = Some(vec!["seccomp=unconfined".to_owned()]);
             }
             host.publish_all_ports = Some(false);
@@ -186,7 +187,7 @@ fn request(
                 hard: Some(0),
             }]);
         });
-    for (name, value) in &start.environment {
+    for (name, value) in &spec.environment {
         request = request.with_env_var(name.to_string_lossy(), value.to_string_lossy());
     }
     request = request.with_env_var(RUN_ID_VARIABLE, engine.labels.run());
@@ -203,80 +204,80 @@ fn request(
 
 /// A container's main process as seen from the host.
 #[derive(Clone, Debug)]
-struct Body {
+struct HostProcess {
     pid: Pid,
     handle: Arc<OwnedFd>,
 }
 
-impl Body {
+impl HostProcess {
     /// Returns the process if it is visible and belongs to the container. The engine may run in
     /// another PID namespace.
     fn find(pid: i32, container: &str) -> Option<Self> {
         let pid = Pid::from_raw(pid);
         // Open the handle before checking, so that the PID cannot be reused in between.
         let handle = Arc::new(kernel::open_process(pid).ok()?);
-        is_in(pid, container).then_some(Self { pid, handle })
+        is_in_container(pid, container).then_some(Self { pid, handle })
     }
 }
 
 /// Returns whether a host-visible process belongs to a container.
-fn is_in(pid: Pid, container: &str) -> bool {
+fn is_in_container(pid: Pid, container: &str) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/cgroup"))
         .is_ok_and(|groups| groups.contains(container))
 }
 
 /// Signals a container's process directly if possible, and otherwise through the engine.
 #[derive(Debug)]
-struct Inside {
+struct ContainerControl {
     engine: Engine,
     id: String,
-    body: Option<Body>,
+    process: Option<HostProcess>,
     /// Whether SIGKILL was delivered directly.
     killed: Arc<AtomicBool>,
 }
 
-impl Control for Inside {
+impl Control for ContainerControl {
     fn deliver(&self, signal: Signal, group: bool) -> Result<(), Errno> {
-        let Some(body) = &self.body else {
-            return self.by_engine(signal);
+        let Some(process) = &self.process else {
+            return self.signal_via_engine(signal);
         };
-        if procfs::ignores(body.pid, signal) {
+        if procfs::ignores(process.pid, signal) {
             return Err(Errno::ENOTSUP);
         }
         // Like the engine's pause and unpause, these signals apply to every process.
         if signal == Signal::SIGSTOP {
-            return self.stop(body);
+            return self.stop(process);
         }
         if group || signal == Signal::SIGCONT {
-            for pid in procfs::tree(body.pid) {
-                if pid != body.pid {
+            for pid in procfs::tree(process.pid) {
+                if pid != process.pid {
                     let _ = kill(pid, signal);
                 }
             }
         }
-        self.to_body(body, signal)
+        self.signal_directly(process, signal)
     }
 }
 
-impl Inside {
+impl ContainerControl {
     /// Suspends the process and its descendants, parents first. Suspending a child between `vfork`
     /// and `exec` would keep its parent from ever stopping.
-    fn stop(&self, body: &Body) -> Result<(), Errno> {
-        self.to_body(body, Signal::SIGSTOP)?;
-        let mut told = vec![body.pid];
+    fn stop(&self, process: &HostProcess) -> Result<(), Errno> {
+        self.signal_directly(process, Signal::SIGSTOP)?;
+        let mut stopped = vec![process.pid];
         loop {
-            await_stop(told[told.len() - 1]);
-            let mut below = procfs::tree(body.pid).into_iter();
-            let Some(next) = below.find(|pid| !told.contains(pid)) else {
+            await_stop(stopped[stopped.len() - 1]);
+            let mut descendants = procfs::tree(process.pid).into_iter();
+            let Some(next) = descendants.find(|pid| !stopped.contains(pid)) else {
                 return Ok(());
             };
             let _ = kill(next, Signal::SIGSTOP);
-            told.push(next);
+            stopped.push(next);
         }
     }
 
-    fn to_body(&self, body: &Body, signal: Signal) -> Result<(), Errno> {
-        match kernel::signal_process(&body.handle, signal) {
+    fn signal_directly(&self, process: &HostProcess, signal: Signal) -> Result<(), Errno> {
+        match kernel::signal_process(&process.handle, signal) {
             Ok(()) => {
                 if signal == Signal::SIGKILL {
                     self.killed.store(true, Ordering::SeqCst);
@@ -285,21 +286,21 @@ impl Inside {
             }
             // The process has exited, which the watcher is about to report.
             Err(Errno::ESRCH) => Ok(()),
-            Err(_) => self.by_engine(signal),
+            Err(_) => self.signal_via_engine(signal),
         }
     }
 
-    fn by_engine(&self, signal: Signal) -> Result<(), Errno> {
+    fn signal_via_engine(&self, signal: Signal) -> Result<(), Errno> {
         let options = KillContainerOptionsBuilder::new()
             .signal(signal.as_str())
             .build();
-        let asked = blocking(self.engine.host(), async |docker| {
+        let response = blocking(self.engine.host(), async |docker| {
             docker.kill_container(&self.id, Some(options)).await
         });
-        match asked {
+        match response {
             Ok(Ok(())) => Ok(()),
             // The container has exited or been removed, which the watcher is about to report.
-            Ok(Err(refusal)) if has_status(&refusal, 409) || is_missing(&refusal) => Ok(()),
+            Ok(Err(error)) if has_status(&error, 409) || is_missing(&error) => Ok(()),
             Ok(Err(_)) => Err(Errno::EPERM),
             Err(_) => Err(Errno::EIO),
         }
@@ -308,65 +309,67 @@ impl Inside {
 
 /// Blocks until a process stops or exits, or the timeout expires.
 fn await_stop(pid: Pid) {
-    let begun = Instant::now();
-    let goes_on = |stat: Stat| !stat.is_dead() && !stat.is_stopped();
-    while procfs::stat(pid).is_some_and(goes_on) && begun.elapsed() < STOP {
-        std::thread::sleep(STOP_TICK);
+    let started_at = Instant::now();
+    let is_running = |stat: Stat| !stat.is_dead() && !stat.is_stopped();
+    while procfs::stat(pid).is_some_and(is_running) && started_at.elapsed() < STOP_TIMEOUT {
+        std::thread::sleep(STOP_POLL_INTERVAL);
     }
 }
 
 /// Watches an incarnation until it exits, and then removes its container.
-struct Watching {
+struct Watcher {
     engine: Engine,
     container: String,
     shared: Arc<Shared>,
-    body: Option<Body>,
+    process: Option<HostProcess>,
     killed: Arc<AtomicBool>,
     pump: JoinHandle<Copied>,
 }
 
-impl Watching {
+impl Watcher {
     async fn run(self) {
-        if let Some(body) = &self.body {
-            self.death(body).await;
-            self.end_offspring().await;
+        if let Some(process) = &self.process {
+            self.wait_for_exit(process).await;
+            self.kill_descendants().await;
         }
         // The exit status is already known, so do not wait for the engine to notice.
         if self.killed.load(Ordering::SeqCst) {
-            self.shared.end(ExitOutcome::Signal(Signal::SIGKILL as i32));
+            self.shared
+                .publish_exit(ExitOutcome::Signal(Signal::SIGKILL as i32));
         }
         let outcome = self.outcome().await;
-        let _ = tokio::time::timeout(LAST_WORDS, self.pump).await;
-        self.shared.end(outcome);
+        let _ = tokio::time::timeout(OUTPUT_TIMEOUT, self.pump).await;
+        self.shared.publish_exit(outcome);
         self.engine.remove_container(&self.container).await;
     }
 
     /// Kills the container's remaining processes sooner than the engine would.
-    async fn end_offspring(&self) {
+    async fn kill_descendants(&self) {
         let (container, started) = (self.container.clone(), self.shared.started);
-        let ending = move || {
-            let is_meant = |pid| procfs::is_since(pid, started) && is_in(pid, &container);
-            deaths::end_all(OFFSPRING_DEATH, is_meant, || {});
+        let kill_all = move || {
+            let is_descendant =
+                |pid| procfs::started_since(pid, started) && is_in_container(pid, &container);
+            kill::kill_all(DESCENDANT_KILL_TIMEOUT, is_descendant, || {});
         };
-        let _ = tokio::task::spawn_blocking(ending).await;
+        let _ = tokio::task::spawn_blocking(kill_all).await;
     }
 
     /// Publishes state changes until the process exits.
-    async fn death(&self, body: &Body) {
+    async fn wait_for_exit(&self, process: &HostProcess) {
         #[expect(
             deprecated,
             reason = "the replacement is unsafe, and this descriptor outlives the registration"
         )]
-        let Ok(handle) = AsyncFd::new(Arc::clone(&body.handle)) else {
+        let Ok(handle) = AsyncFd::new(Arc::clone(&process.handle)) else {
             return;
         };
-        let mut tick = tokio::time::interval(TICK);
+        let mut tick = tokio::time::interval(POLL_INTERVAL);
         loop {
             tokio::select! {
                 biased;
                 _ = handle.readable() => return,
                 _ = tick.tick() => {
-                    if let Some(stat) = procfs::stat(body.pid).filter(|stat| !stat.is_dead()) {
+                    if let Some(stat) = procfs::stat(process.pid).filter(|stat| !stat.is_dead()) {
                         self.shared.publish(if stat.is_stopped() { ProcessState::Stopped } else { ProcessState::Running });
                     }
                 }
@@ -389,7 +392,7 @@ impl Watching {
         let Ok(code) = i32::try_from(code) else {
             return ExitOutcome::Unknown;
         };
-        match i64::from(code) - SIGNALLED {
+        match i64::from(code) - SIGNAL_EXIT_BASE {
             number @ 1..=64 => ExitOutcome::Signal(i32::try_from(number).unwrap_or_default()),
             _ => ExitOutcome::Code(code),
         }

@@ -35,12 +35,12 @@ impl Labels {
     }
 
     /// Returns the full name of one of the run's resources.
-    pub(super) fn name(&self, thing: &str) -> String {
-        format!("{}{thing}", beginning(&self.run))
+    pub(super) fn name(&self, resource: &str) -> String {
+        format!("{}{resource}", name_prefix(&self.run))
     }
 
     /// Returns the labels for a resource with the given purpose.
-    pub(super) fn of(&self, part: &str) -> HashMap<String, String> {
+    pub(super) fn for_part(&self, part: &str) -> HashMap<String, String> {
         [
             (RUN, self.run.as_str()),
             (RECORDS, &self.records),
@@ -51,13 +51,13 @@ impl Labels {
     }
 }
 
-fn beginning(run: &str) -> String {
+fn name_prefix(run: &str) -> String {
     format!("rehearsal-{run}-")
 }
 
 /// Returns whether a resource name has the run's prefix.
-pub(super) fn is_name_of(name: &str, run: &str) -> bool {
-    !run.is_empty() && name.starts_with(&beginning(run))
+pub(super) fn has_run_prefix(name: &str, run: &str) -> bool {
+    !run.is_empty() && name.starts_with(&name_prefix(run))
 }
 
 /// A filter for the engine's list endpoints.
@@ -65,9 +65,9 @@ pub(super) type Filter = HashMap<String, Vec<String>>;
 
 /// Returns a filter for a label, optionally with a specific value.
 pub(super) fn filter(label: &str, value: Option<&str>) -> Filter {
-    let wanted = match value {
+    let condition = match value {
         Some(value) => format!("{label}={value}"),
         None => label.to_owned(),
     };
-    HashMap::from([("label".to_owned(), vec![wanted])])
+    HashMap::from([("label".to_owned(), vec![condition])])
 }

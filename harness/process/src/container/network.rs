@@ -9,7 +9,7 @@ use super::engine::Engine;
 use super::error::{EngineError, has_status};
 
 /// The number of subnets to try if concurrent runs keep taking them first.
-const TRIES: u32 = 20;
+const MAX_ATTEMPTS: u32 = 20;
 
 /// An internal network, from which only the host is reachable.
 #[derive(Clone, Debug)]
@@ -23,42 +23,42 @@ pub(super) struct Network {
 
 impl Network {
     /// Creates a network with an explicit subnet, which containers need to request a fixed address.
-    pub(super) async fn make(engine: &Engine, part: &str) -> Result<Self, EngineError> {
+    pub(super) async fn create(engine: &Engine, part: &str) -> Result<Self, EngineError> {
         let name = engine.labels.name(part);
-        for _ in 0..TRIES {
-            let (subnet, gateway) = free_range(engine, &name, part).await?;
+        for _ in 0..MAX_ATTEMPTS {
+            let (subnet, gateway) = find_free_subnet(engine, &name, part).await?;
             let range = IpamConfig {
                 subnet: Some(subnet.clone()),
                 gateway: Some(gateway.to_string()),
                 ..IpamConfig::default()
             };
-            let made = engine
+            let created = engine
                 .docker()
                 .create_network(request(engine, &name, part, Some(range)));
-            match made.await {
+            match created.await {
                 Ok(_) => {
                     let network = Self {
                         name,
                         subnet,
                         gateway,
                     };
-                    network.check_near_side(engine)?;
+                    network.check_gateway_is_local(engine)?;
                     return Ok(network);
                 }
                 // Another run took the same subnet in the meantime.
-                Err(refusal) if has_status(&refusal, 403) => {}
-                Err(refusal) => return Err(engine.refused("create a network")(refusal)),
+                Err(error) if has_status(&error, 403) => {}
+                Err(error) => return Err(engine.request_error("create a network")(error)),
             }
         }
-        Err(EngineError::Refused {
-            what: "create a network".to_owned(),
-            reason: format!("no free subnet found after {TRIES} attempts"),
+        Err(EngineError::Request {
+            action: "create a network".to_owned(),
+            reason: format!("no free subnet found after {MAX_ATTEMPTS} attempts"),
         })
     }
 
     /// Checks that the harness can bind the gateway address. This fails if the engine runs in a
     /// virtual machine.
-    fn check_near_side(&self, engine: &Engine) -> Result<(), EngineError> {
+    fn check_gateway_is_local(&self, engine: &Engine) -> Result<(), EngineError> {
         TcpListener::bind(SocketAddr::from((self.gateway, 0)))
             .map(drop)
             .map_err(|_| EngineError::Remote {
@@ -69,7 +69,7 @@ impl Network {
     /// Removes the network, which must have no containers left.
     pub(super) async fn remove(&self, engine: &Engine) -> Result<(), EngineError> {
         let removed = engine.docker().remove_network(&self.name).await;
-        removed.map_err(engine.refused("remove a network"))
+        removed.map_err(engine.request_error("remove a network"))
     }
 }
 
@@ -83,7 +83,7 @@ fn request(
         name: name.to_owned(),
         driver: Some("bridge".to_owned()),
         internal: Some(true),
-        labels: Some(engine.labels.of(part)),
+        labels: Some(engine.labels.for_part(part)),
         ipam: range.map(|range| Ipam {
             config: Some(vec![range]),
             ..Ipam::default()
@@ -94,7 +94,7 @@ fn request(
 
 /// Finds a free subnet by creating a temporary network, because the engine knows which subnets and
 /// host routes are in use.
-async fn free_range(
+async fn find_free_subnet(
     engine: &Engine,
     name: &str,
     part: &str,
@@ -104,22 +104,22 @@ async fn free_range(
     docker
         .create_network(request(engine, &probe, part, None))
         .await
-        .map_err(engine.refused("create a network"))?;
+        .map_err(engine.request_error("create a network"))?;
     let found = docker
         .inspect_network(&probe, None::<InspectNetworkOptions>)
         .await;
     docker
         .remove_network(&probe)
         .await
-        .map_err(engine.refused("remove a network"))?;
-    let found = found.map_err(engine.refused("inspect a network"))?;
+        .map_err(engine.request_error("remove a network"))?;
+    let found = found.map_err(engine.request_error("inspect a network"))?;
     let ranges = found.ipam.and_then(|ipam| ipam.config).unwrap_or_default();
     let range = ranges.into_iter().find_map(|range| {
         let gateway: IpAddr = range.gateway?.parse().ok()?;
         Some((range.subnet?, gateway))
     });
-    range.ok_or_else(|| EngineError::Refused {
-        what: "create a network".to_owned(),
+    range.ok_or_else(|| EngineError::Request {
+        action: "create a network".to_owned(),
         reason: "the network was not assigned a subnet".to_owned(),
     })
 }

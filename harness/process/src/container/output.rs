@@ -19,10 +19,10 @@ pub(super) struct Copied {
 }
 
 /// Returns the part of a chunk that has not been copied yet, and advances `seen`.
-fn fresh<'p>(piece: &'p [u8], copied: u64, seen: &mut u64) -> &'p [u8] {
-    let before = copied.saturating_sub(*seen).min(piece.len() as u64);
-    *seen += piece.len() as u64;
-    &piece[usize::try_from(before).unwrap_or(piece.len())..]
+fn skip_copied<'p>(chunk: &'p [u8], copied: u64, seen: &mut u64) -> &'p [u8] {
+    let before = copied.saturating_sub(*seen).min(chunk.len() as u64);
+    *seen += chunk.len() as u64;
+    &chunk[usize::try_from(before).unwrap_or(chunk.len())..]
 }
 
 /// Copies a container's output to its logs until it exits. Skips the `copied` bytes, because the
@@ -43,14 +43,14 @@ pub(super) fn pump(
     engine.runtime.spawn(async move {
         let mut output = Box::pin(docker.logs(&id, Some(options)));
         let mut seen = Copied::default();
-        while let Some(Ok(piece)) = output.next().await {
+        while let Some(Ok(chunk)) = output.next().await {
             // A write error loses output but must not fail the run.
-            let _ = match piece {
+            let _ = match chunk {
                 LogOutput::StdErr { message } => {
-                    stderr.write_all(fresh(&message, copied.stderr, &mut seen.stderr))
+                    stderr.write_all(skip_copied(&message, copied.stderr, &mut seen.stderr))
                 }
                 LogOutput::StdOut { message } | LogOutput::Console { message } => {
-                    stdout.write_all(fresh(&message, copied.stdout, &mut seen.stdout))
+                    stdout.write_all(skip_copied(&message, copied.stdout, &mut seen.stdout))
                 }
                 LogOutput::StdIn { .. } => Ok(()),
             };

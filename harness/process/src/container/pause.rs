@@ -13,7 +13,7 @@ use testcontainers::bollard::query_parameters::{
     CreateContainerOptionsBuilder, InspectContainerOptions, StartContainerOptions,
 };
 
-use super::addresses::Addresses;
+use super::addresses::AddressPool;
 use super::engine::Engine;
 use super::error::EngineError;
 use super::image::Image;
@@ -24,58 +24,58 @@ const FIRST_PORT: u16 = 8000;
 
 /// The pool of pause containers in one network.
 #[derive(Clone, Debug)]
-pub(super) struct PauseContainers(Arc<PauseInner>);
+pub(super) struct PausePool(Arc<PoolInner>);
 
 #[derive(Debug)]
-struct PauseInner {
+struct PoolInner {
     engine: Engine,
     network: Network,
     part: String,
-    made: AtomicU32,
-    addresses: Mutex<Addresses>,
-    idle: Mutex<Vec<Held>>,
+    created: AtomicU32,
+    addresses: Mutex<AddressPool>,
+    idle: Mutex<Vec<Endpoint>>,
     retiring: tokio_util::task::TaskTracker,
     /// Held while a container joins or leaves the network. If both happen at once, Docker 20.10 can
     /// miscount the endpoints and then never removes the network.
-    door: tokio::sync::Mutex<()>,
+    membership_lock: tokio::sync::Mutex<()>,
 }
 
 /// A pause container that returns to the pool when dropped.
 #[derive(Debug)]
 pub(super) struct PauseContainer {
-    pauses: PauseContainers,
+    pool: PausePool,
     /// `None` only during `drop`.
-    held: Option<Held>,
-    cut: tokio::sync::Mutex<bool>,
+    endpoint: Option<Endpoint>,
+    partitioned: tokio::sync::Mutex<bool>,
     /// Whether it has ever been partitioned. If so, it is not reused.
-    was_cut: std::sync::atomic::AtomicBool,
+    was_partitioned: std::sync::atomic::AtomicBool,
 }
 
 #[derive(Debug)]
-struct Held {
+struct Endpoint {
     container: String,
     address: Ipv4Addr,
     port: AtomicU16,
 }
 
-impl PauseContainers {
+impl PausePool {
     pub(super) fn new(engine: Engine, network: Network, part: &str) -> Result<Self, EngineError> {
-        let addresses = Addresses::of(&network.subnet, network.gateway);
+        let addresses = AddressPool::new(&network.subnet, network.gateway);
         let addresses = addresses.ok_or_else(|| {
             let (subnet, gateway) = (&network.subnet, network.gateway);
-            no_place(&format!(
+            start_error(&format!(
                 "the subnet {subnet} with gateway {gateway} is not IPv4"
             ))
         })?;
-        Ok(Self(Arc::new(PauseInner {
+        Ok(Self(Arc::new(PoolInner {
             engine,
             network,
             part: part.to_owned(),
-            made: AtomicU32::new(0),
+            created: AtomicU32::new(0),
             addresses: Mutex::new(addresses),
             idle: Mutex::default(),
             retiring: tokio_util::task::TaskTracker::new(),
-            door: tokio::sync::Mutex::default(),
+            membership_lock: tokio::sync::Mutex::default(),
         })))
     }
 
@@ -91,90 +91,90 @@ impl PauseContainers {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .pop();
-        let held = match idle {
-            Some(held) => held,
-            None => self.make().await?,
+        let endpoint = match idle {
+            Some(endpoint) => endpoint,
+            None => self.create().await?,
         };
         Ok(PauseContainer {
-            pauses: self.clone(),
-            held: Some(held),
-            cut: tokio::sync::Mutex::new(false),
-            was_cut: false.into(),
+            pool: self.clone(),
+            endpoint: Some(endpoint),
+            partitioned: tokio::sync::Mutex::new(false),
+            was_partitioned: false.into(),
         })
     }
 
-    async fn make(&self) -> Result<Held, EngineError> {
-        let PauseInner { network, part, .. } = &*self.0;
-        let number = self.0.made.fetch_add(1, Ordering::Relaxed) + 1;
-        let address = self.addresses().take().ok_or_else(|| {
-            no_place(&format!(
-                "all addresses in {} are in use",
-                network.subnet
-            ))
+    async fn create(&self) -> Result<Endpoint, EngineError> {
+        let PoolInner { network, part, .. } = &*self.0;
+        let number = self.0.created.fetch_add(1, Ordering::Relaxed) + 1;
+        let address = self.addresses().allocate().ok_or_else(|| {
+            start_error(&format!("all addresses in {} are in use", network.subnet))
         })?;
-        let held = Held {
+        let endpoint = Endpoint {
             container: self.0.engine.labels.name(&format!("{part}-seat-{number}")),
             address,
             port: AtomicU16::new(FIRST_PORT),
         };
-        match self.start(&held, &format!("{part}-{number}")).await {
-            Ok(()) => Ok(held),
-            Err(refusal) => {
-                self.remove(&held).await;
-                Err(refusal)
+        match self.start(&endpoint, &format!("{part}-{number}")).await {
+            Ok(()) => Ok(endpoint),
+            Err(error) => {
+                self.remove(&endpoint).await;
+                Err(error)
             }
         }
     }
 
     /// Starts a pause container through the Docker API, because `testcontainers` cannot request a
     /// fixed address.
-    async fn start(&self, held: &Held, host_name: &str) -> Result<(), EngineError> {
-        let PauseInner {
+    async fn start(&self, endpoint: &Endpoint, host_name: &str) -> Result<(), EngineError> {
+        let PoolInner {
             engine, network, ..
         } = &*self.0;
         let body = ContainerCreateBody {
             image: Some(Image::Process.name().to_owned()),
             hostname: Some(host_name.to_owned()),
-            labels: Some(engine.labels.of("seat")),
+            labels: Some(engine.labels.for_part("seat")),
             host_config: Some(HostConfig {
                 network_mode: Some(network.name.clone()),
                 ipc_mode: Some("shareable".to_owned()),
                 ..HostConfig::default()
             }),
             networking_config: Some(NetworkingConfig {
-                endpoints_config: Some(HashMap::from([(network.name.clone(), at(held.address))])),
+                endpoints_config: Some(HashMap::from([(
+                    network.name.clone(),
+                    endpoint_settings(endpoint.address),
+                )])),
             }),
             ..ContainerCreateBody::default()
         };
         let options = CreateContainerOptionsBuilder::new()
-            .name(&held.container)
+            .name(&endpoint.container)
             .build();
         engine
             .docker()
             .create_container(Some(options), body)
             .await
-            .map_err(engine.refused(HOLD))?;
-        let _door = self.0.door.lock().await;
+            .map_err(engine.request_error(START_ACTION))?;
+        let _guard = self.0.membership_lock.lock().await;
         engine
             .docker()
-            .start_container(&held.container, None::<StartContainerOptions>)
+            .start_container(&endpoint.container, None::<StartContainerOptions>)
             .await
-            .map_err(engine.refused(HOLD))
+            .map_err(engine.request_error(START_ACTION))
     }
 
-    fn addresses(&self) -> MutexGuard<'_, Addresses> {
+    fn addresses(&self) -> MutexGuard<'_, AddressPool> {
         self.0
             .addresses
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn remove(&self, held: &Held) {
+    async fn remove(&self, endpoint: &Endpoint) {
         {
-            let _door = self.0.door.lock().await;
-            self.0.engine.remove_container(&held.container).await;
+            let _guard = self.0.membership_lock.lock().await;
+            self.0.engine.remove_container(&endpoint.container).await;
         }
-        self.addresses().give_back(held.address);
+        self.addresses().release(endpoint.address);
     }
 
     /// Removes the idle pause containers and the network.
@@ -182,8 +182,8 @@ impl PauseContainers {
         self.0.retiring.close();
         self.0.retiring.wait().await;
         let idle = std::mem::take(&mut *self.0.idle.lock().unwrap_or_else(PoisonError::into_inner));
-        for held in idle {
-            self.remove(&held).await;
+        for endpoint in idle {
+            self.remove(&endpoint).await;
         }
         // If this fails, the cleanup at the end of the run finds the network by its label.
         let _ = self.0.network.remove(&self.0.engine).await;
@@ -191,17 +191,17 @@ impl PauseContainers {
 }
 
 /// The action named in error messages.
-const HOLD: &str = "start a pause container";
+const START_ACTION: &str = "start a pause container";
 
-fn no_place(reason: &str) -> EngineError {
-    EngineError::Refused {
-        what: HOLD.to_owned(),
+fn start_error(reason: &str) -> EngineError {
+    EngineError::Request {
+        action: START_ACTION.to_owned(),
         reason: reason.to_owned(),
     }
 }
 
 /// Returns the settings for an endpoint with a fixed address.
-fn at(address: Ipv4Addr) -> EndpointSettings {
+fn endpoint_settings(address: Ipv4Addr) -> EndpointSettings {
     EndpointSettings {
         ipam_config: Some(EndpointIpamConfig {
             ipv4_address: Some(address.to_string()),
@@ -212,34 +212,36 @@ fn at(address: Ipv4Addr) -> EndpointSettings {
 }
 
 impl PauseContainer {
-    fn held(&self) -> &Held {
-        self.held.as_ref().expect("only `drop` takes the endpoint")
+    fn endpoint(&self) -> &Endpoint {
+        self.endpoint
+            .as_ref()
+            .expect("only `drop` takes the endpoint")
     }
 
     /// Returns the address, which is shared by the containers that join it.
     pub(super) fn address(&self) -> IpAddr {
-        self.held().address.into()
+        self.endpoint().address.into()
     }
 
     /// Returns the name by which other containers join it.
     pub(super) fn id(&self) -> &str {
-        &self.held().container
+        &self.endpoint().container
     }
 
     pub(super) fn next_port(&self) -> u16 {
-        self.held().port.fetch_add(1, Ordering::Relaxed)
+        self.endpoint().port.fetch_add(1, Ordering::Relaxed)
     }
 
-    pub(super) async fn cut_off(&self) -> Result<(), EngineError> {
-        let PauseInner {
+    pub(super) async fn partition(&self) -> Result<(), EngineError> {
+        let PoolInner {
             engine, network, ..
-        } = &*self.pauses.0;
-        let mut cut = self.cut.lock().await;
-        if *cut {
+        } = &*self.pool.0;
+        let mut partitioned = self.partitioned.lock().await;
+        if *partitioned {
             return Ok(());
         }
-        self.was_cut.store(true, Ordering::Relaxed);
-        let _door = self.pauses.0.door.lock().await;
+        self.was_partitioned.store(true, Ordering::Relaxed);
+        let _guard = self.pool.0.membership_lock.lock().await;
         let request = NetworkDisconnectRequest {
             container: self.id().to_owned(),
             force: Some(true),
@@ -248,54 +250,58 @@ impl PauseContainer {
             .docker()
             .disconnect_network(&network.name, request)
             .await
-            .map_err(engine.refused("disconnect a container"))?;
-        *cut = true;
+            .map_err(engine.request_error("disconnect a container"))?;
+        *partitioned = true;
         Ok(())
     }
 
     /// Returns whether the engine reports the container as having no networks.
-    pub(super) async fn is_cut_off(&self) -> Result<bool, EngineError> {
-        let PauseInner { engine, .. } = &*self.pauses.0;
-        let told = engine
+    pub(super) async fn is_partitioned(&self) -> Result<bool, EngineError> {
+        let PoolInner { engine, .. } = &*self.pool.0;
+        let inspected = engine
             .docker()
             .inspect_container(self.id(), None::<InspectContainerOptions>)
             .await
-            .map_err(engine.refused("inspect a container"))?;
-        let networks = told.network_settings.and_then(|settings| settings.networks);
+            .map_err(engine.request_error("inspect a container"))?;
+        let networks = inspected
+            .network_settings
+            .and_then(|settings| settings.networks);
         Ok(networks.is_none_or(|networks| networks.is_empty()))
     }
 
-    pub(super) async fn join(&self) -> Result<(), EngineError> {
-        let PauseInner {
+    pub(super) async fn heal(&self) -> Result<(), EngineError> {
+        let PoolInner {
             engine, network, ..
-        } = &*self.pauses.0;
-        let mut cut = self.cut.lock().await;
-        if !*cut {
+        } = &*self.pool.0;
+        let mut partitioned = self.partitioned.lock().await;
+        if !*partitioned {
             return Ok(());
         }
         let request = NetworkConnectRequest {
             container: self.id().to_owned(),
-            endpoint_config: Some(at(self.held().address)),
+            endpoint_config: Some(endpoint_settings(self.endpoint().address)),
         };
-        let _door = self.pauses.0.door.lock().await;
+        let _guard = self.pool.0.membership_lock.lock().await;
         engine
             .docker()
             .connect_network(&network.name, request)
             .await
-            .map_err(engine.refused("reconnect a container"))?;
-        *cut = false;
+            .map_err(engine.request_error("reconnect a container"))?;
+        *partitioned = false;
         Ok(())
     }
 }
 
 impl Drop for PauseContainer {
     fn drop(&mut self) {
-        let Some(held) = self.held.take() else { return };
-        let inner = &self.pauses.0;
-        if self.was_cut.load(Ordering::Relaxed) {
-            let pauses = self.pauses.clone();
+        let Some(endpoint) = self.endpoint.take() else {
+            return;
+        };
+        let inner = &self.pool.0;
+        if self.was_partitioned.load(Ordering::Relaxed) {
+            let pool = self.pool.clone();
             inner.retiring.spawn_on(
-                async move { pauses.remove(&held).await },
+                async move { pool.remove(&endpoint).await },
                 &inner.engine.runtime,
             );
         } else {
@@ -303,7 +309,7 @@ impl Drop for PauseContainer {
                 .idle
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
-                .push(held);
+                .push(endpoint);
         }
     }
 }

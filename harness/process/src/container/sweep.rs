@@ -16,16 +16,16 @@ use testcontainers::bollard::{Docker, errors::Error as ApiError};
 
 use super::engine::blocking;
 use super::error::{has_status, is_missing};
-use super::label::{Filter, RECORDS, RUN, filter, is_name_of};
+use super::label::{Filter, RECORDS, RUN, filter, has_run_prefix};
 
 /// The time to wait for the next resource to be removed.
-const REMOVAL: Duration = Duration::from_secs(20);
-const TICK: Duration = Duration::from_millis(50);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The resources that were removed, and the errors for those that were not.
 #[derive(Debug, Default)]
 pub(crate) struct Removed {
-    pub(crate) things: BTreeSet<String>,
+    pub(crate) resources: BTreeSet<String>,
     pub(crate) problems: Vec<String>,
 }
 
@@ -40,49 +40,53 @@ impl Removed {
 
 /// Removes all resources of a run.
 pub(crate) fn remove_all(host: &str, run: &str, records: &str) -> Removed {
-    let removing = blocking(host, async |docker| {
-        let mine = |thing: &Thing| thing.run() == Some(run) && thing.is_of(records);
-        remove(docker, run, &mine).await
+    let result = blocking(host, async |docker| {
+        let is_owned =
+            |resource: &Resource| resource.run() == Some(run) && resource.has_state_root(records);
+        remove(docker, run, &is_owned).await
     });
-    removing.unwrap_or_else(|reason| Removed::failed(&reason))
+    result.unwrap_or_else(|reason| Removed::failed(&reason))
 }
 
 /// Lists resources of runs that have no record, each with the command that removes it.
 ///
 /// They are not removed automatically. A run creates its record first, so their owner is unknown.
 pub(crate) fn unrecorded(host: &str, records: &Path) -> Vec<String> {
-    let looking = blocking(host, async |docker| {
+    let result = blocking(host, async |docker| {
         find(docker, &filter(RECORDS, Some(&records.to_string_lossy()))).await
     });
-    let found = looking.ok().and_then(Result::ok).unwrap_or_default();
-    let unknown = |thing: &Thing| {
-        let run = thing.run();
-        thing.is_of(&records.to_string_lossy())
+    let found = result.ok().and_then(Result::ok).unwrap_or_default();
+    let unknown = |resource: &Resource| {
+        let run = resource.run();
+        resource.has_state_root(&records.to_string_lossy())
             && run.is_some_and(|run| !records.join(run).exists())
     };
     let unknown = found.into_iter().filter(unknown);
-    unknown.map(|thing| thing.left_alone()).collect()
+    unknown.map(|resource| resource.skipped_message()).collect()
 }
 
 /// Removes containers first, because they keep networks and volumes in use.
 ///
 /// Repeats until nothing is left, because a resource that was being created when the run was killed
 /// can still appear.
-async fn remove(docker: &Docker, run: &str, wanted: &dyn Fn(&Thing) -> bool) -> Removed {
-    let mut things = BTreeSet::new();
+async fn remove(docker: &Docker, run: &str, should_remove: &dyn Fn(&Resource) -> bool) -> Removed {
+    let mut resources = BTreeSet::new();
     let mut problems = Vec::new();
     loop {
-        let round = take_all_away(docker, run, wanted, &mut things, &mut problems);
-        match tokio::time::timeout(REMOVAL, round).await {
+        let round = remove_round(docker, run, should_remove, &mut resources, &mut problems);
+        match tokio::time::timeout(REMOVAL_TIMEOUT, round).await {
             Ok(Ok(Round::Clean)) => problems.clear(),
             Ok(Ok(Round::Progress)) => continue,
-            Ok(Err(refusal)) => problems.push(format!("cannot remove containers: {refusal}")),
+            Ok(Err(error)) => problems.push(format!("cannot remove containers: {error}")),
             Err(_) if problems.is_empty() => problems.push(format!(
-                "timed out after {REMOVAL:?} waiting for the engine to remove containers"
+                "timed out after {REMOVAL_TIMEOUT:?} waiting for the engine to remove containers"
             )),
             Err(_) => {}
         }
-        return Removed { things, problems };
+        return Removed {
+            resources,
+            problems,
+        };
     }
 }
 
@@ -94,45 +98,45 @@ enum Round {
 }
 
 /// Retries until a resource is removed or none is left. `problems` holds the latest errors.
-async fn take_all_away(
+async fn remove_round(
     docker: &Docker,
     run: &str,
-    wanted: &dyn Fn(&Thing) -> bool,
-    things: &mut BTreeSet<String>,
+    should_remove: &dyn Fn(&Resource) -> bool,
+    resources: &mut BTreeSet<String>,
     problems: &mut Vec<String>,
 ) -> Result<Round, ApiError> {
     loop {
         let mut found = find(docker, &filter(RUN, Some(run))).await?;
-        found.retain(wanted);
+        found.retain(should_remove);
         if found.is_empty() {
             return Ok(Round::Clean);
         }
         let mut progress = false;
         problems.clear();
-        for thing in found {
-            match take_away(docker, &thing).await {
-                Err(refusal) if !is_missing(&refusal) => {
-                    problems.push(still_there(&thing, &refusal));
+        for resource in found {
+            match remove_resource(docker, &resource).await {
+                Err(error) if !is_missing(&error) => {
+                    problems.push(removal_error(&resource, &error));
                 }
-                Ok(()) | Err(_) => progress |= things.insert(thing.to_string()),
+                Ok(()) | Err(_) => progress |= resources.insert(resource.to_string()),
             }
         }
         if progress {
             return Ok(Round::Progress);
         }
-        tokio::time::sleep(TICK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn still_there(thing: &Thing, refusal: &ApiError) -> String {
-    let hint = match thing.kind {
-        ResourceKind::Network if has_status(refusal, 403) => {
+fn removal_error(resource: &Resource, error: &ApiError) -> String {
+    let hint = match resource.kind {
+        ResourceKind::Network if has_status(error, 403) => {
             "; if the network is empty, restart Docker to fix its endpoint count, then run \
              `rehearse clean`"
         }
         _ => "",
     };
-    format!("cannot remove {thing}: {refusal}{hint}")
+    format!("cannot remove {resource}: {error}{hint}")
 }
 
 #[derive(Clone, Copy)]
@@ -143,25 +147,25 @@ enum ResourceKind {
 }
 
 /// A container, network or volume that has a rehearsal label.
-struct Thing {
+struct Resource {
     kind: ResourceKind,
     id: String,
     name: String,
     labels: HashMap<String, String>,
 }
 
-impl Thing {
+impl Resource {
     /// Returns the ID of the run that created it, if its label and name agree.
     fn run(&self) -> Option<&str> {
         let run = self.labels.get(RUN)?;
-        is_name_of(&self.name, run).then_some(run)
+        has_run_prefix(&self.name, run).then_some(run)
     }
 
-    fn is_of(&self, records: &str) -> bool {
+    fn has_state_root(&self, records: &str) -> bool {
         self.labels.get(RECORDS).map(String::as_str) == Some(records)
     }
 
-    fn left_alone(&self) -> String {
+    fn skipped_message(&self) -> String {
         let command = match self.kind {
             ResourceKind::Container => "docker rm --force --volumes",
             ResourceKind::Network => "docker network rm",
@@ -175,7 +179,7 @@ impl Thing {
     }
 }
 
-impl fmt::Display for Thing {
+impl fmt::Display for Resource {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = match self.kind {
             ResourceKind::Container => "container",
@@ -186,24 +190,24 @@ impl fmt::Display for Thing {
     }
 }
 
-async fn take_away(docker: &Docker, thing: &Thing) -> Result<(), ApiError> {
-    match thing.kind {
+async fn remove_resource(docker: &Docker, resource: &Resource) -> Result<(), ApiError> {
+    match resource.kind {
         ResourceKind::Container => {
             let options = RemoveContainerOptionsBuilder::new()
                 .force(true)
                 .v(true)
                 .build();
-            docker.remove_container(&thing.id, Some(options)).await
+            docker.remove_container(&resource.id, Some(options)).await
         }
-        ResourceKind::Network => docker.remove_network(&thing.id).await,
+        ResourceKind::Network => docker.remove_network(&resource.id).await,
         ResourceKind::Volume => {
             let none = None::<RemoveVolumeOptions>;
-            docker.remove_volume(&thing.id, none).await
+            docker.remove_volume(&resource.id, none).await
         }
     }
 }
 
-async fn find(docker: &Docker, filters: &Filter) -> Result<Vec<Thing>, ApiError> {
+async fn find(docker: &Docker, filters: &Filter) -> Result<Vec<Resource>, ApiError> {
     let mut found = Vec::new();
     let options = ListContainersOptionsBuilder::new()
         .all(true)
@@ -213,7 +217,7 @@ async fn find(docker: &Docker, filters: &Filter) -> Result<Vec<Thing>, ApiError>
         // A linked container has several names. Its own name is the one without an inner slash.
         let mut names = container.names.unwrap_or_default().into_iter();
         let own = names.find(|name| !name.trim_start_matches('/').contains('/'));
-        found.push(Thing {
+        found.push(Resource {
             kind: ResourceKind::Container,
             id: container.id.unwrap_or_default(),
             name: own.unwrap_or_default().trim_start_matches('/').to_owned(),
@@ -222,7 +226,7 @@ async fn find(docker: &Docker, filters: &Filter) -> Result<Vec<Thing>, ApiError>
     }
     let options = ListNetworksOptionsBuilder::new().filters(filters).build();
     for network in docker.list_networks(Some(options)).await? {
-        found.push(Thing {
+        found.push(Resource {
             kind: ResourceKind::Network,
             id: network.id.unwrap_or_default(),
             name: network.name.unwrap_or_default(),
@@ -232,7 +236,7 @@ async fn find(docker: &Docker, filters: &Filter) -> Result<Vec<Thing>, ApiError>
     let options = ListVolumesOptionsBuilder::new().filters(filters).build();
     let volumes = docker.list_volumes(Some(options)).await?.volumes;
     for volume in volumes.unwrap_or_default() {
-        found.push(Thing {
+        found.push(Resource {
             kind: ResourceKind::Volume,
             id: volume.name.clone(),
             name: volume.name,

@@ -8,11 +8,11 @@ use futures::future::BoxFuture;
 
 /// The latest observation while waiting, which is shown if the wait fails.
 #[derive(Clone, Debug, Default)]
-pub struct Seen(Arc<Mutex<Option<String>>>);
+pub struct LastObservation(Arc<Mutex<Option<String>>>);
 
-impl Seen {
-    pub fn note(&self, seen: impl Into<String>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(seen.into());
+impl LastObservation {
+    pub fn record(&self, observed: impl Into<String>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(observed.into());
     }
 
     pub fn last(&self) -> Option<String> {
@@ -26,8 +26,8 @@ impl Seen {
 /// A condition that makes a process ready.
 pub struct Condition {
     pub(super) expected: String,
-    pub(super) seen: Seen,
-    pub(super) holds: BoxFuture<'static, ()>,
+    pub(super) observed: LastObservation,
+    pub(super) met: BoxFuture<'static, ()>,
 }
 
 impl Condition {
@@ -35,15 +35,15 @@ impl Condition {
     ///
     /// `expected` completes the message "expected …". `watch` receives a handle for recording what
     /// it observes in the meantime.
-    pub fn new<F>(expected: impl Into<String>, watch: impl FnOnce(Seen) -> F) -> Self
+    pub fn new<F>(expected: impl Into<String>, watch: impl FnOnce(LastObservation) -> F) -> Self
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let seen = Seen::default();
+        let observed = LastObservation::default();
         Self {
             expected: expected.into(),
-            holds: Box::pin(watch(seen.clone())),
-            seen,
+            met: Box::pin(watch(observed.clone())),
+            observed,
         }
     }
 

@@ -8,35 +8,35 @@ use reqwest::redirect::Policy;
 
 use super::condition::Condition;
 
-const TICK: Duration = Duration::from_millis(5);
-const TRY: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The prefix of the observation when the server responded with a non-2xx status.
-pub const ANSWERED: &str = "status";
+pub const STATUS_PREFIX: &str = "status";
 
 /// Returns a condition that is met when `GET http://address/path` returns 2xx.
 pub fn http(address: SocketAddr, path: &str) -> Condition {
     let url = format!("http://{address}{path}");
-    Condition::new(format!("GET {url} to return 2xx"), |seen| async move {
+    Condition::new(format!("GET {url} to return 2xx"), |observed| async move {
         let client = match reqwest::Client::builder()
             .no_proxy()
             .redirect(Policy::none())
-            .timeout(TRY)
+            .timeout(ATTEMPT_TIMEOUT)
             .build()
         {
             Ok(client) => client,
             Err(error) => {
-                seen.note(format!("an error creating the HTTP client: {error}"));
+                observed.record(format!("an error creating the HTTP client: {error}"));
                 return std::future::pending().await;
             }
         };
         loop {
             match client.get(&url).send().await {
-                Ok(answer) if answer.status().is_success() => return,
-                Ok(answer) => seen.note(format!("{ANSWERED} {}", answer.status())),
-                Err(error) => seen.note(innermost(&error)),
+                Ok(response) if response.status().is_success() => return,
+                Ok(response) => observed.record(format!("{STATUS_PREFIX} {}", response.status())),
+                Err(error) => observed.record(innermost(&error)),
             }
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     })
 }

@@ -7,21 +7,21 @@ use tokio::net::TcpStream;
 
 use super::condition::Condition;
 
-const TICK: Duration = Duration::from_millis(5);
-const TRY: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns a condition that is met when the address accepts a connection, which is then closed.
 pub fn listening(address: SocketAddr) -> Condition {
     Condition::new(
         format!("it to accept connections at {address}"),
-        |seen| async move {
+        |observed| async move {
             loop {
-                match tokio::time::timeout(TRY, TcpStream::connect(address)).await {
+                match tokio::time::timeout(ATTEMPT_TIMEOUT, TcpStream::connect(address)).await {
                     Ok(Ok(_)) => return,
-                    Ok(Err(error)) => seen.note(error.to_string()),
-                    Err(_) => seen.note("no response"),
+                    Ok(Err(error)) => observed.record(error.to_string()),
+                    Err(_) => observed.record("no response"),
                 }
-                tokio::time::sleep(TICK).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
         },
     )

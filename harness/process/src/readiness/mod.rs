@@ -5,53 +5,53 @@ mod condition;
 mod http;
 mod listening;
 mod output;
-mod patience;
+mod timeout;
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub use condition::{Condition, Seen};
-pub use http::{ANSWERED, http};
+pub use condition::{Condition, LastObservation};
+pub use http::{STATUS_PREFIX, http};
 pub use listening::listening;
 pub use output::output;
-pub use patience::at_most;
+pub use timeout::max_timeout;
 
 use super::child::Child;
 use super::exit::ExitOutcome;
 
 /// The number of lines of output to include in an error.
-const LINES: usize = 10;
+const OUTPUT_LINES: usize = 10;
 
 /// Waits until `condition` is met. The timeout is extended up to `max_timeout` while the process is
 /// busy.
 ///
 /// # Errors
 /// Fails if the timeout expires or the process exits first.
-pub async fn ready(
+pub async fn wait_until_ready(
     child: &Child,
-    within: Duration,
-    at_most: Duration,
+    timeout: Duration,
+    max_timeout: Duration,
     condition: Condition,
 ) -> Result<(), NotReady> {
     let Condition {
         expected,
-        seen,
-        holds,
+        observed,
+        met,
     } = condition;
     let cause = tokio::select! {
         biased;
         // Check for an exit first, in case another process is responding on the same port.
-        outcome = child.exited() => Cause::Died(outcome),
-        () = holds => return Ok(()),
-        waited = patience::too_late(child, within, at_most) => Cause::TooLate { within, waited },
+        outcome = child.exited() => Cause::Exited(outcome),
+        () = met => return Ok(()),
+        waited = timeout::expired(child, timeout, max_timeout) => Cause::TimedOut { timeout, waited },
     };
     Err(NotReady {
         name: child.name().to_owned(),
         cause,
         expected,
-        seen: seen.last(),
-        output: child.logs().last_lines(LINES),
+        observed: observed.last(),
+        output: child.logs().last_lines(OUTPUT_LINES),
         logs: child.logs().paths().map(PathBuf::from).collect(),
     })
 }
@@ -59,9 +59,9 @@ pub async fn ready(
 /// The reason a process did not become ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    Died(ExitOutcome),
-    TooLate {
-        within: Duration,
+    Exited(ExitOutcome),
+    TimedOut {
+        timeout: Duration,
         /// The actual wait, which is longer than the timeout if the process was busy.
         waited: Duration,
     },
@@ -75,7 +75,7 @@ pub struct NotReady {
     /// A description of the readiness condition.
     pub expected: String,
     /// The last observation.
-    pub seen: Option<String>,
+    pub observed: Option<String>,
     /// The last lines of output.
     pub output: Vec<String>,
     /// The paths of the full logs.
@@ -88,19 +88,19 @@ impl std::fmt::Display for NotReady {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let name = &self.name;
         match self.cause {
-            Cause::Died(outcome) => write!(f, "`{name}` {outcome} before it was ready")?,
-            Cause::TooLate { within, .. } => {
-                write!(f, "`{name}` was not ready within {within:?}")?;
+            Cause::Exited(outcome) => write!(f, "`{name}` {outcome} before it was ready")?,
+            Cause::TimedOut { timeout, .. } => {
+                write!(f, "`{name}` was not ready within {timeout:?}")?;
             }
         }
         write!(
             f,
             ": expected {}, got {}",
             self.expected,
-            self.seen.as_deref().unwrap_or("nothing")
+            self.observed.as_deref().unwrap_or("nothing")
         )?;
-        if let Cause::TooLate { within, waited } = self.cause
-            && waited.as_secs() > within.as_secs()
+        if let Cause::TimedOut { timeout, waited } = self.cause
+            && waited.as_secs() > timeout.as_secs()
         {
             write!(
                 f,

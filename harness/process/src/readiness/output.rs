@@ -8,9 +8,9 @@ pub fn output(child: &Child, text: &str) -> Condition {
     let (logs, text) = (child.logs().clone(), text.to_owned());
     Condition::new(
         format!("a line of output containing `{text}`"),
-        |seen| async move {
+        |observed| async move {
             if let Err(error) = logs.line_containing(&text).await {
-                seen.note(format!("an error reading the log: {error}"));
+                observed.record(format!("an error reading the log: {error}"));
                 std::future::pending::<()>().await;
             }
         },

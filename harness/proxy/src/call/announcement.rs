@@ -21,7 +21,7 @@ impl Announcement {
         let body = serde_json::from_slice(body).unwrap_or(Value::Null);
         let find = |name: &str| {
             lookup_body(&body, &[PathStep::Member(name.to_owned())])
-                .or_else(|| parameter(query, name))
+                .or_else(|| query_parameter(query, name))
         };
         Self {
             stage: decode(path.trim_start_matches('/')),
@@ -31,10 +31,10 @@ impl Announcement {
     }
 }
 
-fn parameter(query: &str, name: &str) -> Option<String> {
+fn query_parameter(query: &str, name: &str) -> Option<String> {
     query
         .split('&')
         .filter_map(|pair| pair.split_once('='))
-        .find(|(known, _)| *known == name)
+        .find(|(key, _)| *key == name)
         .map(|(_, value)| decode(&value.replace('+', " ")))
 }

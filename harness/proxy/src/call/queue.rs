@@ -14,7 +14,7 @@ pub enum QueueEffect {
     /// The delivery with this receipt was returned to the queue.
     Released(String),
     /// A command changed the queue in a way that the proxy cannot observe.
-    Unseen {
+    Unobservable {
         /// The queue's name in the manifest.
         queue: String,
         command: String,
@@ -27,17 +27,17 @@ pub struct Item {
     /// The queue's name on the server.
     pub queue: String,
     /// The ID of the queue message.
-    pub copy: String,
-    pub text: Bytes,
+    pub message_id: String,
+    pub body: Bytes,
     /// The fields of a stream entry.
     pub fields: Vec<(Bytes, Bytes)>,
     /// The ID of a stream entry.
-    pub entry: Option<Bytes>,
+    pub entry_id: Option<Bytes>,
 }
 
 impl Item {
     /// Converts the item to the JSON format of an SQS message. Its fields become attributes.
-    pub(crate) fn as_message(&self) -> serde_json::Value {
+    pub(crate) fn to_sqs_json(&self) -> serde_json::Value {
         let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
         let attributes: serde_json::Map<String, serde_json::Value> = self
             .fields
@@ -49,6 +49,6 @@ impl Item {
                 )
             })
             .collect();
-        serde_json::json!({ "Body": text(&self.text), "MessageAttributes": attributes })
+        serde_json::json!({ "Body": text(&self.body), "MessageAttributes": attributes })
     }
 }

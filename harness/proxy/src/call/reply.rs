@@ -11,7 +11,7 @@ use super::{QueueEffect, Request};
 /// A reply in any protocol, or the reason that none arrived.
 #[derive(Clone, Debug)]
 pub enum Reply {
-    Answered(Arc<dyn Answers>),
+    Received(Arc<dyn ProtocolResponse>),
     /// The connection ended before a complete reply arrived.
     Broken {
         reason: String,
@@ -19,18 +19,18 @@ pub enum Reply {
 }
 
 impl Reply {
-    pub fn new(reply: impl Answers) -> Self {
-        Self::Answered(Arc::new(reply))
+    pub fn new(reply: impl ProtocolResponse) -> Self {
+        Self::Received(Arc::new(reply))
     }
 
     /// Returns the parsed response, if it is a `T`.
-    pub fn get<T: Answers>(&self) -> Option<&T> {
-        (self.answers()? as &dyn Any).downcast_ref()
+    pub fn get<T: ProtocolResponse>(&self) -> Option<&T> {
+        (self.response()? as &dyn Any).downcast_ref()
     }
 
-    pub fn answers(&self) -> Option<&dyn Answers> {
+    pub fn response(&self) -> Option<&dyn ProtocolResponse> {
         match self {
-            Self::Answered(reply) => Some(&**reply),
+            Self::Received(reply) => Some(&**reply),
             Self::Broken { .. } => None,
         }
     }
@@ -38,32 +38,32 @@ impl Reply {
     /// Returns a one-line description of the outcome.
     pub fn describe(&self) -> String {
         match self {
-            Self::Answered(reply) => reply.describe(),
+            Self::Received(reply) => reply.describe(),
             Self::Broken { reason } => format!("broken: {reason}"),
         }
     }
 
     /// Returns whether the reply shows that the call took effect.
-    pub fn took_place(&self) -> bool {
-        self.answers().is_some_and(Answers::took_place)
+    pub fn took_effect(&self) -> bool {
+        self.response().is_some_and(ProtocolResponse::took_effect)
     }
 
     pub fn is_success(&self) -> bool {
-        self.answers().is_some_and(Answers::is_success)
+        self.response().is_some_and(ProtocolResponse::is_success)
     }
 
     /// Returns the SQL statements that the call made durable, in order.
     pub fn durable_statements(&self) -> impl Iterator<Item = &dyn DurableStatement> {
-        (0..).map_while(|index| self.answers()?.durable_statement(index))
+        (0..).map_while(|index| self.response()?.durable_statement(index))
     }
 
     pub(crate) fn effects(&self) -> &[QueueEffect] {
-        self.answers().map_or(&[], Answers::effects)
+        self.response().map_or(&[], ProtocolResponse::effects)
     }
 }
 
 /// The parsed response of a protocol.
-pub trait Answers: Any + Debug + Send + Sync {
+pub trait ProtocolResponse: Any + Debug + Send + Sync {
     /// Returns a one-line description of the outcome.
     fn describe(&self) -> String;
 
@@ -80,7 +80,7 @@ pub trait Answers: Any + Debug + Send + Sync {
     fn is_success(&self) -> bool;
 
     /// Returns whether the response shows that the call took effect.
-    fn took_place(&self) -> bool {
+    fn took_effect(&self) -> bool {
         self.is_success()
     }
 
@@ -95,7 +95,7 @@ pub trait Answers: Any + Debug + Send + Sync {
     }
 
     /// Returns whether the open transaction has written anything.
-    fn writes_on(&self) -> Option<bool> {
+    fn has_uncommitted_writes(&self) -> Option<bool> {
         None
     }
 
@@ -111,7 +111,7 @@ pub trait Answers: Any + Debug + Send + Sync {
     }
 
     /// Returns whether the call ran server-side code, which may write without the proxy seeing it.
-    fn ran_code(&self) -> bool {
+    fn ran_server_code(&self) -> bool {
         false
     }
 

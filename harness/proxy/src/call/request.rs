@@ -7,32 +7,32 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use rehearsal_core::boundary::Said;
+use rehearsal_core::call::Payload;
 use rehearsal_core::redact::Redactor;
 
-use super::{Announcement, Batch, Concerns, Reply};
+use super::{Announcement, Batch, Correlate, Reply};
 
 /// A request in any protocol.
 #[derive(Clone, Debug)]
-pub struct Request(Arc<dyn Asks>);
+pub struct Request(Arc<dyn ProtocolRequest>);
 
 impl Request {
-    pub fn new(request: impl Asks) -> Self {
+    pub fn new(request: impl ProtocolRequest) -> Self {
         Self(Arc::new(request))
     }
 
     /// Returns the parsed request, if it is a `T`.
-    pub fn get<T: Asks>(&self) -> Option<&T> {
+    pub fn get<T: ProtocolRequest>(&self) -> Option<&T> {
         (&*self.0 as &dyn Any).downcast_ref()
     }
 
-    pub fn asks(&self) -> &dyn Asks {
+    pub fn inner(&self) -> &dyn ProtocolRequest {
         &*self.0
     }
 }
 
 /// The parsed request of a protocol.
-pub trait Asks: Concerns + Any + Debug + Send + Sync {
+pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     /// Returns a one-line description of the request.
     fn describe(&self) -> String;
 
@@ -41,7 +41,7 @@ pub trait Asks: Concerns + Any + Debug + Send + Sync {
     fn actions(&self) -> Vec<String>;
 
     /// Returns the body, the parameters, or the statements with their values.
-    fn said(&self) -> Said;
+    fn payload(&self) -> Payload;
 
     /// Registers the values of sensitive headers and columns for masking.
     fn register_sensitive(&self, _redactor: &Redactor) {}
@@ -52,10 +52,10 @@ pub trait Asks: Concerns + Any + Debug + Send + Sync {
     }
 
     /// Returns whether the request matches the `only` filter of an outage.
-    fn is_only(&self, only: &str) -> bool;
+    fn matches_filter(&self, only: &str) -> bool;
 
     /// Returns whether a read-only server would reject the request.
-    fn needs_writing(&self) -> bool {
+    fn needs_write_access(&self) -> bool {
         false
     }
 
@@ -64,13 +64,13 @@ pub trait Asks: Concerns + Any + Debug + Send + Sync {
     ///
     /// # Errors
     /// Fails if the protocol has no such code.
-    fn refusal(&self, code: &str) -> Result<Reply, String>;
+    fn error_reply(&self, code: &str) -> Result<Reply, String>;
 
     /// Returns the strings that `rehearse record` searches for IDs.
-    fn texts(&self) -> Vec<Bytes>;
+    fn searchable_texts(&self) -> Vec<Bytes>;
 
     /// Returns the ID that all retries of one SDK call share, if the client sends one.
-    fn invocation(&self) -> Option<&str> {
+    fn invocation_id(&self) -> Option<&str> {
         None
     }
 
@@ -78,17 +78,20 @@ pub trait Asks: Concerns + Any + Debug + Send + Sync {
     ///
     /// # Errors
     /// Fails if only the dependency can produce that reply.
-    fn pretended(&self) -> Result<Reply, String> {
-        Err(format!("cannot fake a success reply to {}", self.describe()))
+    fn fake_success(&self) -> Result<Reply, String> {
+        Err(format!(
+            "cannot fake a success reply to {}",
+            self.describe()
+        ))
     }
 
     /// Returns the visibility timeout in seconds, if the request sets one.
-    fn hides(&self) -> Option<u64> {
+    fn visibility_timeout(&self) -> Option<u64> {
         None
     }
 
     /// Returns whether the request may change state, regardless of its reply.
-    fn may_change(&self) -> bool {
+    fn may_change_state(&self) -> bool {
         false
     }
 
@@ -96,19 +99,19 @@ pub trait Asks: Concerns + Any + Debug + Send + Sync {
     ///
     /// # Errors
     /// Returns the reason if it cannot.
-    fn check_repetition(&self) -> Result<(), &'static str> {
+    fn check_repeatable(&self) -> Result<(), &'static str> {
         Ok(())
     }
 
     /// Returns the body with one letter changed, or the reason that it cannot be corrupted. Returns
     /// `None` if the protocol does not support corruption.
-    fn spoilt(&self) -> Option<Result<Bytes, String>> {
+    fn corrupted_body(&self) -> Option<Result<Bytes, String>> {
         None
     }
 
     /// Returns the body with a visibility timeout of `seconds`, or the reason that this request has
     /// no such timeout. Returns `None` if the protocol has no visibility timeouts.
-    fn lengthened(&self, _seconds: u64) -> Option<Result<Bytes, String>> {
+    fn body_with_visibility_timeout(&self, _seconds: u64) -> Option<Result<Bytes, String>> {
         None
     }
 
@@ -164,6 +167,6 @@ pub trait Asks: Concerns + Any + Debug + Send + Sync {
 pub enum Repeater {
     /// The proxy replays the request on behalf of its process, and it is recorded as a new call.
     Proxy,
-    /// The engine calls [`Asks::resend`], even if the process has died.
+    /// The engine calls [`ProtocolRequest::resend`], even if the process has died.
     Engine,
 }

@@ -14,10 +14,10 @@ pub struct Subject {
     pub captured: BTreeMap<String, String>,
     pub effect: Effect,
     /// The resulting state, if this is an idempotent write. A repeated write has the same value.
-    pub settles: Option<Arc<str>>,
+    pub idempotent_state: Option<Arc<str>>,
     /// Whether the statement already wrote this row. If so, it counts as another stage hit only for
     /// a message that `ids` identifies.
-    pub repeats_row: bool,
+    pub is_repeated_row: bool,
 }
 
 /// The effect of a call, as reported by the dependency.
@@ -25,17 +25,17 @@ pub struct Subject {
 pub enum Effect {
     /// The call took effect, as far as the protocol shows.
     #[default]
-    Whole,
+    Applied,
     /// The number of rows written.
     Rows(u64),
     /// This statement was committed, but the reply does not show which rows it wrote, if any.
-    Untold(Arc<str>),
+    Unreported(Arc<str>),
 }
 
 impl Subject {
     /// Returns the subject for a stage hit that belongs to no message. It keeps only the values
     /// captured for the first subject.
-    pub fn of_nobody(subjects: Vec<Self>) -> Self {
+    pub fn without_message(subjects: Vec<Self>) -> Self {
         let captured = subjects.into_iter().next().map(|subject| subject.captured);
         Self {
             captured: captured.unwrap_or_default(),
@@ -62,7 +62,7 @@ impl IdCandidate {
     }
 
     /// Returns an [`Self::Exact`] for each value.
-    pub fn each(values: impl IntoIterator<Item = String>) -> Vec<Self> {
+    pub fn from_values(values: impl IntoIterator<Item = String>) -> Vec<Self> {
         values.into_iter().map(Self::Exact).collect()
     }
 
@@ -85,6 +85,6 @@ impl IdCandidate {
 }
 
 /// Returns whether a value is unlikely to equal an ID by chance, which rules out small numbers.
-pub fn is_telling(value: &str) -> bool {
+pub fn is_distinctive(value: &str) -> bool {
     value.len() >= 6 || !value.bytes().all(|byte| byte.is_ascii_digit())
 }

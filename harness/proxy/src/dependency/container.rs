@@ -4,14 +4,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::error::ProvideError;
-use super::provider::Site;
+use super::provider::ServerContext;
 use super::server::{Login, ManagedServer};
 
 /// Container settings that a provider adds to those in the manifest.
 #[derive(Default)]
 pub struct ContainerSpec {
     /// The image to use if the manifest specifies none.
-    pub image: OwnImage,
+    pub image: BuiltinImage,
     /// Arguments for the image's entry point.
     pub arguments: Vec<String>,
     /// Files to copy into the container before it starts, as path and content.
@@ -23,7 +23,7 @@ pub struct ContainerSpec {
 
 /// A server image that the harness builds itself.
 #[derive(Default)]
-pub enum OwnImage {
+pub enum BuiltinImage {
     #[default]
     None,
     Postgres,
@@ -34,19 +34,19 @@ pub enum OwnImage {
 /// Starts the container for a dependency with `provide: container`.
 #[cfg(feature = "containers")]
 pub async fn start(
-    site: &Site<'_>,
+    context: &ServerContext<'_>,
     spec: ContainerSpec,
 ) -> Result<Arc<dyn ManagedServer>, ProvideError> {
-    let engine = site.means.engine.as_ref();
+    let engine = context.resources.engine.as_ref();
     let engine = engine.expect("a run that uses containers has a container engine");
     Ok(Arc::new(
-        server::Contained::start(engine, site, spec).await?,
+        server::ContainerServer::start(engine, context, spec).await?,
     ))
 }
 
 #[cfg(not(feature = "containers"))]
 pub(super) async fn start(
-    _: &Site<'_>,
+    _: &ServerContext<'_>,
     _: ContainerSpec,
 ) -> Result<Arc<dyn ManagedServer>, ProvideError> {
     Err(rehearsal_process::container::EngineError.into())
@@ -59,43 +59,47 @@ mod server {
     use futures::future::BoxFuture;
     use nix::unistd::Pid;
 
-    use super::{ContainerSpec, OwnImage};
-    use crate::dependency::provider::Site;
-    use crate::dependency::server::{CONTAINER_START, Login, ManagedServer, Server, VisitorLog};
+    use super::{BuiltinImage, ContainerSpec};
+    use crate::dependency::provider::ServerContext;
+    use crate::dependency::server::{
+        CONTAINER_START_TIMEOUT, ConnectionLog, Login, ManagedServer, Server,
+    };
     use rehearsal_manifest::Provide;
     use rehearsal_process::Logs;
     use rehearsal_process::container::{
         ContainerOptions, DependencyContainer, Engine, EngineError, Image,
     };
 
-    pub(super) struct Contained {
+    pub(super) struct ContainerServer {
         container: DependencyContainer,
         login: Login,
     }
 
-    impl Contained {
+    impl ContainerServer {
         pub(super) async fn start(
             engine: &Engine,
-            site: &Site<'_>,
+            context: &ServerContext<'_>,
             spec: ContainerSpec,
         ) -> Result<Self, EngineError> {
             let Provide::Container {
                 image,
                 port,
                 environment,
-            } = site.provide()
+            } = context.provide()
             else {
-                unreachable!("only dependencies with `provide: container` are started in a container");
+                unreachable!(
+                    "only dependencies with `provide: container` are started in a container"
+                );
             };
             let image = match (image, spec.image) {
                 (Some(name), _) => Image::Named(name.clone()),
-                (None, OwnImage::None) => Image::Process,
-                (None, OwnImage::Postgres) => Image::Postgres,
-                (None, OwnImage::Queue(program)) => Image::queue(&program),
+                (None, BuiltinImage::None) => Image::Process,
+                (None, BuiltinImage::Postgres) => Image::Postgres,
+                (None, BuiltinImage::Queue(program)) => Image::queue(&program),
             };
-            let log = format!("{}-{}.log", site.name, site.label());
+            let log = format!("{}-{}.log", context.name, context.label());
             let options = ContainerOptions {
-                name: site.label(),
+                name: context.label(),
                 image,
                 port: *port,
                 environment: environment
@@ -105,9 +109,14 @@ mod server {
                     .collect(),
                 arguments: spec.arguments,
                 files: spec.files,
-                logs: Logs::together(site.means.logs.join(log)),
+                logs: Logs::combined(context.resources.logs.join(log)),
             };
-            let started = DependencyContainer::start(engine, options, CONTAINER_START, &*site.tell);
+            let started = DependencyContainer::start(
+                engine,
+                options,
+                CONTAINER_START_TIMEOUT,
+                &*context.progress,
+            );
             Ok(Self {
                 container: started.await?,
                 login: spec.login,
@@ -115,7 +124,7 @@ mod server {
         }
     }
 
-    impl Server for Contained {
+    impl Server for ContainerServer {
         fn address(&self) -> SocketAddr {
             self.container.address()
         }
@@ -124,8 +133,8 @@ mod server {
             self.login.clone()
         }
 
-        fn visitor_log(&self) -> VisitorLog {
-            VisitorLog::Relayed(self.container.logs().clone())
+        fn connection_log(&self) -> ConnectionLog {
+            ConnectionLog::Relayed(self.container.logs().clone())
         }
 
         fn stop(&self) -> BoxFuture<'_, Result<(), String>> {
@@ -136,8 +145,8 @@ mod server {
         }
     }
 
-    impl ManagedServer for Contained {
-        fn title(&self) -> &'static str {
+    impl ManagedServer for ContainerServer {
+        fn display_name(&self) -> &'static str {
             "the containerized server"
         }
 
@@ -146,7 +155,7 @@ mod server {
             Vec::new()
         }
 
-        fn freeze(&self) -> BoxFuture<'_, Result<String, String>> {
+        fn suspend(&self) -> BoxFuture<'_, Result<String, String>> {
             Box::pin(async {
                 let paused = self.container.pause().await;
                 paused.map_err(|error| error.to_string())?;
@@ -154,7 +163,7 @@ mod server {
             })
         }
 
-        fn thaw(&self) {
+        fn resume(&self) {
             self.container.unpause();
         }
 
@@ -168,7 +177,7 @@ mod server {
 
         fn restart(&self) -> BoxFuture<'_, Result<(), String>> {
             Box::pin(async {
-                let restarted = self.container.restart(CONTAINER_START).await;
+                let restarted = self.container.restart(CONTAINER_START_TIMEOUT).await;
                 restarted.map_err(|error| error.to_string())
             })
         }

@@ -46,7 +46,7 @@ pub enum ProvideError {
         url: String,
         reason: String,
     },
-    #[error("cannot connect to `{dependency}` at {address} over TLS: {cause}; {}", Remote::mending(.cause))]
+    #[error("cannot connect to `{dependency}` at {address} over TLS: {cause}; {}", Remote::hint(.cause))]
     Tls {
         dependency: DependencyName,
         address: SocketAddr,
@@ -54,7 +54,7 @@ pub enum ProvideError {
     },
     /// The run's certificate authority or a TLS relay could not be created.
     #[error("cannot set up TLS for this run: {0}")]
-    Encryption(std::io::Error),
+    TlsSetup(std::io::Error),
     /// AWS credentials are missing.
     #[error(
         "cannot sign requests to `{dependency}`: {variable} is not set; export it, for example \
@@ -66,13 +66,13 @@ pub enum ProvideError {
     },
     /// An administrative SQL statement failed.
     #[error(
-        "cannot {what} for `{dependency}` at {address}: {reason}; check that the server is \
+        "cannot {action} for `{dependency}` at {address}: {reason}; check that the server is \
          running and that its address, user and password in the manifest are correct"
     )]
     Sql {
         dependency: DependencyName,
         address: SocketAddr,
-        what: String,
+        action: String,
         reason: String,
     },
     #[error(

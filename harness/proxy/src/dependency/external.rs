@@ -10,25 +10,25 @@ use rehearsal_manifest::protocol;
 use super::error::ProvideError;
 use super::server::{Login, Server};
 
-pub struct External {
+pub struct ExternalServer {
     address: SocketAddr,
     login: Login,
 }
 
-impl External {
-    pub fn at(address: SocketAddr) -> Self {
+impl ExternalServer {
+    pub fn new(address: SocketAddr) -> Self {
         let login = Login::default();
         Self { address, login }
     }
 
     /// Creates a server whose credentials come from its URL.
-    pub fn of_url(address: SocketAddr, url: &str) -> Self {
-        let given = |part: &&str| !part.is_empty();
+    pub fn from_url(address: SocketAddr, url: &str) -> Self {
+        let is_present = |part: &&str| !part.is_empty();
         let login = reqwest::Url::parse(url).map(|url| Login {
-            user: Some(url.username()).filter(given).map(decode),
-            password: url.password().filter(given).map(decode),
+            user: Some(url.username()).filter(is_present).map(decode),
+            password: url.password().filter(is_present).map(decode),
             path: Some(url.path().trim_start_matches('/'))
-                .filter(given)
+                .filter(is_present)
                 .map(str::to_owned),
         });
         let login = login.unwrap_or_default();
@@ -36,7 +36,7 @@ impl External {
     }
 }
 
-impl Server for External {
+impl Server for ExternalServer {
     fn address(&self) -> SocketAddr {
         self.address
     }
@@ -46,20 +46,20 @@ impl Server for External {
     }
 }
 
-pub fn address_of(dependency: &DependencyName, url: &str) -> Result<SocketAddr, ProvideError> {
-    let failed = |reason: String| {
-        let mut shown = url.to_owned();
+pub fn resolve_address(dependency: &DependencyName, url: &str) -> Result<SocketAddr, ProvideError> {
+    let to_error = |reason: String| {
+        let mut masked_url = url.to_owned();
         if let Ok(mut parsed) = reqwest::Url::parse(url) {
             let _ = parsed.set_password(None);
-            shown = parsed.to_string();
+            masked_url = parsed.to_string();
         }
         ProvideError::Address {
             dependency: dependency.clone(),
-            url: shown,
+            url: masked_url,
             reason,
         }
     };
-    let parsed = reqwest::Url::parse(url).map_err(|error| failed(error.to_string()))?;
+    let parsed = reqwest::Url::parse(url).map_err(|error| to_error(error.to_string()))?;
     let host = parsed.host_str().unwrap_or_default();
     let default = protocol::all()
         .flat_map(|protocol| protocol.grammar().default_ports)
@@ -68,7 +68,7 @@ pub fn address_of(dependency: &DependencyName, url: &str) -> Result<SocketAddr, 
     let port = parsed.port_or_known_default().unwrap_or(default);
     (host, port)
         .to_socket_addrs()
-        .map_err(|error| failed(error.to_string()))?
+        .map_err(|error| to_error(error.to_string()))?
         .find(SocketAddr::is_ipv4)
-        .ok_or_else(|| failed("the host has no IPv4 address".to_owned()))
+        .ok_or_else(|| to_error("the host has no IPv4 address".to_owned()))
 }

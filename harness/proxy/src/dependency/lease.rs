@@ -10,24 +10,24 @@ use rehearsal_core::ids::{CallId, DependencyName};
 use serde_json::{Map, Value};
 
 use super::runtime::ProtocolRuntime;
-use super::server::{Server, VisitorLog};
-use crate::tap::{Tap, TapContext};
+use super::server::{ConnectionLog, Server};
+use crate::intercept::{Proxy, ProxyContext};
 
 /// The source ports of all clients except the harness, or `None` if the server has no readable
 /// connection log.
-pub type Visitors = Result<Option<BTreeSet<u16>>, String>;
+pub type ClientPorts = Result<Option<BTreeSet<u16>>, String>;
 
 /// One rehearsal's part of a server. The harness's own requests to it bypass the proxies.
 pub trait Lease: Send + Sync {
     /// Returns the placeholder values (`url`, `user`, …) for a client that connects to `address`.
     /// `host` and `port` are not included.
-    fn values(&self, at: SocketAddr) -> Vec<(String, String)>;
+    fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)>;
 
     /// Returns the source ports of the clients that connected to this part of the server.
-    fn visitors<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, Visitors> {
+    fn client_ports<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, ClientPorts> {
         Box::pin(async {
-            Ok(match server.visitor_log() {
-                VisitorLog::Ports(ports) => Some(ports),
+            Ok(match server.connection_log() {
+                ConnectionLog::Ports(ports) => Some(ports),
                 _ => None,
             })
         })
@@ -48,11 +48,11 @@ pub trait Lease: Send + Sync {
     }
 
     /// Opens a proxy in front of the server. Override this if the proxies of a lease share state.
-    fn open_tap<'a>(
+    fn open_proxy<'a>(
         &'a self,
         protocol: &dyn ProtocolRuntime,
-        context: TapContext,
-    ) -> BoxFuture<'a, io::Result<Tap>> {
+        context: ProxyContext,
+    ) -> BoxFuture<'a, io::Result<Proxy>> {
         protocol.open(context)
     }
 }
@@ -60,7 +60,7 @@ pub trait Lease: Send + Sync {
 /// The queues of a lease, addressed by their names in the manifest.
 pub trait Queues: Send + Sync {
     /// Returns the queue's name on the server, which the history also uses.
-    fn name_at_server(&self, queue: &str) -> String {
+    fn server_name(&self, queue: &str) -> String {
         queue.to_owned()
     }
 
@@ -85,19 +85,19 @@ pub trait Queues: Send + Sync {
 
     /// Returns the queue messages that a `put` also routed to other queues, as pairs of server-side
     /// queue name and message ID.
-    fn copies_beside(&self, _queue: &str, _copy: &str) -> Vec<(String, String)> {
+    fn fanned_out_messages(&self, _queue: &str, _message_id: &str) -> Vec<(String, String)> {
         Vec::new()
     }
 
     /// Ends a delivery immediately, as if it had timed out.
     fn expire<'a>(
         &'a self,
-        name_at_server: &'a str,
+        server_name: &'a str,
         receipt: &'a str,
     ) -> BoxFuture<'a, Result<Expiry, QueueFailure>>;
 
     /// Returns the visibility timeout of a queue in seconds, if it has one.
-    fn visibility_timeout(&self, _name_at_server: &str) -> Option<u64> {
+    fn visibility_timeout(&self, _server_name: &str) -> Option<u64> {
         None
     }
 
@@ -108,8 +108,9 @@ pub trait Queues: Send + Sync {
         _queue: &'a str,
         _report: &'a (dyn Fn(RedriveStep<'_>) + Sync),
     ) -> BoxFuture<'a, Result<usize, QueueFailure>> {
-        let failure =
-            QueueFailure::of("a redrive")("only SQS supports redrives; have your system move the messages back");
+        let failure = QueueFailure::during("a redrive")(
+            "only SQS supports redrives; have your system move the messages back",
+        );
         Box::pin(async { Err(failure) })
     }
 
@@ -117,9 +118,9 @@ pub trait Queues: Send + Sync {
     /// exist.
     fn end_timer<'a>(
         &'a self,
-        _name_at_server: &'a str,
-        _copy: &'a str,
-        _timer: CopyTimer,
+        _server_name: &'a str,
+        _message_id: &'a str,
+        _timer: MessageTimer,
     ) -> BoxFuture<'a, Result<bool, QueueFailure>> {
         Box::pin(async { Ok(false) })
     }
@@ -131,12 +132,12 @@ pub trait Queues: Send + Sync {
 
     /// Returns the number of messages that were sent but not yet seen in a delivery, whose reply
     /// may still be in transit. Not needed for queues that count in-flight messages.
-    fn seen_waiting(&self, _queue: &str) -> i64 {
+    fn observed_waiting(&self, _queue: &str) -> i64 {
         0
     }
 
     /// Returns the queues that the system used but the manifest does not declare.
-    fn unlisted(&self, _dependency: &DependencyName) -> Vec<Unlisted> {
+    fn undeclared_queues(&self, _dependency: &DependencyName) -> Vec<UndeclaredQueue> {
         Vec::new()
     }
 }
@@ -159,7 +160,7 @@ pub enum RedriveStep<'a> {
 
 /// A timer that a queue server runs for one queue message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CopyTimer {
+pub enum MessageTimer {
     /// The time until the message becomes visible.
     Delay,
     /// The window in which the server drops duplicates of the message.
@@ -206,7 +207,7 @@ pub struct QueueCounts {
 }
 
 impl QueueCounts {
-    pub fn all(self) -> i64 {
+    pub fn total(self) -> i64 {
         self.visible + self.in_flight + self.delayed
     }
 }
@@ -229,7 +230,7 @@ pub struct QueueFailure {
 }
 
 impl QueueFailure {
-    pub fn of<E: Display>(action: &'static str) -> impl FnOnce(E) -> Self {
+    pub fn during<E: Display>(action: &'static str) -> impl FnOnce(E) -> Self {
         move |error| Self {
             action,
             reason: error.to_string(),
@@ -238,18 +239,18 @@ impl QueueFailure {
 }
 
 /// A queue that the manifest does not declare.
-pub struct Unlisted {
+pub struct UndeclaredQueue {
     /// Whether messages were received from it. Such messages are not checked.
-    pub taken: bool,
+    pub was_consumed: bool,
     /// The message for the user, including how to fix the problem.
-    pub told: String,
+    pub message: String,
 }
 
 /// The state of a queue message after its consumer has died and its delivery was expired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expiry {
     /// The message is unchanged, and the system must recover it itself.
-    Stays,
+    Unchanged,
     /// The message is visible again.
     Visible,
     /// The message is lost, because this call removed it from the queue.

@@ -19,14 +19,15 @@ mod runtime;
 pub mod server;
 pub mod stub;
 
-pub use self::container::{ContainerSpec, OwnImage};
+pub use self::container::{BuiltinImage, ContainerSpec};
 pub use self::error::ProvideError;
 pub use self::lease::{
-    CopyTimer, Expiry, Lease, QueryFailure, QueueCounts, QueueFailure, Queues, RedriveStep,
-    SqlDatabase, TableContents, Unlisted, Visitors,
+    ClientPorts, Expiry, Lease, MessageTimer, QueryFailure, QueueCounts, QueueFailure, Queues,
+    RedriveStep, SqlDatabase, TableContents, UndeclaredQueue,
 };
 pub use self::provider::{
-    AddressOnly, DatabaseTemplate, Means, Provider, Relays, Site, Tell, Tenancy,
+    AddressOnly, DatabaseTemplate, LeaseRequest, ProgressFn, Provider, Relays, RunResources,
+    ServerContext,
 };
 pub use self::runtime::ProtocolRuntime;
-pub use self::server::{Login, ManagedServer, Server, VisitorLog};
+pub use self::server::{ConnectionLog, Login, ManagedServer, Server};

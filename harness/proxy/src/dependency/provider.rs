@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use rehearsal_core::ids::DependencyName;
-use rehearsal_manifest::{Manifest, Provide, Refusal};
+use rehearsal_manifest::{Manifest, Provide, QueryError};
 use rehearsal_process::Registry;
 use rehearsal_process::container::Engine;
 
@@ -21,25 +21,25 @@ use super::server::{ManagedServer, Server};
 pub trait Provider: Send + Sync {
     /// Returns whether all rehearsals share one embedded server or container. Otherwise each
     /// rehearsal gets its own. An external server is always shared.
-    fn shares(&self, provide: &Provide) -> bool;
+    fn is_shared(&self, provide: &Provide) -> bool;
 
     /// Starts a server on this machine and waits until it is ready.
-    fn embedded<'a>(
+    fn start_embedded<'a>(
         &'a self,
-        site: &'a Site<'a>,
+        context: &'a ServerContext<'a>,
     ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
-        Box::pin(async { Err(site.failed("this protocol has no embedded server")) })
+        Box::pin(async { Err(context.error("this protocol has no embedded server")) })
     }
 
     /// Returns the settings for the server's container. `password` is generated for each run.
-    fn container(&self, _site: &Site<'_>, _password: &str) -> ContainerSpec {
+    fn container_spec(&self, _context: &ServerContext<'_>, _password: &str) -> ContainerSpec {
         ContainerSpec::default()
     }
 
     /// Returns the database that the `prepare` commands fill and that each lease copies.
     fn template(
         &self,
-        _site: &Site<'_>,
+        _context: &ServerContext<'_>,
         _server: &dyn Server,
     ) -> Option<Box<dyn DatabaseTemplate>> {
         None
@@ -48,13 +48,13 @@ pub trait Provider: Send + Sync {
     /// Creates a rehearsal's resources on a server. Leaves nothing behind on failure.
     fn lease<'a>(
         &'a self,
-        site: &'a Site<'a>,
-        tenancy: Tenancy<'a>,
+        context: &'a ServerContext<'a>,
+        request: LeaseRequest<'a>,
     ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>>;
 }
 
 /// The run-wide resources needed to start servers.
-pub struct Means {
+pub struct RunResources {
     pub manifest: Arc<Manifest>,
     /// Tracks everything that is started or created, so that it is cleaned up after the run.
     pub registry: Registry,
@@ -66,10 +66,10 @@ pub struct Means {
     pub relays: Relays,
 }
 
-impl Means {
+impl RunResources {
     /// Returns the value of `PATH`, which is searched for server executables.
     pub fn path(&self) -> Option<&OsStr> {
-        let path = self.registry.ambient().get(OsStr::new("PATH"))?;
+        let path = self.registry.environment().get(OsStr::new("PATH"))?;
         (!path.is_empty()).then_some(path.as_os_str())
     }
 }
@@ -85,7 +85,7 @@ pub struct Relays {
 
 impl Relays {
     /// Returns the address of the server that the harness reaches at `address`.
-    pub fn behind(&self, address: SocketAddr) -> SocketAddr {
+    pub fn server_address(&self, address: SocketAddr) -> SocketAddr {
         self.servers.get(&address).copied().unwrap_or(address)
     }
 }
@@ -99,10 +99,10 @@ pub trait DatabaseTemplate: Send + Sync {
 
     /// Returns the placeholder values for a command that connects to `address`, without `host` and
     /// `port`.
-    fn values(&self, at: SocketAddr) -> Vec<(String, String)>;
+    fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)>;
 
     /// Creates the empty database.
-    fn make(&self) -> BoxFuture<'_, Result<(), ProvideError>>;
+    fn create(&self) -> BoxFuture<'_, Result<(), ProvideError>>;
 
     fn remove(&self) -> BoxFuture<'_, Result<(), ProvideError>>;
 
@@ -110,24 +110,24 @@ pub trait DatabaseTemplate: Send + Sync {
     fn rejected_queries<'a>(
         &'a self,
         manifest: &'a Manifest,
-    ) -> BoxFuture<'a, Result<Vec<(usize, Refusal)>, ProvideError>>;
+    ) -> BoxFuture<'a, Result<Vec<(usize, QueryError)>, ProvideError>>;
 }
 
 /// A callback that prints a progress line during a slow operation.
-pub type Tell = std::sync::Arc<dyn Fn(&str) + Send + Sync>;
+pub type ProgressFn = std::sync::Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Identifies the dependency and the rehearsal that a server is started or leased for.
-pub struct Site<'a> {
-    pub means: &'a Means,
+pub struct ServerContext<'a> {
+    pub resources: &'a RunResources,
     pub name: &'a DependencyName,
     /// The rehearsal's number, or `None` for a server that all rehearsals share.
     pub rehearsal: Option<u32>,
-    pub tell: Tell,
+    pub progress: ProgressFn,
 }
 
-impl Site<'_> {
+impl ServerContext<'_> {
     pub fn provide(&self) -> &Provide {
-        &self.means.manifest.dependencies[self.name].provide
+        &self.resources.manifest.dependencies[self.name].provide
     }
 
     /// Returns a label that distinguishes this server in file and container names.
@@ -140,23 +140,26 @@ impl Site<'_> {
 
     /// Returns the path of the server's log. A server that all rehearsals share uses the name
     /// `shared`.
-    pub fn log(&self, shared: &str) -> PathBuf {
-        let own = self.rehearsal.map(|_| self.label());
-        let name = own.as_deref().unwrap_or(shared);
-        self.means.logs.join(format!("{name}.log"))
+    pub fn log_path(&self, shared: &str) -> PathBuf {
+        let label = self.rehearsal.map(|_| self.label());
+        let name = label.as_deref().unwrap_or(shared);
+        self.resources.logs.join(format!("{name}.log"))
     }
 
     /// Wraps an error with the name of the dependency.
-    pub fn failed(&self, why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> ProvideError {
+    pub fn error(
+        &self,
+        cause: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+    ) -> ProvideError {
         ProvideError::Server {
             dependency: self.name.clone(),
-            source: why.into(),
+            source: cause.into(),
         }
     }
 }
 
 /// The parameters of a new lease.
-pub struct Tenancy<'a> {
+pub struct LeaseRequest<'a> {
     pub server: &'a dyn Server,
     /// Whether others use the server too. If not, it stops when the rehearsal ends.
     pub shared: bool,
@@ -175,21 +178,21 @@ pub struct AddressOnly {
 }
 
 impl Provider for AddressOnly {
-    fn shares(&self, provide: &Provide) -> bool {
+    fn is_shared(&self, provide: &Provide) -> bool {
         matches!(provide, Provide::Container { .. })
     }
 
     fn lease<'a>(
         &'a self,
-        _: &'a Site<'a>,
-        _: Tenancy<'a>,
+        _: &'a ServerContext<'a>,
+        _: LeaseRequest<'a>,
     ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>> {
         Box::pin(async { Ok(Box::new(*self) as _) })
     }
 }
 
 impl Lease for AddressOnly {
-    fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
-        vec![("url".to_owned(), format!("{}://{at}", self.scheme))]
+    fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)> {
+        vec![("url".to_owned(), format!("{}://{address}", self.scheme))]
     }
 }

@@ -8,10 +8,10 @@ use rehearsal_manifest::protocol::{Config, Protocol};
 use rehearsal_process::Registry;
 
 use super::provider::{AddressOnly, Provider};
-use crate::tap::{Tap, TapContext};
+use crate::intercept::{Proxy, ProxyContext};
 
-/// Runs a [`Protocol`]. The calls that its proxy parses implement [`Asks`](crate::call::Asks),
-/// [`Concerns`](crate::call::Concerns) and [`Answers`](crate::call::Answers).
+/// Runs a [`Protocol`]. The calls that its proxy parses implement [`ProtocolRequest`](crate::call::Asks),
+/// [`Correlate`](crate::call::Concerns) and [`ProtocolResponse`](crate::call::Answers).
 pub trait ProtocolRuntime: Sync {
     /// Returns the protocol description used to parse manifests.
     fn protocol(&self) -> &'static dyn Protocol;
@@ -25,7 +25,7 @@ pub trait ProtocolRuntime: Sync {
 
     /// Opens a proxy that knows only the address of the dependency. Proxies that share state are
     /// opened by their `Lease`.
-    fn open(&self, context: TapContext) -> BoxFuture<'static, io::Result<Tap>>;
+    fn open(&self, context: ProxyContext) -> BoxFuture<'static, io::Result<Proxy>>;
 
     /// Checks the credentials for a dependency that requires TLS.
     ///
@@ -38,10 +38,10 @@ pub trait ProtocolRuntime: Sync {
     /// Opens the relay through which the harness itself reaches a dependency that requires TLS.
     fn open_relay(
         &self,
-        context: TapContext,
+        context: ProxyContext,
         _: &Dependency,
         _: &Registry,
-    ) -> BoxFuture<'static, io::Result<Tap>> {
+    ) -> BoxFuture<'static, io::Result<Proxy>> {
         self.open(context)
     }
 

@@ -12,9 +12,9 @@ use nix::unistd::Pid;
 use rehearsal_process::{Child, Logs, flush_log, procfs};
 
 /// The time allowed for a containerized server to start.
-pub const CONTAINER_START: Duration = Duration::from_mins(1);
+pub const CONTAINER_START_TIMEOUT: Duration = Duration::from_mins(1);
 /// The interval between checks that a process has stopped.
-const TICK: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A server that listens at an address.
 pub trait Server: Any + Send + Sync {
@@ -27,8 +27,8 @@ pub trait Server: Any + Send + Sync {
     }
 
     /// Returns the server's own record of connections, which is independent of the proxies.
-    fn visitor_log(&self) -> VisitorLog {
-        VisitorLog::None
+    fn connection_log(&self) -> ConnectionLog {
+        ConnectionLog::None
     }
 
     /// Stops the server and removes its data. Does nothing for an external server.
@@ -40,7 +40,7 @@ pub trait Server: Any + Send + Sync {
 /// A server that this run started. Only these servers can be suspended or killed.
 pub trait ManagedServer: Server {
     /// Returns the name used in histories, such as "the database server".
-    fn title(&self) -> &'static str;
+    fn display_name(&self) -> &'static str;
 
     /// Returns the program's name and version, for the history.
     fn version(&self) -> Option<(String, String)> {
@@ -51,29 +51,32 @@ pub trait ManagedServer: Server {
     fn processes(&self) -> Vec<Pid>;
 
     /// Suspends all of the server's processes and returns a description of the result.
-    fn freeze(&self) -> BoxFuture<'_, Result<String, String>> {
-        let moves =
+    fn suspend(&self) -> BoxFuture<'_, Result<String, String>> {
+        let is_running =
             |pid: &Pid| procfs::stat(*pid).is_some_and(|stat| !stat.is_dead() && stat.state != 'T');
         Box::pin(async move {
             // The server can spawn more processes until it is stopped.
             loop {
-                let moving: Vec<Pid> = self.processes().into_iter().filter(moves).collect();
-                if moving.is_empty() {
+                let running: Vec<Pid> = self.processes().into_iter().filter(is_running).collect();
+                if running.is_empty() {
                     break;
                 }
-                for pid in moving {
+                for pid in running {
                     // The process may have exited already.
                     let _ = kill(pid, Signal::SIGSTOP);
                 }
-                tokio::time::sleep(TICK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             let count = self.processes().len();
-            Ok(format!("{} is suspended ({count} processes)", self.title()))
+            Ok(format!(
+                "{} is suspended ({count} processes)",
+                self.display_name()
+            ))
         })
     }
 
     /// Resumes the server's processes. Does nothing if they are not suspended.
-    fn thaw(&self) {
+    fn resume(&self) {
         for pid in self.processes().into_iter().rev() {
             let _ = kill(pid, Signal::SIGCONT);
         }
@@ -106,7 +109,7 @@ impl Login {
 }
 
 /// A server's own record of client connections.
-pub enum VisitorLog {
+pub enum ConnectionLog {
     /// The server has no record that the harness can read.
     None,
     /// The source ports of the connections.
@@ -125,6 +128,6 @@ pub fn read_log(path: &Path) -> Result<String, String> {
 }
 
 /// Returns a child's PID while it is running. After it exits, the PID may be reused.
-pub fn living(child: &Child) -> Option<Pid> {
+pub fn running_pid(child: &Child) -> Option<Pid> {
     child.outcome().is_none().then(|| child.pid())
 }

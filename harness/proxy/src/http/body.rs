@@ -3,24 +3,24 @@
 use bytes::{Bytes, BytesMut};
 use sha2::{Digest, Sha256};
 
-use super::chunked::Chunked;
+use super::chunked::ChunkedDecoder;
 use super::reader::{Framing, MalformedHttp};
 
 /// The part of a body that has been read so far.
-pub(crate) struct Begun {
+pub(crate) struct BodyPrefix {
     pub(crate) body: Bytes,
     /// The unread remainder, or `None` if the body is complete.
-    pub(crate) rest: Option<Rest>,
+    pub(crate) rest: Option<BodyDecoder>,
 }
 
-impl Begun {
-    pub(super) fn whole(body: Bytes) -> Self {
+impl BodyPrefix {
+    pub(super) fn complete(body: Bytes) -> Self {
         Self { body, rest: None }
     }
 
-    pub(super) fn part(mut rest: Rest) -> Self {
+    pub(super) fn partial(mut rest: BodyDecoder) -> Self {
         Self {
-            body: rest.give(),
+            body: rest.take_decoded(),
             rest: Some(rest),
         }
     }
@@ -28,11 +28,11 @@ impl Begun {
 
 /// The decoder for a body that is still arriving.
 #[derive(Debug)]
-pub(crate) struct Rest {
+pub(crate) struct BodyDecoder {
     /// Bytes that were decoded but not yet returned.
-    taken: BytesMut,
+    decoded: BytesMut,
     framing: BodyLength,
-    whole: bool,
+    is_complete: bool,
     length: Option<usize>,
 }
 
@@ -40,72 +40,72 @@ pub(crate) struct Rest {
 enum BodyLength {
     /// The number of bytes remaining.
     Length(usize),
-    Chunked(Chunked),
+    Chunked(ChunkedDecoder),
     UntilEnd,
 }
 
-impl Rest {
+impl BodyDecoder {
     pub(super) fn new(framing: Framing) -> Self {
-        let (way, length) = match framing {
+        let (remaining, length) = match framing {
             Framing::None => (BodyLength::Length(0), Some(0)),
             Framing::Length(length) => (BodyLength::Length(length), Some(length)),
-            Framing::Chunked => (BodyLength::Chunked(Chunked::default()), None),
+            Framing::Chunked => (BodyLength::Chunked(ChunkedDecoder::default()), None),
             Framing::UntilEnd => (BodyLength::UntilEnd, None),
         };
         Self {
-            taken: BytesMut::new(),
-            framing: way,
-            whole: false,
+            decoded: BytesMut::new(),
+            framing: remaining,
+            is_complete: false,
             length,
         }
     }
 
     /// Consumes body bytes from `buffer`. Returns `true` once the body is complete.
-    pub(super) fn take(&mut self, buffer: &mut BytesMut) -> Result<bool, MalformedHttp> {
-        self.whole = match &mut self.framing {
+    pub(super) fn decode(&mut self, buffer: &mut BytesMut) -> Result<bool, MalformedHttp> {
+        self.is_complete = match &mut self.framing {
             BodyLength::Length(left) => {
-                let here = (*left).min(buffer.len());
-                *left -= here;
-                let piece = buffer.split_to(here);
-                self.taken.unsplit(piece);
+                let count = (*left).min(buffer.len());
+                *left -= count;
+                let piece = buffer.split_to(count);
+                self.decoded.unsplit(piece);
                 *left == 0
             }
-            BodyLength::Chunked(chunked) => chunked.take(buffer)?,
+            BodyLength::Chunked(chunked) => chunked.decode(buffer)?,
             BodyLength::UntilEnd => {
                 let piece = buffer.split();
-                self.taken.unsplit(piece);
+                self.decoded.unsplit(piece);
                 false
             }
         };
-        Ok(self.whole)
+        Ok(self.is_complete)
     }
 
     /// Returns the bytes decoded since the last call.
-    pub(super) fn give(&mut self) -> Bytes {
+    pub(super) fn take_decoded(&mut self) -> Bytes {
         match &mut self.framing {
-            BodyLength::Chunked(chunked) => chunked.give(),
-            _ => self.taken.split().freeze(),
+            BodyLength::Chunked(chunked) => chunked.take_decoded(),
+            _ => self.decoded.split().freeze(),
         }
     }
 
     pub(super) fn len(&self) -> usize {
         match &self.framing {
             BodyLength::Chunked(chunked) => chunked.len(),
-            _ => self.taken.len(),
+            _ => self.decoded.len(),
         }
     }
 
     /// Returns whether the body is already known to be longer than `limit`.
-    pub(super) fn knows_more_than(&self, held: usize) -> bool {
+    pub(super) fn is_longer_than(&self, limit: usize) -> bool {
         match &self.framing {
-            BodyLength::Length(left) => left + self.taken.len() > held,
-            BodyLength::Chunked(chunked) => chunked.len() + chunked.announced() > held,
+            BodyLength::Length(left) => left + self.decoded.len() > limit,
+            BodyLength::Chunked(chunked) => chunked.len() + chunked.remaining_in_chunk() > limit,
             BodyLength::UntilEnd => false,
         }
     }
 
-    pub(super) fn is_whole(&self) -> bool {
-        self.whole
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_complete
     }
 
     pub(super) fn ends_with_connection(&self) -> bool {
@@ -119,29 +119,29 @@ impl Rest {
 }
 
 /// The running length and digest of a streamed body.
-pub(crate) struct Passed {
+pub(crate) struct BodyDigest {
     len: u64,
     digest: Sha256,
 }
 
-impl Passed {
+impl BodyDigest {
     /// Starts with the buffered prefix.
-    pub(crate) fn from(held: &Bytes) -> Self {
-        let mut passed = Self {
+    pub(crate) fn new(prefix: &Bytes) -> Self {
+        let mut body_digest = Self {
             len: 0,
             digest: Sha256::new(),
         };
-        passed.add(held);
-        passed
+        body_digest.update(prefix);
+        body_digest
     }
 
-    pub(crate) fn add(&mut self, piece: &Bytes) {
+    pub(crate) fn update(&mut self, piece: &Bytes) {
         self.len += piece.len() as u64;
         self.digest.update(piece);
     }
 
     /// Returns the length and the SHA-256 digest.
-    pub(crate) fn told(self) -> (u64, Vec<u8>) {
+    pub(crate) fn finish(self) -> (u64, Vec<u8>) {
         (self.len, self.digest.finalize().to_vec())
     }
 }

@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use rehearsal_core::boundary::Said;
+use rehearsal_core::call::Payload;
 use rehearsal_core::redact::Redactor;
 use rehearsal_core::url::match_path;
 
 use super::HeaderList;
-use crate::call::{Announcement, Answers, Asks, Repeater};
-use crate::protocol::ORDERED;
-use crate::tap::{Reply, Request};
+use crate::call::{Announcement, ProtocolRequest, ProtocolResponse, Repeater};
+use crate::intercept::{Reply, Request};
+use crate::protocol::INJECTED_ERROR_TEXT;
 
 /// An HTTP request. A streamed body is truncated to its buffered prefix.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub struct HttpRequest {
     pub headers: HeaderList,
     pub body: Bytes,
     /// Whether `body` is only a prefix and the rest is streamed.
-    pub is_cut: bool,
+    pub is_truncated: bool,
 }
 
 /// An HTTP response. A streamed body is truncated to its buffered prefix.
@@ -37,7 +37,7 @@ pub struct HttpReply {
     pub body: Bytes,
 }
 
-impl Asks for HttpRequest {
+impl ProtocolRequest for HttpRequest {
     fn describe(&self) -> String {
         format!("{} {}", self.method, self.path)
     }
@@ -52,33 +52,33 @@ impl Asks for HttpRequest {
         }
     }
 
-    fn said(&self) -> Said {
-        Said {
+    fn payload(&self) -> Payload {
+        Payload {
             statements: None,
             content: self.body.to_vec(),
         }
     }
 
-    fn is_only(&self, only: &str) -> bool {
+    fn matches_filter(&self, only: &str) -> bool {
         let (method, path) = only.split_once(' ').unwrap_or(("*", only));
         (method == "*" || method == self.method) && match_path(path, &self.path).is_some()
     }
 
-    fn refusal(&self, code: &str) -> Result<Reply, String> {
+    fn error_reply(&self, code: &str) -> Result<Reply, String> {
         Ok(Reply::new(HttpReply {
             status: code
                 .parse()
                 .map_err(|_| format!("invalid HTTP status code `{code}`"))?,
             headers: vec![("content-type".to_owned(), "text/plain".to_owned())].into(),
-            body: Bytes::from(format!("{ORDERED} {code}\n")),
+            body: Bytes::from(format!("{INJECTED_ERROR_TEXT} {code}\n")),
         }))
     }
 
-    fn texts(&self) -> Vec<Bytes> {
+    fn searchable_texts(&self) -> Vec<Bytes> {
         vec![self.path.clone().into(), self.body.clone()]
     }
 
-    fn pretended(&self) -> Result<Reply, String> {
+    fn fake_success(&self) -> Result<Reply, String> {
         Ok(Reply::new(HttpReply {
             status: 200,
             headers: Vec::new().into(),
@@ -86,21 +86,23 @@ impl Asks for HttpRequest {
         }))
     }
 
-    fn check_repetition(&self) -> Result<(), &'static str> {
-        if self.is_cut {
-            return Err(
-                "cannot send the request twice because its body is streamed",
-            );
+    fn check_repeatable(&self) -> Result<(), &'static str> {
+        if self.is_truncated {
+            return Err("cannot send the request twice because its body is streamed");
         }
         Ok(())
     }
 
-    fn spoilt(&self) -> Option<Result<Bytes, String>> {
-        if self.is_cut {
-            return Some(Err("cannot corrupt the request because its body is streamed".to_owned()));
+    fn corrupted_body(&self) -> Option<Result<Bytes, String>> {
+        if self.is_truncated {
+            return Some(Err(
+                "cannot corrupt the request because its body is streamed".to_owned(),
+            ));
         }
-        let body = crate::protocol::spoilt(&self.body).map(Bytes::from);
-        Some(body.ok_or_else(|| "the request body has no text that is long enough to corrupt".to_owned()))
+        let body = crate::protocol::corrupt(&self.body).map(Bytes::from);
+        Some(body.ok_or_else(|| {
+            "the request body has no text that is long enough to corrupt".to_owned()
+        }))
     }
 
     fn repeater(&self) -> Option<Repeater> {
@@ -108,7 +110,7 @@ impl Asks for HttpRequest {
     }
 
     fn resend(&self, address: SocketAddr) -> BoxFuture<'_, ()> {
-        const OF_CONNECTION: [&str; 4] =
+        const CONNECTION_HEADERS: [&str; 4] =
             ["host", "content-length", "connection", "transfer-encoding"];
         Box::pin(async move {
             let query = self.query.as_ref();
@@ -118,14 +120,14 @@ impl Asks for HttpRequest {
             let (Ok(client), Ok(method)) = (client, self.method.parse()) else {
                 return;
             };
-            let mut again = client.request(method, url);
+            let mut request = client.request(method, url);
             for (name, value) in self.headers.iter() {
-                if !OF_CONNECTION.contains(&name.as_str()) {
-                    again = again.header(name, value);
+                if !CONNECTION_HEADERS.contains(&name.as_str()) {
+                    request = request.header(name, value);
                 }
             }
             // The service may have stopped by now.
-            let _ = again.body(self.body.clone()).send().await;
+            let _ = request.body(self.body.clone()).send().await;
         })
     }
 
@@ -143,7 +145,7 @@ impl Asks for HttpRequest {
     }
 }
 
-impl Answers for HttpReply {
+impl ProtocolResponse for HttpReply {
     fn describe(&self) -> String {
         self.status.to_string()
     }
@@ -160,7 +162,7 @@ impl Answers for HttpReply {
         self.status < 400
     }
 
-    fn took_place(&self) -> bool {
+    fn took_effect(&self) -> bool {
         true
     }
 
@@ -168,6 +170,6 @@ impl Answers for HttpReply {
         let Some(request) = request.get::<HttpRequest>() else {
             return false;
         };
-        self.is_success() && !rehearsal_manifest::protocol::http::reads(&request.method)
+        self.is_success() && !rehearsal_manifest::protocol::http::is_read_only(&request.method)
     }
 }

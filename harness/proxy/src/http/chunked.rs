@@ -5,12 +5,12 @@ use bytes::{Buf, Bytes, BytesMut};
 use super::reader::MalformedHttp;
 
 /// The maximum length of a trailer, or of a chunk size line with its extensions.
-const LINE_LIMIT: usize = 16 * 1024;
-const TRAILERS_LIMIT: usize = 256;
+const MAX_LINE_LEN: usize = 16 * 1024;
+const MAX_TRAILERS: usize = 256;
 
 /// The decoder for a chunked body. Trailers are discarded.
 #[derive(Debug, Default)]
-pub(crate) struct Chunked {
+pub(crate) struct ChunkedDecoder {
     state: ChunkState,
     body: BytesMut,
     trailers: usize,
@@ -25,16 +25,16 @@ enum ChunkState {
     Trailers,
 }
 
-impl Chunked {
+impl ChunkedDecoder {
     /// Consumes body bytes from `buffer`. Returns `true` once the body is complete.
-    pub(crate) fn take(&mut self, buffer: &mut BytesMut) -> Result<bool, MalformedHttp> {
+    pub(crate) fn decode(&mut self, buffer: &mut BytesMut) -> Result<bool, MalformedHttp> {
         loop {
             match self.state {
                 ChunkState::Size => {
                     let size =
                         httparse::parse_chunk_size(buffer).map_err(|_| MalformedHttp::Chunk)?;
                     let httparse::Status::Complete((length, size)) = size else {
-                        return within_line(buffer);
+                        return check_line_length(buffer);
                     };
                     let size = usize::try_from(size).map_err(|_| MalformedHttp::BodyTooLong)?;
                     buffer.advance(length);
@@ -45,11 +45,11 @@ impl Chunked {
                     };
                 }
                 ChunkState::Data(left) => {
-                    let here = left.min(buffer.len());
-                    self.body.extend_from_slice(&buffer[..here]);
-                    buffer.advance(here);
-                    if here < left {
-                        self.state = ChunkState::Data(left - here);
+                    let count = left.min(buffer.len());
+                    self.body.extend_from_slice(&buffer[..count]);
+                    buffer.advance(count);
+                    if count < left {
+                        self.state = ChunkState::Data(left - count);
                         return Ok(false);
                     }
                     self.state = ChunkState::DataEnd;
@@ -66,15 +66,15 @@ impl Chunked {
                 }
                 ChunkState::Trailers => {
                     let Some(end) = buffer.iter().position(|&byte| byte == b'\n') else {
-                        return within_line(buffer);
+                        return check_line_length(buffer);
                     };
-                    let blank = matches!(&buffer[..end], b"\r" | b"");
+                    let is_empty_line = matches!(&buffer[..end], b"\r" | b"");
                     buffer.advance(end + 1);
-                    if blank {
+                    if is_empty_line {
                         return Ok(true);
                     }
                     self.trailers += 1;
-                    if self.trailers > TRAILERS_LIMIT {
+                    if self.trailers > MAX_TRAILERS {
                         return Err(MalformedHttp::Chunk);
                     }
                 }
@@ -88,7 +88,7 @@ impl Chunked {
     }
 
     /// Returns the number of bytes still missing from the current chunk.
-    pub(crate) fn announced(&self) -> usize {
+    pub(crate) fn remaining_in_chunk(&self) -> usize {
         match self.state {
             ChunkState::Data(left) => left,
             _ => 0,
@@ -96,25 +96,25 @@ impl Chunked {
     }
 
     /// Returns the bytes decoded since the last call.
-    pub(crate) fn give(&mut self) -> Bytes {
+    pub(crate) fn take_decoded(&mut self) -> Bytes {
         self.body.split().freeze()
     }
 }
 
 /// Encodes a piece of a body as one chunk.
-pub(crate) fn chunk(piece: &Bytes) -> Bytes {
-    let mut wire = BytesMut::with_capacity(piece.len() + 20);
-    wire.extend_from_slice(format!("{:x}\r\n", piece.len()).as_bytes());
-    wire.extend_from_slice(piece);
-    wire.extend_from_slice(b"\r\n");
-    wire.freeze()
+pub(crate) fn encode_chunk(piece: &Bytes) -> Bytes {
+    let mut encoded = BytesMut::with_capacity(piece.len() + 20);
+    encoded.extend_from_slice(format!("{:x}\r\n", piece.len()).as_bytes());
+    encoded.extend_from_slice(piece);
+    encoded.extend_from_slice(b"\r\n");
+    encoded.freeze()
 }
 
 /// The terminating chunk.
-pub(crate) const LAST: &[u8] = b"0\r\n\r\n";
+pub(crate) const LAST_CHUNK: &[u8] = b"0\r\n\r\n";
 
-fn within_line(buffer: &BytesMut) -> Result<bool, MalformedHttp> {
-    if buffer.len() > LINE_LIMIT {
+fn check_line_length(buffer: &BytesMut) -> Result<bool, MalformedHttp> {
+    if buffer.len() > MAX_LINE_LEN {
         Err(MalformedHttp::Chunk)
     } else {
         Ok(false)

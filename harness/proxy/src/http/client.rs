@@ -8,20 +8,20 @@ use std::task::Poll;
 use bytes::Bytes;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-use super::body::Rest;
+use super::body::BodyDecoder;
 use super::chunked;
-use super::message::{RequestMessage, ResponseMessage, joined};
-use super::reader::{BODY_LIMIT, End, MalformedHttp, NoMessage, Reader, RequestHead};
-use crate::tap::Discard;
+use super::message::{RequestMessage, ResponseMessage, join_head_and_body};
+use super::reader::{MAX_BODY_LEN, MalformedHttp, ReadError, Reader, RequestHead, StreamEnd};
+use crate::intercept::CloseMode;
 use crate::tls::{ReadHalf, Stream, WriteHalf};
 
 /// The maximum number of bytes to read ahead while a call is held. Beyond this, a disconnect is
 /// only noticed after the call ends.
-const AHEAD_LIMIT: usize = BODY_LIMIT;
+const MAX_READ_AHEAD: usize = MAX_BODY_LEN;
 /// The read-ahead limit while a body is streamed.
-pub(super) const AHEAD_OF_STREAM: usize = 256 * 1024;
+pub(super) const MAX_STREAM_READ_AHEAD: usize = 256 * 1024;
 /// The maximum number of bytes to discard from a rejected client before resetting its connection.
-const LINGER_LIMIT: usize = BODY_LIMIT;
+const MAX_DISCARDED_BYTES: usize = MAX_BODY_LEN;
 
 /// The result of reading the next request.
 #[expect(
@@ -30,23 +30,23 @@ const LINGER_LIMIT: usize = BODY_LIMIT;
 )]
 pub(crate) enum Incoming {
     /// A request, with a decoder for the rest of its body if it is incomplete.
-    Request(RequestMessage, Option<Rest>),
+    Request(RequestMessage, Option<BodyDecoder>),
     /// The client disconnected, possibly in the middle of a request.
-    Left,
+    Disconnected,
     /// The client sent something that is not a valid request.
-    Refused(MalformedHttp),
+    Malformed(MalformedHttp),
 }
 
 /// The way to close a client connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Parting {
+pub(crate) enum ClientClose {
     /// The client has already disconnected.
-    Left,
+    Disconnected,
     /// Leave the connection open until the process dies. Its gate is closed, and it must not
     /// notice.
-    AwaitDeath,
+    AwaitExit,
     /// Close or reset the connection.
-    Discard(Discard),
+    Disconnect(CloseMode),
 }
 
 /// An accepted connection.
@@ -56,7 +56,7 @@ pub(crate) struct Client {
     /// Reused for all calls. It stays ready once it has resolved.
     closing: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Whether the client disconnected while its call is still in progress.
-    left: bool,
+    is_detached: bool,
 }
 
 impl Client {
@@ -68,38 +68,42 @@ impl Client {
             reader: Reader::new(reader),
             writer,
             closing: Box::pin(closing.cancelled_owned()),
-            left: false,
+            is_detached: false,
         }
     }
 
     /// Records that the client disconnected while its call continues. Later waits ignore the
     /// disconnect.
-    pub(crate) fn outlive(&mut self) {
-        self.left = true;
+    pub(crate) fn detach(&mut self) {
+        self.is_detached = true;
     }
 
-    pub(crate) fn is_outlived(&self) -> bool {
-        self.left
+    pub(crate) fn is_detached(&self) -> bool {
+        self.is_detached
     }
 
     /// Reads the next request with its complete body.
-    pub(crate) async fn request(&mut self) -> Incoming {
-        match self.next(BODY_LIMIT).await {
-            Incoming::Request(_, Some(_)) => Incoming::Refused(MalformedHttp::BodyTooLong),
+    pub(crate) async fn next_complete_request(&mut self) -> Incoming {
+        match self.next_request(MAX_BODY_LEN).await {
+            Incoming::Request(_, Some(_)) => Incoming::Malformed(MalformedHttp::BodyTooLong),
             incoming => incoming,
         }
     }
 
     /// Reads the next request, buffering up to `max_buffered` bytes of its body.
-    pub(crate) async fn next(&mut self, held: usize) -> Incoming {
-        let reading = pin!(Self::read_request(&mut self.reader, &mut self.writer, held));
+    pub(crate) async fn next_request(&mut self, max_buffered: usize) -> Incoming {
+        let reading = pin!(Self::read_request(
+            &mut self.reader,
+            &mut self.writer,
+            max_buffered
+        ));
         tokio::select! {
             biased;
-            () = &mut self.closing => Incoming::Left,
+            () = &mut self.closing => Incoming::Disconnected,
             incoming = reading => match incoming {
                 Ok((request, rest)) => Incoming::Request(request, rest),
-                Err(NoMessage::Ended(_)) => Incoming::Left,
-                Err(NoMessage::Malformed(malformed)) => Incoming::Refused(malformed),
+                Err(ReadError::Ended(_)) => Incoming::Disconnected,
+                Err(ReadError::Malformed(malformed)) => Incoming::Malformed(malformed),
             },
         }
     }
@@ -107,36 +111,39 @@ impl Client {
     async fn read_request(
         reader: &mut Reader<ReadHalf>,
         writer: &mut WriteHalf,
-        at_most: usize,
-    ) -> Result<(RequestMessage, Option<Rest>), NoMessage> {
-        let head: RequestHead = reader.request_head().await?;
-        if head.expects_continue() && reader.lacks_body(&head) {
+        max_buffered: usize,
+    ) -> Result<(RequestMessage, Option<BodyDecoder>), ReadError> {
+        let head: RequestHead = reader.read_request_head().await?;
+        if head.expects_continue() && reader.is_body_pending(&head) {
             // If the client has disconnected, the next read reports it.
             let _ = writer
                 .write_all_buf(&mut &b"HTTP/1.1 100 Continue\r\n\r\n"[..])
                 .await;
         }
-        reader.request_body(head, at_most).await
+        reader.read_request_body(head, max_buffered).await
     }
 
     /// Returns the next piece of a request body, or `None` at its end. Cancel safe.
-    pub(crate) async fn piece(&mut self, rest: &mut Rest) -> Result<Option<Bytes>, NoMessage> {
+    pub(crate) async fn read_body_piece(
+        &mut self,
+        rest: &mut BodyDecoder,
+    ) -> Result<Option<Bytes>, ReadError> {
         tokio::select! {
             biased;
-            () = &mut self.closing => Err(NoMessage::Ended(End::Closed)),
-            piece = self.reader.piece(rest) => piece,
+            () = &mut self.closing => Err(ReadError::Ended(StreamEnd::Closed)),
+            piece = self.reader.read_body_piece(rest) => piece,
         }
     }
 
     /// Waits until the client disconnects, buffering any data that it sends.
-    pub(crate) fn gone(&mut self) -> impl Future<Output = ()> {
-        self.gone_within(AHEAD_LIMIT)
+    pub(crate) fn wait_closed(&mut self) -> impl Future<Output = ()> {
+        self.wait_closed_with_limit(MAX_READ_AHEAD)
     }
 
     /// Like [`Self::wait_closed`], but stops reading once `read_ahead` bytes are buffered.
-    pub(crate) fn gone_within(&mut self, ahead: usize) -> impl Future<Output = ()> {
+    pub(crate) fn wait_closed_with_limit(&mut self, read_ahead: usize) -> impl Future<Output = ()> {
         poll_fn(move |cx| {
-            while !self.left && self.reader.buffered() < ahead {
+            while !self.is_detached && self.reader.buffered() < read_ahead {
                 match self.reader.poll_fill(cx) {
                     Poll::Ready(Ok(())) => {}
                     Poll::Ready(Err(_)) => return Poll::Ready(()),
@@ -148,11 +155,11 @@ impl Client {
     }
 
     /// Awaits `future`, or returns `None` if the client disconnects first.
-    pub(crate) async fn hold<F: Future>(&mut self, held: F) -> Option<F::Output> {
+    pub(crate) async fn unless_closed<F: Future>(&mut self, future: F) -> Option<F::Output> {
         tokio::select! {
             biased;
-            output = held => Some(output),
-            () = self.gone() => None,
+            output = future => Some(output),
+            () = self.wait_closed() => None,
         }
     }
 
@@ -161,16 +168,21 @@ impl Client {
         &mut self,
         response: &ResponseMessage,
         request: &RequestMessage,
-        keeps_alive: bool,
+        keep_alive: bool,
     ) -> bool {
-        let (head, body) = response.wire(request, keeps_alive);
+        let (head, body) = response.encode(request, keep_alive);
         self.write(head, body).await
     }
 
     /// Sends a response head and the buffered prefix of its body. Returns `false` on failure.
-    pub(crate) async fn send_begun(&mut self, head: Vec<u8>, body: Bytes, chunks: bool) -> bool {
-        let first = if chunks && !body.is_empty() {
-            chunked::chunk(&body)
+    pub(crate) async fn send_prefix(
+        &mut self,
+        head: Vec<u8>,
+        body: Bytes,
+        is_chunked: bool,
+    ) -> bool {
+        let first = if is_chunked && !body.is_empty() {
+            chunked::encode_chunk(&body)
         } else {
             body
         };
@@ -178,27 +190,27 @@ impl Client {
     }
 
     /// Sends a piece of a response body, or ends the body if `piece` is `None`.
-    pub(crate) async fn send_piece(&mut self, piece: Option<&Bytes>, chunks: bool) -> bool {
-        let wire = match (piece, chunks) {
-            (Some(piece), true) => chunked::chunk(piece),
+    pub(crate) async fn send_piece(&mut self, piece: Option<&Bytes>, is_chunked: bool) -> bool {
+        let bytes = match (piece, is_chunked) {
+            (Some(piece), true) => chunked::encode_chunk(piece),
             (Some(piece), false) => piece.clone(),
-            (None, true) => Bytes::from_static(chunked::LAST),
+            (None, true) => Bytes::from_static(chunked::LAST_CHUNK),
             (None, false) => return true,
         };
-        self.write(Vec::new(), wire).await
+        self.write(Vec::new(), bytes).await
     }
 
     /// Sends an error response for a request that could not be parsed.
-    pub(crate) async fn refuse(&mut self, malformed: &MalformedHttp) {
+    pub(crate) async fn reject(&mut self, malformed: &MalformedHttp) {
         let text = format!("the proxy rejected this request: {malformed}");
-        let response = ResponseMessage::refusal(malformed.status(), &text);
-        let nothing = RequestMessage::default();
-        self.send(&response, &nothing, false).await;
+        let response = ResponseMessage::error(malformed.status(), &text);
+        let empty_request = RequestMessage::default();
+        self.send(&response, &empty_request, false).await;
     }
 
     async fn write(&mut self, head: Vec<u8>, body: Bytes) -> bool {
-        let mut wire = joined(head, body);
-        let writing = pin!(self.writer.write_all_buf(&mut wire));
+        let mut bytes = join_head_and_body(head, body);
+        let writing = pin!(self.writer.write_all_buf(&mut bytes));
         tokio::select! {
             biased;
             written = writing => written.is_ok(),
@@ -207,19 +219,19 @@ impl Client {
     }
 
     /// Closes the connection and waits until it has ended.
-    pub(crate) async fn part(mut self, parting: Parting) {
-        match parting {
-            Parting::Left => {}
-            Parting::AwaitDeath => self.gone().await,
-            Parting::Discard(Discard::Close) => {
+    pub(crate) async fn close(mut self, close: ClientClose) {
+        match close {
+            ClientClose::Disconnected => {}
+            ClientClose::AwaitExit => self.wait_closed().await,
+            ClientClose::Disconnect(CloseMode::Close) => {
                 let _ = self.writer.shutdown().await;
                 // Closing with unread data would reset the connection, and the client could lose
                 // the last response.
-                let mut taken = 0;
+                let mut discarded = 0;
                 loop {
-                    taken += self.reader.buffered();
+                    discarded += self.reader.buffered();
                     self.reader.discard();
-                    if taken > LINGER_LIMIT {
+                    if discarded > MAX_DISCARDED_BYTES {
                         return self.writer.reset();
                     }
                     let more = tokio::select! {
@@ -232,7 +244,7 @@ impl Client {
                     }
                 }
             }
-            Parting::Discard(Discard::Reset) => self.writer.reset(),
+            ClientClose::Disconnect(CloseMode::Reset) => self.writer.reset(),
         }
     }
 }

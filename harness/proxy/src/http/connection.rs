@@ -12,106 +12,112 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rehearsal_core::boundary::{Extent, Side};
+use rehearsal_core::call::{Extent, Side};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::body::{Passed, Rest};
-use super::client::{AHEAD_OF_STREAM, Client, Incoming, Parting};
+use super::body::{BodyDecoder, BodyDigest};
+use super::client::{Client, ClientClose, Incoming, MAX_STREAM_READ_AHEAD};
 use super::dialect::Dialect;
-use super::message::{Delimited, RequestMessage, ResponseMessage, Version};
-use super::reader::{BODY_LIMIT, End, MalformedHttp, NoMessage};
-use super::upstream::{Broken, Forwarded, Hold, Instead, Upstream};
+use super::message::{RequestMessage, ResponseMessage, StreamFraming, Version};
+use super::reader::{MAX_BODY_LEN, MalformedHttp, ReadError, StreamEnd};
+use super::upstream::{Buffering, Fallback, Forwarded, ReplyError, Upstream};
 use super::{HttpRequest, chunked};
-use crate::tap::{After, Before, Call, ConnectionContext, Director, Discard, Gate, Reply, Request};
+use crate::intercept::{
+    Call, CloseMode, ConnectionContext, Gate, Interceptor, Reply, ReplyAction, Request,
+    RequestAction,
+};
 use crate::tls::Stream;
 
 /// Serves a connection until both sides have closed. Returns the reason that it ended.
 pub async fn serve<D: Dialect>(stream: Stream, context: ConnectionContext, dialect: D) -> String {
     let stream_address = stream.local_addr().ok();
     let mut client = Client::new(stream, context.closing.clone());
-    let mut upstream = Upstream::new(context.tap.clone());
-    let (closing, cut) = (context.closing.clone(), context.cut.clone());
-    let gate = Arc::clone(&context.tap.gate);
-    let mut ending = Exchanges {
+    let mut upstream = Upstream::new(context.proxy.clone());
+    let (closing, reset) = (context.closing.clone(), context.reset.clone());
+    let gate = Arc::clone(&context.proxy.gate);
+    let mut end = Connection {
         context,
         dialect,
-        near: stream_address,
+        listen_address: stream_address,
     }
     .run(&mut client, &mut upstream)
     .await;
     // A process that is about to be killed must not notice that its call was dropped.
-    if gate.is_closed() && matches!(ending.parting, Parting::Discard(_)) {
-        ending.parting = Parting::AwaitDeath;
+    if gate.is_closed() && matches!(end.close, ClientClose::Disconnect(_)) {
+        end.close = ClientClose::AwaitExit;
     }
-    if cut.is_cancelled() {
-        ending = HttpEnding::new(Parting::Discard(Discard::Reset), "a fault reset the connection");
+    if reset.is_cancelled() {
+        end = HttpEnd::new(
+            ClientClose::Disconnect(CloseMode::Reset),
+            "a fault reset the connection",
+        );
     }
-    tokio::join!(upstream.part(), client.part(ending.parting));
-    if cut.is_cancelled() {
-        return ending.reason;
+    tokio::join!(upstream.close(), client.close(end.close));
+    if reset.is_cancelled() {
+        return end.reason;
     }
     if closing.is_cancelled() {
         return "the proxy was closed".to_owned();
     }
-    ending.reason
+    end.reason
 }
 
-pub(super) struct Exchanges<D> {
+pub(super) struct Connection<D> {
     pub(super) context: ConnectionContext,
     dialect: D,
     /// The address that the proxy listens on.
-    near: Option<SocketAddr>,
+    listen_address: Option<SocketAddr>,
 }
 
 /// The number of body bytes to buffer when the interceptor does not need the body.
-const HELD: usize = 1024 * 1024;
+const DEFAULT_MAX_BUFFERED: usize = 1024 * 1024;
 
-impl<D: Dialect> Exchanges<D> {
-    pub(super) fn director(&self) -> &dyn Director {
-        self.context.tap.director.as_ref()
+impl<D: Dialect> Connection<D> {
+    pub(super) fn interceptor(&self) -> &dyn Interceptor {
+        self.context.proxy.interceptor.as_ref()
     }
 
     pub(super) fn gate(&self) -> &Gate {
-        &self.context.tap.gate
+        &self.context.proxy.gate
     }
 
     /// Returns how many bytes of a request body to buffer before forwarding it.
-    fn held(&self) -> usize {
-        let tap = &self.context.tap;
-        if self.dialect.may_stream() && !tap.director.reads_bodies(&tap.dependency) {
-            HELD
+    fn request_buffer_limit(&self) -> usize {
+        let proxy = &self.context.proxy;
+        if self.dialect.may_stream() && !proxy.interceptor.needs_request_bodies(&proxy.dependency) {
+            DEFAULT_MAX_BUFFERED
         } else {
-            BODY_LIMIT
+            MAX_BODY_LEN
         }
     }
 
     /// Returns how much of a reply to buffer before delivering it.
-    fn hold(&self) -> Hold {
-        let tap = &self.context.tap;
-        if self.dialect.may_stream() && !tap.director.reads_replies(&tap.dependency) {
-            Hold {
-                most: HELD,
+    fn reply_buffering(&self) -> Buffering {
+        let proxy = &self.context.proxy;
+        if self.dialect.may_stream() && !proxy.interceptor.needs_reply_bodies(&proxy.dependency) {
+            Buffering {
+                max_bytes: DEFAULT_MAX_BUFFERED,
                 may_stream: true,
             }
         } else {
-            Hold {
-                most: BODY_LIMIT,
+            Buffering {
+                max_bytes: MAX_BODY_LEN,
                 may_stream: false,
             }
         }
     }
 
-    async fn run(&self, client: &mut Client, upstream: &mut Upstream) -> HttpEnding {
-        let held = self.held();
+    async fn run(&self, client: &mut Client, upstream: &mut Upstream) -> HttpEnd {
+        let max_buffered = self.request_buffer_limit();
         loop {
             let incoming = {
                 // Pinned here because `select!` would copy the future twice.
-                let next = pin!(client.next(held));
+                let next = pin!(client.next_request(max_buffered));
                 tokio::select! {
                     biased;
                     incoming = next => incoming,
-                    reason = upstream.idle_end() => return HttpEnding::close(reason),
+                    reason = upstream.wait_idle_close() => return HttpEnd::with_close(reason),
                 }
             };
             let (mut request, mut rest) = match incoming {
@@ -120,58 +126,58 @@ impl<D: Dialect> Exchanges<D> {
                 }
                 Incoming::Request(..) => {
                     let malformed = MalformedHttp::BodyTooLong;
-                    client.refuse(&malformed).await;
-                    return HttpEnding::close(format!(
+                    client.reject(&malformed).await;
+                    return HttpEnd::with_close(format!(
                         "the proxy rejected the request: {malformed}"
                     ));
                 }
-                Incoming::Left => return HttpEnding::left(),
-                Incoming::Refused(malformed) => {
-                    client.refuse(&malformed).await;
-                    return HttpEnding::close(format!(
+                Incoming::Disconnected => return HttpEnd::client_closed(),
+                Incoming::Malformed(malformed) => {
+                    client.reject(&malformed).await;
+                    return HttpEnd::with_close(format!(
                         "the proxy rejected the request: {malformed}"
                     ));
                 }
             };
             // Data that a dead process left in its socket does not count as a call.
             if self.gate().is_closed() {
-                return HttpEnding::gate_closed();
+                return HttpEnd::gate_closed();
             }
-            let meaning = match self.dialect.request(&mut request) {
-                Ok(meaning) => meaning,
-                Err(refusal) => {
-                    client.send(&refusal.response, &request, false).await;
-                    return HttpEnding::close(refusal.reason);
+            let parsed = match self.dialect.parse_request(&mut request) {
+                Ok(parsed) => parsed,
+                Err(rejection) => {
+                    client.send(&rejection.response, &request, false).await;
+                    return HttpEnd::with_close(rejection.reason);
                 }
             };
-            let meaning = match meaning.get::<HttpRequest>() {
+            let parsed = match parsed.get::<HttpRequest>() {
                 Some(request) if rest.is_some() => Request::new(HttpRequest {
-                    is_cut: true,
+                    is_truncated: true,
                     ..request.clone()
                 }),
-                _ => meaning,
+                _ => parsed,
             };
             let call = Arc::new(Call {
-                id: self.director().next_call(),
-                author: self.context.tap.author.clone(),
-                dependency: self.context.tap.dependency.clone(),
+                id: self.interceptor().next_call_id(),
+                caller: self.context.proxy.caller.clone(),
+                dependency: self.context.proxy.dependency.clone(),
                 connection: self.context.id,
-                request: meaning,
+                request: parsed,
             });
             let exchanged = self.exchange(call, &request, &mut rest, client, upstream);
-            if let Break(ending) = exchanged.await {
-                return ending;
+            if let Break(end) = exchanged.await {
+                return end;
             }
             if rest.is_some() {
-                return HttpEnding::close("the reply arrived before the request was complete");
+                return HttpEnd::with_close("the reply arrived before the request was complete");
             }
         }
     }
 
     /// Returns the request for a TLS dependency, with `Host` set to the name on its certificate.
     /// Returns `None` without TLS.
-    fn addressed(&self, request: &RequestMessage) -> Option<RequestMessage> {
-        let remote = self.context.tap.tls.remote.as_ref()?;
+    fn prepare_for_tls(&self, request: &RequestMessage) -> Option<RequestMessage> {
+        let remote = self.context.proxy.tls.remote.as_ref()?;
         let mut request = request.clone();
         request.headers.remove("host");
         request.headers.push("host", remote.host.as_str());
@@ -183,33 +189,39 @@ impl<D: Dialect> Exchanges<D> {
         &self,
         call: Arc<Call>,
         request: &RequestMessage,
-        rest: &mut Option<Rest>,
+        rest: &mut Option<BodyDecoder>,
         client: &mut Client,
         upstream: &mut Upstream,
-    ) -> ControlFlow<HttpEnding> {
+    ) -> ControlFlow<HttpEnd> {
         let altered;
         let mut call = call;
         let mut request = request;
         let mut twice = false;
-        match self.decided(&call, client).await {
+        match self.await_decision(&call, client).await {
             None => {
-                self.director().abandoned(&call, Side::Before);
-                return Break(HttpEnding::left());
+                self.interceptor().on_abandoned(&call, Side::Before);
+                return Break(HttpEnd::client_closed());
             }
-            Some(Before::Forward) => {}
+            Some(RequestAction::Forward) => {}
             // A streamed body cannot be sent twice.
-            Some(Before::ForwardTwice) => twice = rest.is_none(),
-            Some(Before::ForwardAgain(later)) => self.make_again(&call, request, later),
-            Some(Before::TakeBack | Before::AnswerFirst(_) | Before::Spoil) => {
-                let reason = "this fault only applies to database calls";
-                self.director().misbehaved(&call, Err(reason));
+            Some(RequestAction::ForwardTwice) => twice = rest.is_none(),
+            Some(RequestAction::ForwardAndReplay(delay)) => {
+                self.spawn_replay(&call, request, delay)
             }
-            Some(Before::ForwardInstead(body)) => {
+            Some(
+                RequestAction::RollBack
+                | RequestAction::AcknowledgeEarly(_)
+                | RequestAction::Corrupt,
+            ) => {
+                let reason = "this fault only applies to database calls";
+                self.interceptor().on_mutation_result(&call, Err(reason));
+            }
+            Some(RequestAction::ForwardWithBody(body)) => {
                 // Effects are reported for the altered call, which is the one that the dependency
                 // gets.
-                let request_instead = self.dialect.with_body(&call.request, &body);
+                let altered_request = self.dialect.with_body(&call.request, &body);
                 call = Arc::new(Call {
-                    request: request_instead,
+                    request: altered_request,
                     ..Call::clone(&call)
                 });
                 altered = RequestMessage {
@@ -218,25 +230,27 @@ impl<D: Dialect> Exchanges<D> {
                 };
                 request = &altered;
             }
-            Some(Before::Discard(how)) => return Break(HttpEnding::discarded(how)),
-            Some(Before::Answer(reply)) => {
-                return match self.dialect.answer(&reply) {
+            Some(RequestAction::Disconnect(mode)) => return Break(HttpEnd::discarded(mode)),
+            Some(RequestAction::Respond(reply)) => {
+                return match self.dialect.encode_reply(&reply) {
                     Some(response) => self.send(&call, request, &response, client).await,
-                    None => Break(HttpEnding::discarded(Discard::Close)),
+                    None => Break(HttpEnd::discarded(CloseMode::Close)),
                 };
             }
         }
 
-        let addressed = self.addressed(request);
-        let request = addressed.as_ref().unwrap_or(request);
+        let tls_request = self.prepare_for_tls(request);
+        let request = tls_request.as_ref().unwrap_or(request);
         if twice {
-            self.first_of_two(&call, request, client, upstream).await;
+            self.forward_duplicate(&call, request, client, upstream)
+                .await;
         }
-        self.pass_on(call, request, rest, client, upstream).await
+        self.forward_and_deliver(call, request, rest, client, upstream)
+            .await
     }
 
     /// Forwards the first of two identical requests and discards its reply.
-    async fn first_of_two(
+    async fn forward_duplicate(
         &self,
         call: &Arc<Call>,
         request: &RequestMessage,
@@ -244,26 +258,31 @@ impl<D: Dialect> Exchanges<D> {
         upstream: &mut Upstream,
     ) {
         let first = upstream
-            .forward(self.gate(), client, request.head(), request.body.clone())
+            .forward(
+                self.gate(),
+                client,
+                request.encode_head(),
+                request.body.clone(),
+            )
             .await;
-        if first.extent == Extent::Whole {
-            let to_head = request.method == "HEAD";
+        if first.extent == Extent::Full {
+            let is_head = request.method == "HEAD";
             let reply = upstream
-                .reply(Some(client), to_head, self.hold(), || {})
+                .read_reply(Some(client), is_head, self.reply_buffering(), || {})
                 .await;
-            self.undelivered(call, reply).await;
+            self.report_undelivered(call, reply).await;
         }
     }
 
     /// Forwards a request and delivers its reply.
-    async fn pass_on(
+    async fn forward_and_deliver(
         &self,
         call: Arc<Call>,
         request: &RequestMessage,
-        rest: &mut Option<Rest>,
+        rest: &mut Option<BodyDecoder>,
         client: &mut Client,
         upstream: &mut Upstream,
-    ) -> ControlFlow<HttpEnding> {
+    ) -> ControlFlow<HttpEnd> {
         let forwarded = match rest {
             Some(_) => {
                 self.forward_stream(&call, request, rest, client, upstream)
@@ -271,130 +290,153 @@ impl<D: Dialect> Exchanges<D> {
             }
             None => {
                 upstream
-                    .forward(self.gate(), client, request.head(), request.body.clone())
+                    .forward(
+                        self.gate(),
+                        client,
+                        request.encode_head(),
+                        request.body.clone(),
+                    )
                     .await
             }
         };
         let Forwarded {
             extent,
-            left,
-            unreachable,
+            client_closed,
+            connect_error,
         } = forwarded;
-        self.director().forwarded(&call, extent);
-        let left = left || client.is_outlived();
-        if left {
+        self.interceptor().on_forwarded(&call, extent);
+        let client_closed = client_closed || client.is_detached();
+        if client_closed {
             let side = if extent == Extent::Nothing {
                 Side::Before
             } else {
                 Side::After
             };
-            self.director().abandoned(&call, side);
+            self.interceptor().on_abandoned(&call, side);
         }
-        let to_head = request.method == "HEAD";
-        if left || (self.gate().is_closed() && extent != Extent::Whole) {
+        let is_head = request.method == "HEAD";
+        if client_closed || (self.gate().is_closed() && extent != Extent::Full) {
             if extent != Extent::Nothing {
-                let reply = upstream.reply(None, to_head, self.hold(), || {}).await;
-                self.undelivered(&call, reply).await;
+                let reply = upstream
+                    .read_reply(None, is_head, self.reply_buffering(), || {})
+                    .await;
+                self.report_undelivered(&call, reply).await;
             }
-            return Break(if left {
-                HttpEnding::left()
+            return Break(if client_closed {
+                HttpEnd::client_closed()
             } else {
-                HttpEnding::gate_closed()
+                HttpEnd::gate_closed()
             });
         }
 
-        let mut left = false;
-        let reply = if let Some(reason) = unreachable {
+        let mut client_closed = false;
+        let reply = if let Some(reason) = connect_error {
             Err(Upstream::unreachable(reason))
         } else {
-            let gone = || {
-                left = true;
-                self.director().abandoned(&call, Side::After);
+            let on_client_closed = || {
+                client_closed = true;
+                self.interceptor().on_abandoned(&call, Side::After);
             };
             upstream
-                .reply(Some(client), to_head, self.hold(), gone)
+                .read_reply(
+                    Some(client),
+                    is_head,
+                    self.reply_buffering(),
+                    on_client_closed,
+                )
                 .await
         };
-        if left {
-            self.undelivered(&call, reply).await;
-            return Break(HttpEnding::left());
+        if client_closed {
+            self.report_undelivered(&call, reply).await;
+            return Break(HttpEnd::client_closed());
         }
         self.deliver(call, request, reply, client, upstream).await
     }
 
     /// Waits for the interceptor's decision on a call. Returns `None` if the client disconnects
     /// first, unless the call is only delayed.
-    async fn decided(&self, call: &Arc<Call>, client: &mut Client) -> Option<Before> {
-        let mut decision = self.director().before(Arc::clone(call));
-        let decided = client.hold(&mut decision).await;
-        if decided.is_some() || !self.director().is_late(call) {
+    async fn await_decision(&self, call: &Arc<Call>, client: &mut Client) -> Option<RequestAction> {
+        let mut decision = self.interceptor().before(Arc::clone(call));
+        let decided = client.unless_closed(&mut decision).await;
+        if decided.is_some() || !self.interceptor().is_delayed(call) {
             return decided;
         }
-        client.outlive();
-        client.hold(&mut decision).await
+        client.detach();
+        client.unless_closed(&mut decision).await
     }
 
     /// Replays a call on a new connection to this proxy, as if the process had sent it. The reply
     /// is discarded.
-    fn make_again(&self, call: &Arc<Call>, request: &RequestMessage, later: Option<Duration>) {
-        let (context, near) = (self.context.clone(), self.near);
+    fn spawn_replay(&self, call: &Arc<Call>, request: &RequestMessage, delay: Option<Duration>) {
+        let (context, listen_address) = (self.context.clone(), self.listen_address);
         let (call, mut request) = (Arc::clone(call), request.clone());
         // A new invocation ID stops the decision on the original call from applying to the replay.
-        request.headers.remove(INVOCATION);
-        let invocation = format!("{AGAIN}{}", call.id);
-        request.headers.push(INVOCATION, invocation.into_bytes());
+        request.headers.remove(INVOCATION_HEADER);
+        let invocation = format!("{REPLAY_PREFIX}{}", call.id);
+        request
+            .headers
+            .push(INVOCATION_HEADER, invocation.into_bytes());
         tokio::spawn(async move {
-            let director = &context.tap.director;
-            let moment = async {
-                match later {
-                    Some(later) => {
-                        tokio::time::sleep(later).await;
+            let interceptor = &context.proxy.interceptor;
+            let wait = async {
+                match delay {
+                    Some(delay) => {
+                        tokio::time::sleep(delay).await;
                         true
                     }
-                    None => director.moment(&call).await,
+                    None => interceptor.wait_for_replay(&call).await,
                 }
             };
-            let its_time = tokio::select! {
-                its_time = moment => its_time,
+            let is_due = tokio::select! {
+                is_due = wait => is_due,
                 () = context.closing.cancelled() => false,
             };
-            if !its_time || context.tap.gate.is_closed() {
-                return director.misbehaved(&call, Err("the process exited before the call could be replayed"));
+            if !is_due || context.proxy.gate.is_closed() {
+                return interceptor.on_mutation_result(
+                    &call,
+                    Err("the process exited before the call could be replayed"),
+                );
             }
-            let made = async {
-                let near = near.ok_or(std::io::ErrorKind::NotConnected)?;
-                let mut stream = TcpStream::connect(near).await?;
-                stream.write_all(&request.head()).await?;
+            let sent = async {
+                let listen_address = listen_address.ok_or(std::io::ErrorKind::NotConnected)?;
+                let mut stream = TcpStream::connect(listen_address).await?;
+                stream.write_all(&request.encode_head()).await?;
                 stream.write_all(&request.body).await?;
-                director.misbehaved(&call, Ok("was replayed"));
-                let mut answer = Vec::new();
+                interceptor.on_mutation_result(&call, Ok("was replayed"));
+                let mut response = Vec::new();
                 tokio::select! {
-                    read = stream.read_buf(&mut answer) => read.map(|_| ()),
+                    read = stream.read_buf(&mut response) => read.map(|_| ()),
                     () = context.closing.cancelled() => Ok(()),
                 }
             };
-            let made: std::io::Result<()> = made.await;
-            if let Err(error) = made {
+            let sent: std::io::Result<()> = sent.await;
+            if let Err(error) = sent {
                 let reason = format!("cannot replay the call: {error}");
-                director.misbehaved(&call, Err(&reason));
+                interceptor.on_mutation_result(&call, Err(&reason));
             }
         });
     }
 
     /// Reports a reply that the client will not receive.
-    async fn undelivered(&self, call: &Arc<Call>, reply: Result<Answer, Broken>) {
+    async fn report_undelivered(
+        &self,
+        call: &Arc<Call>,
+        reply: Result<StreamedResponse, ReplyError>,
+    ) {
         let (reply, _) = self.read_reply(call, reply);
-        self.director().after(Arc::clone(call), reply, false).await;
+        self.interceptor()
+            .after(Arc::clone(call), reply, false)
+            .await;
     }
 
     fn read_reply(
         &self,
         call: &Call,
-        reply: Result<Answer, Broken>,
-    ) -> (Arc<Reply>, Result<Answer, Broken>) {
+        reply: Result<StreamedResponse, ReplyError>,
+    ) -> (Arc<Reply>, Result<StreamedResponse, ReplyError>) {
         match reply {
             Ok((mut response, rest)) => (
-                Arc::new(self.dialect.reply(call, &mut response)),
+                Arc::new(self.dialect.parse_reply(call, &mut response)),
                 Ok((response, rest)),
             ),
             Err(broken) => (
@@ -410,67 +452,70 @@ impl<D: Dialect> Exchanges<D> {
         &self,
         call: Arc<Call>,
         request: &RequestMessage,
-        reply: Result<Answer, Broken>,
+        reply: Result<StreamedResponse, ReplyError>,
         client: &mut Client,
         upstream: &mut Upstream,
-    ) -> ControlFlow<HttpEnding> {
+    ) -> ControlFlow<HttpEnd> {
         let (recorded, reply) = self.read_reply(&call, reply);
         let deliverable = !self.gate().is_closed();
         // Keep a reference to the recorded reply, so that freeing it does not delay the client.
         let after = self
-            .director()
+            .interceptor()
             .after(Arc::clone(&call), Arc::clone(&recorded), deliverable);
-        match client.hold(after).await {
+        match client.unless_closed(after).await {
             None => {
-                self.director().abandoned(&call, Side::After);
-                Break(HttpEnding::left())
+                self.interceptor().on_abandoned(&call, Side::After);
+                Break(HttpEnd::client_closed())
             }
-            Some(After::Deliver) => match reply {
+            Some(ReplyAction::Deliver) => match reply {
                 Ok((response, None)) => self.send(&call, request, &response, client).await,
                 Ok((response, Some(rest))) => {
                     self.send_stream(&call, request, &response, rest, client, upstream)
                         .await
                 }
-                Err(Broken {
+                Err(ReplyError {
                     reason,
-                    instead: Instead::Discard(how),
-                }) => Break(HttpEnding::new(Parting::Discard(how), reason)),
-                Err(Broken {
+                    fallback: Fallback::Disconnect(mode),
+                }) => Break(HttpEnd::new(ClientClose::Disconnect(mode), reason)),
+                Err(ReplyError {
                     reason,
-                    instead: Instead::Answer(response),
+                    fallback: Fallback::Respond(response),
                 }) => self
                     .send(&call, request, &response, client)
                     .await
-                    .map_break(|ending| HttpEnding { reason, ..ending }),
+                    .map_break(|end| HttpEnd { reason, ..end }),
             },
-            Some(After::Discard(how)) => {
-                Self::leave_stream(&reply, upstream);
-                Break(HttpEnding::discarded(how))
+            Some(ReplyAction::Disconnect(mode)) => {
+                Self::abandon_stream(&reply, upstream);
+                Break(HttpEnd::discarded(mode))
             }
-            Some(After::Replace(instead)) => {
-                let is_left = Self::leave_stream(&reply, upstream);
-                match self.dialect.answer(&instead) {
-                    Some(response) if is_left => {
+            Some(ReplyAction::Replace(instead)) => {
+                let is_incomplete = Self::abandon_stream(&reply, upstream);
+                match self.dialect.encode_reply(&instead) {
+                    Some(response) if is_incomplete => {
                         let closing = ResponseMessage {
-                            keeps_alive: false,
+                            keep_alive: false,
                             ..response
                         };
                         self.send(&call, request, &closing, client).await
                     }
                     Some(response) => self.send(&call, request, &response, client).await,
-                    None => Break(HttpEnding::discarded(Discard::Close)),
+                    None => Break(HttpEnd::discarded(CloseMode::Close)),
                 }
             }
         }
     }
 
     /// Drops the upstream connection if the reply is incomplete, and returns whether it did.
-    fn leave_stream(reply: &Result<Answer, Broken>, upstream: &mut Upstream) -> bool {
-        let is_left = matches!(reply, Ok((_, Some(_))));
-        if is_left {
+    fn abandon_stream(
+        reply: &Result<StreamedResponse, ReplyError>,
+        upstream: &mut Upstream,
+    ) -> bool {
+        let is_incomplete = matches!(reply, Ok((_, Some(_))));
+        if is_incomplete {
             upstream.abandon();
         }
-        is_left
+        is_incomplete
     }
 
     /// Sends a response to the client, unless its gate is closed.
@@ -480,23 +525,23 @@ impl<D: Dialect> Exchanges<D> {
         request: &RequestMessage,
         response: &ResponseMessage,
         client: &mut Client,
-    ) -> ControlFlow<HttpEnding> {
+    ) -> ControlFlow<HttpEnd> {
         if self.gate().is_closed() {
-            self.director().abandoned(call, Side::After);
-            return Break(HttpEnding::gate_closed());
+            self.interceptor().on_abandoned(call, Side::After);
+            return Break(HttpEnd::gate_closed());
         }
-        let is_wanted = request.keeps_alive();
-        let keeps_alive = is_wanted && response.keeps_alive;
-        if !client.send(response, request, keeps_alive).await {
-            self.director().abandoned(call, Side::After);
-            return Break(HttpEnding::left());
+        let wants_keep_alive = request.keep_alive();
+        let keep_alive = wants_keep_alive && response.keep_alive;
+        if !client.send(response, request, keep_alive).await {
+            self.interceptor().on_abandoned(call, Side::After);
+            return Break(HttpEnd::client_closed());
         }
-        match (is_wanted, response.keeps_alive) {
+        match (wants_keep_alive, response.keep_alive) {
             (true, true) => Continue(()),
-            (false, _) => Break(HttpEnding::close(
-                "the client sent `Connection: close`",
+            (false, _) => Break(HttpEnd::with_close("the client sent `Connection: close`")),
+            (true, false) => Break(HttpEnd::with_close(
+                "the dependency closed the connection after its reply",
             )),
-            (true, false) => Break(HttpEnding::close("the dependency closed the connection after its reply")),
         }
     }
 
@@ -505,54 +550,54 @@ impl<D: Dialect> Exchanges<D> {
         &self,
         call: &Call,
         request: &RequestMessage,
-        rest: &mut Option<Rest>,
+        rest: &mut Option<BodyDecoder>,
         client: &mut Client,
         upstream: &mut Upstream,
     ) -> Forwarded {
-        let Some(coming) = rest.as_mut() else {
+        let Some(decoder) = rest.as_mut() else {
             return Forwarded::nothing();
         };
-        let chunks = coming.length().is_none();
-        let begun = request.body.clone();
-        let mut passed = Passed::from(&begun);
-        let first = if chunks && !begun.is_empty() {
-            chunked::chunk(&begun)
+        let is_chunked = decoder.length().is_none();
+        let prefix = request.body.clone();
+        let mut digest = BodyDigest::new(&prefix);
+        let first = if is_chunked && !prefix.is_empty() {
+            chunked::encode_chunk(&prefix)
         } else {
-            begun
+            prefix
         };
-        let head = request.head_with(coming.length());
+        let head = request.encode_head_with_length(decoder.length());
         let mut forwarded = upstream.forward(self.gate(), client, head, first).await;
-        let mut is_whole = false;
-        while forwarded.extent == Extent::Whole && !is_whole {
+        let mut is_complete = false;
+        while forwarded.extent == Extent::Full && !is_complete {
             let piece = tokio::select! {
                 biased;
                 () = self.gate().closed() => {
-                    forwarded.extent = Extent::Partly;
+                    forwarded.extent = Extent::Partial;
                     break;
                 }
-                piece = client.piece(coming) => piece,
+                piece = client.read_body_piece(decoder) => piece,
             };
             let Ok(piece) = piece else {
-                forwarded.left = true;
-                forwarded.extent = Extent::Partly;
+                forwarded.client_closed = true;
+                forwarded.extent = Extent::Partial;
                 break;
             };
             if let Some(piece) = &piece {
-                passed.add(piece);
+                digest.update(piece);
             }
-            is_whole = piece.is_none();
-            let next = upstream.forward_piece(self.gate(), client, piece.as_ref(), chunks);
+            is_complete = piece.is_none();
+            let next = upstream.forward_piece(self.gate(), client, piece.as_ref(), is_chunked);
             forwarded = next.await;
-            if forwarded.extent != Extent::Whole {
-                forwarded.extent = Extent::Partly;
+            if forwarded.extent != Extent::Full {
+                forwarded.extent = Extent::Partial;
             }
         }
-        is_whole &= forwarded.extent == Extent::Whole;
-        if is_whole {
+        is_complete &= forwarded.extent == Extent::Full;
+        if is_complete {
             *rest = None;
         }
         if forwarded.extent != Extent::Nothing {
-            self.tell_streamed(call, Side::Before, passed, is_whole);
+            self.report_streamed(call, Side::Before, digest, is_complete);
         }
         forwarded
     }
@@ -563,124 +608,131 @@ impl<D: Dialect> Exchanges<D> {
         call: &Call,
         request: &RequestMessage,
         response: &ResponseMessage,
-        mut rest: Rest,
+        mut rest: BodyDecoder,
         client: &mut Client,
         upstream: &mut Upstream,
-    ) -> ControlFlow<HttpEnding> {
+    ) -> ControlFlow<HttpEnd> {
         if self.gate().is_closed() {
-            self.director().abandoned(call, Side::After);
-            return Break(HttpEnding::gate_closed());
+            self.interceptor().on_abandoned(call, Side::After);
+            return Break(HttpEnd::gate_closed());
         }
-        let delimited = match (rest.length(), request.version) {
-            (Some(length), _) => Delimited::Length(length),
-            (None, Version::Eleven) => Delimited::Chunks,
-            (None, Version::Ten) => Delimited::End,
+        let framing = match (rest.length(), request.version) {
+            (Some(length), _) => StreamFraming::Length(length),
+            (None, Version::Http11) => StreamFraming::Chunked,
+            (None, Version::Http10) => StreamFraming::UntilClose,
         };
-        let chunks = delimited == Delimited::Chunks;
-        let keeps_alive =
-            request.keeps_alive() && response.keeps_alive && delimited != Delimited::End;
-        let head = response.begun(request, keeps_alive, delimited);
-        let mut passed = Passed::from(&response.body);
-        let mut ending = None;
-        if !client.send_begun(head, response.body.clone(), chunks).await {
-            ending = Some(HttpEnding::left());
+        let is_chunked = framing == StreamFraming::Chunked;
+        let keep_alive =
+            request.keep_alive() && response.keep_alive && framing != StreamFraming::UntilClose;
+        let head = response.encode_stream_head(request, keep_alive, framing);
+        let mut digest = BodyDigest::new(&response.body);
+        let mut end = None;
+        if !client
+            .send_prefix(head, response.body.clone(), is_chunked)
+            .await
+        {
+            end = Some(HttpEnd::client_closed());
         }
-        while ending.is_none() {
+        while end.is_none() {
             let piece = tokio::select! {
                 biased;
-                () = self.gate().closed() => { ending = Some(HttpEnding::gate_closed()); break; }
-                piece = upstream.piece(&mut rest) => piece,
-                () = client.gone_within(AHEAD_OF_STREAM) => { ending = Some(HttpEnding::left()); break; }
+                () = self.gate().closed() => { end = Some(HttpEnd::gate_closed()); break; }
+                piece = upstream.read_body_piece(&mut rest) => piece,
+                () = client.wait_closed_with_limit(MAX_STREAM_READ_AHEAD) => { end = Some(HttpEnd::client_closed()); break; }
             };
             match piece {
                 Ok(piece) => {
                     if let Some(piece) = &piece {
-                        passed.add(piece);
+                        digest.update(piece);
                     }
-                    if !client.send_piece(piece.as_ref(), chunks).await {
-                        ending = Some(HttpEnding::left());
+                    if !client.send_piece(piece.as_ref(), is_chunked).await {
+                        end = Some(HttpEnd::client_closed());
                     } else if piece.is_none() {
                         break;
                     }
                 }
-                Err(broken) => ending = Some(broken_off(&broken)),
+                Err(broken) => end = Some(truncated_reply(&broken)),
             }
         }
-        self.tell_streamed(call, Side::After, passed, ending.is_none());
-        if let Some(ending) = ending {
-            if ending.parting != Parting::Discard(Discard::Reset) {
-                self.director().abandoned(call, Side::After);
+        self.report_streamed(call, Side::After, digest, end.is_none());
+        if let Some(end) = end {
+            if end.close != ClientClose::Disconnect(CloseMode::Reset) {
+                self.interceptor().on_abandoned(call, Side::After);
             }
             upstream.abandon();
-            return Break(ending);
+            return Break(end);
         }
-        match (request.keeps_alive(), keeps_alive) {
+        match (request.keep_alive(), keep_alive) {
             (_, true) => Continue(()),
-            (false, _) => Break(HttpEnding::close(
-                "the client sent `Connection: close`",
+            (false, _) => Break(HttpEnd::with_close("the client sent `Connection: close`")),
+            (true, false) => Break(HttpEnd::with_close(
+                "the dependency closed the connection after its reply",
             )),
-            (true, false) => Break(HttpEnding::close("the dependency closed the connection after its reply")),
         }
     }
 
-    fn tell_streamed(&self, call: &Call, side: Side, passed: Passed, whole: bool) {
-        let (len, sha256) = passed.told();
-        self.director().streamed(call, side, len, &sha256, whole);
+    fn report_streamed(&self, call: &Call, side: Side, digest: BodyDigest, is_complete: bool) {
+        let (len, sha256) = digest.finish();
+        self.interceptor()
+            .on_body_streamed(call, side, len, &sha256, is_complete);
     }
 }
 
 /// The header that all retries of one AWS SDK call share.
-const INVOCATION: &str = "amz-sdk-invocation-id";
+const INVOCATION_HEADER: &str = "amz-sdk-invocation-id";
 
 /// The prefix of the invocation ID of a call that the proxy replays.
-pub const AGAIN: &str = "rehearsal-again-";
+pub const REPLAY_PREFIX: &str = "rehearsal-again-";
 
 /// A response, with a decoder for the rest of its body if it is incomplete.
-type Answer = (ResponseMessage, Option<Rest>);
+type StreamedResponse = (ResponseMessage, Option<BodyDecoder>);
 
 /// Resets the client's connection, so that a truncated body does not look complete.
-fn broken_off(no: &NoMessage) -> HttpEnding {
-    let reason = match no {
-        NoMessage::Ended(End::Closed) => {
+fn truncated_reply(failure: &ReadError) -> HttpEnd {
+    let reason = match failure {
+        ReadError::Ended(StreamEnd::Closed) => {
             "the dependency closed the connection in the middle of its reply".to_owned()
         }
-        NoMessage::Ended(End::Lost(error)) => {
+        ReadError::Ended(StreamEnd::Lost(error)) => {
             format!("the connection to the dependency was lost in the middle of its reply: {error}")
         }
-        NoMessage::Malformed(malformed) => {
+        ReadError::Malformed(malformed) => {
             format!("cannot forward the rest of the dependency's reply: {malformed}")
         }
     };
-    HttpEnding::new(Parting::Discard(Discard::Reset), reason)
+    HttpEnd::new(ClientClose::Disconnect(CloseMode::Reset), reason)
 }
 
 /// The reason that a connection ends, and the way to close it.
-pub(crate) struct HttpEnding {
-    pub(crate) parting: Parting,
+pub(crate) struct HttpEnd {
+    pub(crate) close: ClientClose,
     pub(crate) reason: String,
 }
 
-impl HttpEnding {
-    pub(crate) fn new(parting: Parting, reason: impl Into<String>) -> Self {
+impl HttpEnd {
+    pub(crate) fn new(close: ClientClose, reason: impl Into<String>) -> Self {
         Self {
-            parting,
+            close,
             reason: reason.into(),
         }
     }
 
-    pub(crate) fn left() -> Self {
-        Self::new(Parting::Left, "the client closed the connection")
+    pub(crate) fn client_closed() -> Self {
+        Self::new(
+            ClientClose::Disconnected,
+            "the client closed the connection",
+        )
     }
 
     pub(crate) fn gate_closed() -> Self {
-        Self::new(Parting::AwaitDeath, "the gate was closed")
+        Self::new(ClientClose::AwaitExit, "the gate was closed")
     }
 
-    pub(crate) fn close(reason: impl Into<String>) -> Self {
-        Self::new(Parting::Discard(Discard::Close), reason)
+    pub(crate) fn with_close(reason: impl Into<String>) -> Self {
+        Self::new(ClientClose::Disconnect(CloseMode::Close), reason)
     }
 
-    pub(crate) fn discarded(how: Discard) -> Self {
-        Self::new(Parting::Discard(how), "the call was discarded")
+    pub(crate) fn discarded(mode: CloseMode) -> Self {
+        Self::new(ClientClose::Disconnect(mode), "the call was discarded")
     }
 }

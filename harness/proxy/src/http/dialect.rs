@@ -4,10 +4,10 @@ use bytes::Bytes;
 
 use super::HttpRequest;
 use super::message::{RequestMessage, ResponseMessage};
-use crate::tap::{Call, Reply, Request};
+use crate::intercept::{Call, Reply, Request};
 
 /// A request that the proxy rejects instead of forwarding.
-pub struct Refusal {
+pub struct Rejection {
     /// The response for the client.
     pub response: Box<ResponseMessage>,
     /// The reason to record in the history.
@@ -22,17 +22,17 @@ pub trait Dialect: Send + Sync + 'static {
     }
 
     /// Parses a request. May modify the message that the dependency receives.
-    fn request(&self, message: &mut RequestMessage) -> Result<Request, Refusal>;
+    fn parse_request(&self, message: &mut RequestMessage) -> Result<Request, Rejection>;
 
     /// Signs a request to a TLS dependency, after the interceptor has released and possibly altered
     /// it.
     fn sign(&self, _message: &mut RequestMessage) {}
 
     /// Parses a response. May modify the message that the client receives.
-    fn reply(&self, call: &Call, message: &mut ResponseMessage) -> Reply;
+    fn parse_reply(&self, call: &Call, message: &mut ResponseMessage) -> Reply;
 
     /// Encodes a reply from the interceptor. Returns `None` for a broken connection.
-    fn answer(&self, reply: &Reply) -> Option<ResponseMessage>;
+    fn encode_reply(&self, reply: &Reply) -> Option<ResponseMessage>;
 
     /// Returns a copy of the parsed request with a different body.
     fn with_body(&self, request: &Request, body: &Bytes) -> Request;
@@ -46,15 +46,15 @@ impl Dialect for Plain {
         true
     }
 
-    fn request(&self, message: &mut RequestMessage) -> Result<Request, Refusal> {
-        Ok(Request::new(message.recorded()))
+    fn parse_request(&self, message: &mut RequestMessage) -> Result<Request, Rejection> {
+        Ok(Request::new(message.to_recorded()))
     }
 
-    fn reply(&self, _: &Call, message: &mut ResponseMessage) -> Reply {
-        Reply::new(message.recorded())
+    fn parse_reply(&self, _: &Call, message: &mut ResponseMessage) -> Reply {
+        Reply::new(message.to_recorded())
     }
 
-    fn answer(&self, reply: &Reply) -> Option<ResponseMessage> {
+    fn encode_reply(&self, reply: &Reply) -> Option<ResponseMessage> {
         reply.get().map(ResponseMessage::from_recorded)
     }
 

@@ -26,24 +26,24 @@ const HOP_BY_HOP: [&str; 10] = [
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Headers {
     text: Vec<u8>,
-    places: Vec<(Range<usize>, Range<usize>)>,
+    ranges: Vec<(Range<usize>, Range<usize>)>,
     /// A Bloom filter of the header names. Most lookups are for absent headers.
-    marks: u64,
+    name_filter: u64,
 }
 
 /// Returns the Bloom filter bit for a name, ignoring case.
-fn mark(name: &str) -> u64 {
+fn filter_bit(name: &str) -> u64 {
     let first = name.bytes().next().unwrap_or_default().to_ascii_lowercase();
     1 << ((name.len() + 5 * usize::from(first)) % 64)
 }
 
 impl Headers {
     /// Copies the headers of a message head that is `length` bytes long.
-    pub(super) fn parsed(parsed: &[httparse::Header<'_>], length: usize) -> Self {
+    pub(super) fn from_parsed(parsed: &[httparse::Header<'_>], length: usize) -> Self {
         let mut headers = Self {
             text: Vec::with_capacity(length),
-            places: Vec::with_capacity(parsed.len()),
-            marks: 0,
+            ranges: Vec::with_capacity(parsed.len()),
+            name_filter: 0,
         };
         for header in parsed {
             headers.push(header.name, header.value);
@@ -60,25 +60,25 @@ impl Headers {
     }
 
     fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        let places = self.places.iter().cloned();
-        places.map(|(name, value)| (&self.text[name], &self.text[value]))
+        let ranges = self.ranges.iter().cloned();
+        ranges.map(|(name, value)| (&self.text[name], &self.text[value]))
     }
 
     fn may_have(&self, name: &str) -> bool {
-        self.marks & mark(name) != 0
+        self.name_filter & filter_bit(name) != 0
     }
 
     /// Returns all values of a header, ignoring the case of its name.
     pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a [u8]> {
-        let places: &[_] = if self.may_have(name) {
-            &self.places
+        let ranges: &[_] = if self.may_have(name) {
+            &self.ranges
         } else {
             &[]
         };
-        places
+        ranges
             .iter()
-            .filter(move |(known, _)| {
-                self.text[known.clone()].eq_ignore_ascii_case(name.as_bytes())
+            .filter(move |(range, _)| {
+                self.text[range.clone()].eq_ignore_ascii_case(name.as_bytes())
             })
             .map(|(_, value)| &self.text[value.clone()])
     }
@@ -91,23 +91,23 @@ impl Headers {
     }
 
     /// Returns the comma-separated tokens in all values of a header.
-    pub fn words<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a [u8]> {
+    pub fn tokens<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a [u8]> {
         self.all(name)
             .flat_map(|value| value.split(|&byte| byte == b','))
             .map(<[u8]>::trim_ascii)
-            .filter(|word| !word.is_empty())
+            .filter(|token| !token.is_empty())
     }
 
     /// Returns whether a header contains a token, ignoring case.
-    pub(super) fn says(&self, name: &str, word: impl AsRef<[u8]>) -> bool {
-        let is_it = |said: &[u8]| said.eq_ignore_ascii_case(word.as_ref());
-        self.may_have(name) && self.words(name).any(is_it)
+    pub(super) fn has_token(&self, name: &str, token: impl AsRef<[u8]>) -> bool {
+        let is_match = |candidate: &[u8]| candidate.eq_ignore_ascii_case(token.as_ref());
+        self.may_have(name) && self.tokens(name).any(is_match)
     }
 
     /// Removes all headers with this name.
     pub fn remove(&mut self, name: &str) {
-        let Self { text, places, .. } = self;
-        places.retain(|(known, _)| !text[known.clone()].eq_ignore_ascii_case(name.as_bytes()));
+        let Self { text, ranges, .. } = self;
+        ranges.retain(|(range, _)| !text[range.clone()].eq_ignore_ascii_case(name.as_bytes()));
     }
 
     pub fn push(&mut self, name: &str, value: impl AsRef<[u8]>) {
@@ -115,12 +115,12 @@ impl Headers {
         let colon = start + name.len();
         write_header(&mut self.text, name, value.as_ref());
         let value = colon + COLON.len()..self.text.len() - LINE_END.len();
-        self.places.push((start..colon, value));
-        self.marks |= mark(name);
+        self.ranges.push((start..colon, value));
+        self.name_filter |= filter_bit(name);
     }
 
     /// Returns the headers as strings, with names in lower case.
-    pub fn recorded(&self) -> Vec<(String, String)> {
+    pub fn to_strings(&self) -> Vec<(String, String)> {
         let text = |bytes: &[u8]| match std::str::from_utf8(bytes) {
             Ok(text) => text.to_owned(),
             Err(_) => String::from_utf8_lossy(bytes).into_owned(),
@@ -134,22 +134,24 @@ impl Headers {
     }
 
     /// Writes all headers except the hop-by-hop ones.
-    pub(super) fn write_end_to_end(&self, wire: &mut Vec<u8>) {
-        let named: Vec<&[u8]> = self.words("connection").collect();
+    pub(super) fn write_end_to_end(&self, out: &mut Vec<u8>) {
+        let named: Vec<&[u8]> = self.tokens("connection").collect();
         // Copy consecutive lines in one operation.
         let mut lines = 0..0;
-        for (name, value) in &self.places {
-            let is = |other: &[u8]| other.eq_ignore_ascii_case(&self.text[name.clone()]);
-            if HOP_BY_HOP.iter().any(|it| is(it.as_bytes())) || named.iter().any(|it| is(it)) {
+        for (name, value) in &self.ranges {
+            let has_name = |other: &[u8]| other.eq_ignore_ascii_case(&self.text[name.clone()]);
+            if HOP_BY_HOP.iter().any(|it| has_name(it.as_bytes()))
+                || named.iter().any(|it| has_name(it))
+            {
                 continue;
             }
             if name.start != lines.end {
-                wire.extend_from_slice(&self.text[lines.clone()]);
+                out.extend_from_slice(&self.text[lines.clone()]);
                 lines.start = name.start;
             }
             lines.end = value.end + LINE_END.len();
         }
-        wire.extend_from_slice(&self.text[lines]);
+        out.extend_from_slice(&self.text[lines]);
     }
 }
 
@@ -158,23 +160,23 @@ impl Headers {
 #[derive(Clone, Default)]
 pub struct HeaderList {
     sent: Headers,
-    texts: OnceLock<Vec<(String, String)>>,
+    strings: OnceLock<Vec<(String, String)>>,
 }
 
 impl HeaderList {
-    pub(super) fn of(sent: &Headers) -> Self {
+    pub(super) fn new(sent: &Headers) -> Self {
         Self {
             sent: sent.clone(),
-            texts: OnceLock::new(),
+            strings: OnceLock::new(),
         }
     }
 }
 
 impl From<Vec<(String, String)>> for HeaderList {
-    fn from(texts: Vec<(String, String)>) -> Self {
+    fn from(strings: Vec<(String, String)>) -> Self {
         Self {
             sent: Headers::default(),
-            texts: texts.into(),
+            strings: strings.into(),
         }
     }
 }
@@ -183,7 +185,7 @@ impl Deref for HeaderList {
     type Target = [(String, String)];
 
     fn deref(&self) -> &Self::Target {
-        self.texts.get_or_init(|| self.sent.recorded())
+        self.strings.get_or_init(|| self.sent.to_strings())
     }
 }
 
@@ -193,11 +195,11 @@ impl fmt::Debug for HeaderList {
     }
 }
 
-pub(super) fn write_header(wire: &mut Vec<u8>, name: impl AsRef<[u8]>, value: &[u8]) {
-    wire.extend_from_slice(name.as_ref());
-    wire.extend_from_slice(COLON);
-    wire.extend_from_slice(value);
-    wire.extend_from_slice(LINE_END);
+pub(super) fn write_header(out: &mut Vec<u8>, name: impl AsRef<[u8]>, value: &[u8]) {
+    out.extend_from_slice(name.as_ref());
+    out.extend_from_slice(COLON);
+    out.extend_from_slice(value);
+    out.extend_from_slice(LINE_END);
 }
 
 #[cfg(test)]
@@ -205,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_taken_out_is_neither_found_nor_written_nor_recorded() {
+    fn removed_header_is_not_found_written_or_recorded() {
         let mut headers = Headers::default();
         for (name, value) in [("Host", "a"), ("X-A", ""), ("x-b", "1, 2"), ("X-Gone", "3")] {
             headers.push(name, value);
@@ -216,12 +218,12 @@ mod tests {
         assert_eq!(headers.get("host"), Some("b"));
         assert_eq!(headers.get("x-a"), Some(""));
         assert_eq!(headers.get("x-gone"), None);
-        assert!(headers.says("X-B", "2"));
-        let mut wire = Vec::new();
-        headers.write_end_to_end(&mut wire);
-        assert_eq!(wire, b"X-A: \r\nx-b: 1, 2\r\nHOST: b\r\n");
+        assert!(headers.has_token("X-B", "2"));
+        let mut out = Vec::new();
+        headers.write_end_to_end(&mut out);
+        assert_eq!(out, b"X-A: \r\nx-b: 1, 2\r\nHOST: b\r\n");
         let recorded = [("x-a", ""), ("x-b", "1, 2"), ("host", "b")];
         let recorded = recorded.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        assert_eq!(*HeaderList::of(&headers), recorded);
+        assert_eq!(*HeaderList::new(&headers), recorded);
     }
 }

@@ -11,23 +11,23 @@ use super::headers::{HeaderList, Headers, write_header};
 use super::{HttpReply, HttpRequest};
 
 /// Enough capacity for a typical message head.
-const HEAD: usize = 1024;
+const HEAD_CAPACITY: usize = 1024;
 
-fn write_length(wire: &mut Vec<u8>, length: usize) {
-    wire.extend_from_slice(b"content-length: ");
-    write_number(wire, length);
-    wire.extend_from_slice(b"\r\n");
+fn write_length(out: &mut Vec<u8>, length: usize) {
+    out.extend_from_slice(b"content-length: ");
+    write_number(out, length);
+    out.extend_from_slice(b"\r\n");
 }
 
-fn write_number(wire: &mut Vec<u8>, number: usize) {
+fn write_number(out: &mut Vec<u8>, number: usize) {
     if number >= 10 {
-        write_number(wire, number / 10);
+        write_number(out, number / 10);
     }
-    wire.push(b"0123456789"[number % 10]);
+    out.push(b"0123456789"[number % 10]);
 }
 
 /// Joins a head and a body. The body is copied into the head's buffer if it fits.
-pub(super) fn joined(mut head: Vec<u8>, mut body: Bytes) -> impl Buf {
+pub(super) fn join_head_and_body(mut head: Vec<u8>, mut body: Bytes) -> impl Buf {
     if body.len() <= head.capacity() - head.len() {
         head.extend_from_slice(&std::mem::take(&mut body));
     }
@@ -38,19 +38,19 @@ pub(super) fn joined(mut head: Vec<u8>, mut body: Bytes) -> impl Buf {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Version {
     /// HTTP/1.0
-    Ten,
+    Http10,
     /// HTTP/1.1
     #[default]
-    Eleven,
+    Http11,
 }
 
 impl Version {
     /// Returns whether a message with this version and these headers leaves the connection open.
-    pub(crate) fn keeps_alive(self, headers: &Headers) -> bool {
-        let says = |word: &str| headers.says("connection", word);
+    pub(crate) fn keep_alive(self, headers: &Headers) -> bool {
+        let has_token = |token: &str| headers.has_token("connection", token);
         match self {
-            Self::Eleven => !says("close"),
-            Self::Ten => says("keep-alive") && !says("close"),
+            Self::Http11 => !has_token("close"),
+            Self::Http10 => has_token("keep-alive") && !has_token("close"),
         }
     }
 }
@@ -63,58 +63,58 @@ pub struct RequestMessage {
     pub headers: Headers,
     pub body: Bytes,
     /// Whether the request declared a body, even an empty one.
-    pub(crate) announced_body: bool,
+    pub(crate) has_body: bool,
 }
 
 impl RequestMessage {
-    pub(crate) fn keeps_alive(&self) -> bool {
-        self.version.keeps_alive(&self.headers)
+    pub(crate) fn keep_alive(&self) -> bool {
+        self.version.keep_alive(&self.headers)
     }
 
     /// Encodes the head for the dependency. The client's keep-alive choice is forwarded, so that
     /// both connections last equally long.
-    pub(crate) fn head(&self) -> Vec<u8> {
-        self.head_with(Some(self.body.len()))
+    pub(crate) fn encode_head(&self) -> Vec<u8> {
+        self.encode_head_with_length(Some(self.body.len()))
     }
 
     /// Encodes the head for a body of this length, or for a chunked body if it is `None`.
-    pub(crate) fn head_with(&self, length: Option<usize>) -> Vec<u8> {
-        let mut wire = Vec::with_capacity(HEAD);
-        wire.extend_from_slice(self.method.as_bytes());
-        wire.push(b' ');
-        wire.extend_from_slice(self.target.as_bytes());
+    pub(crate) fn encode_head_with_length(&self, length: Option<usize>) -> Vec<u8> {
+        let mut out = Vec::with_capacity(HEAD_CAPACITY);
+        out.extend_from_slice(self.method.as_bytes());
+        out.push(b' ');
+        out.extend_from_slice(self.target.as_bytes());
         let version: &[u8] = match self.version {
-            Version::Ten => b" HTTP/1.0\r\n",
-            Version::Eleven => b" HTTP/1.1\r\n",
+            Version::Http10 => b" HTTP/1.0\r\n",
+            Version::Http11 => b" HTTP/1.1\r\n",
         };
-        wire.extend_from_slice(version);
-        self.headers.write_end_to_end(&mut wire);
+        out.extend_from_slice(version);
+        self.headers.write_end_to_end(&mut out);
         match length {
-            Some(length) if self.announced_body || length > 0 => {
-                write_length(&mut wire, length);
+            Some(length) if self.has_body || length > 0 => {
+                write_length(&mut out, length);
             }
             Some(_) => {}
-            None => write_header(&mut wire, "transfer-encoding", b"chunked"),
+            None => write_header(&mut out, "transfer-encoding", b"chunked"),
         }
-        match (self.version, self.keeps_alive()) {
-            (Version::Eleven, false) => write_header(&mut wire, "connection", b"close"),
-            (Version::Ten, true) => write_header(&mut wire, "connection", b"keep-alive"),
-            (Version::Eleven, true) | (Version::Ten, false) => {}
+        match (self.version, self.keep_alive()) {
+            (Version::Http11, false) => write_header(&mut out, "connection", b"close"),
+            (Version::Http10, true) => write_header(&mut out, "connection", b"keep-alive"),
+            (Version::Http11, true) | (Version::Http10, false) => {}
         }
-        wire.extend_from_slice(b"\r\n");
-        wire
+        out.extend_from_slice(b"\r\n");
+        out
     }
 
     /// Converts the message to its recorded form.
-    pub(crate) fn recorded(&self) -> HttpRequest {
+    pub(crate) fn to_recorded(&self) -> HttpRequest {
         let (path, query) = split_target(&self.target);
         HttpRequest {
             method: self.method.clone(),
             path,
             query,
-            headers: HeaderList::of(&self.headers),
+            headers: HeaderList::new(&self.headers),
             body: self.body.clone(),
-            is_cut: false,
+            is_truncated: false,
         }
     }
 }
@@ -141,7 +141,7 @@ pub struct ResponseMessage {
     pub headers: Headers,
     pub body: Bytes,
     /// Whether the connection stays open after this response.
-    pub keeps_alive: bool,
+    pub keep_alive: bool,
 }
 
 impl ResponseMessage {
@@ -156,15 +156,15 @@ impl ResponseMessage {
             reason: reason_phrase(status).to_owned(),
             headers,
             body: body.into(),
-            keeps_alive: true,
+            keep_alive: true,
         }
     }
 
     /// Creates a plain-text error response that closes the connection.
-    pub(crate) fn refusal(status: u16, text: &str) -> Self {
+    pub(crate) fn error(status: u16, text: &str) -> Self {
         let closing = Self::new(status, "text/plain; charset=utf-8", format!("{text}\n"));
         Self {
-            keeps_alive: false,
+            keep_alive: false,
             ..closing
         }
     }
@@ -176,87 +176,87 @@ impl ResponseMessage {
             reason: reason_phrase(reply.status).to_owned(),
             headers: Headers::from_recorded(&reply.headers),
             body: reply.body.clone(),
-            keeps_alive: true,
+            keep_alive: true,
         }
     }
 
     /// Converts the message to its recorded form.
-    pub(crate) fn recorded(&self) -> HttpReply {
+    pub(crate) fn to_recorded(&self) -> HttpReply {
         HttpReply {
             status: self.status,
-            headers: HeaderList::of(&self.headers),
+            headers: HeaderList::new(&self.headers),
             body: self.body.clone(),
         }
     }
 
     /// Encodes the status line and the end-to-end headers.
-    fn opening(&self) -> Vec<u8> {
-        let mut wire = Vec::with_capacity(HEAD);
-        wire.extend_from_slice(b"HTTP/1.1 ");
-        write_number(&mut wire, self.status.into());
-        wire.push(b' ');
-        wire.extend_from_slice(self.reason.as_bytes());
-        wire.extend_from_slice(b"\r\n");
-        self.headers.write_end_to_end(&mut wire);
-        wire
+    fn encode_status_and_headers(&self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(HEAD_CAPACITY);
+        out.extend_from_slice(b"HTTP/1.1 ");
+        write_number(&mut out, self.status.into());
+        out.push(b' ');
+        out.extend_from_slice(self.reason.as_bytes());
+        out.extend_from_slice(b"\r\n");
+        self.headers.write_end_to_end(&mut out);
+        out
     }
 
     /// Encodes the response for the client. Returns the head and the body.
-    pub(crate) fn wire(&self, request: &RequestMessage, keeps_alive: bool) -> (Vec<u8>, Bytes) {
-        let mut wire = self.opening();
+    pub(crate) fn encode(&self, request: &RequestMessage, keep_alive: bool) -> (Vec<u8>, Bytes) {
+        let mut out = self.encode_status_and_headers();
         let body = if has_no_body(self.status) || request.method == "HEAD" {
             // These responses declare the length that the body would have had.
             if let (false, Some(length)) = (self.status == 204, self.headers.get("content-length"))
             {
-                write_header(&mut wire, "content-length", length.as_bytes());
+                write_header(&mut out, "content-length", length.as_bytes());
             }
             Bytes::new()
         } else {
-            write_length(&mut wire, self.body.len());
+            write_length(&mut out, self.body.len());
             self.body.clone()
         };
-        match (request.version, keeps_alive) {
-            (_, false) => write_header(&mut wire, "connection", b"close"),
-            (Version::Ten, true) => write_header(&mut wire, "connection", b"keep-alive"),
-            (Version::Eleven, true) => {}
+        match (request.version, keep_alive) {
+            (_, false) => write_header(&mut out, "connection", b"close"),
+            (Version::Http10, true) => write_header(&mut out, "connection", b"keep-alive"),
+            (Version::Http11, true) => {}
         }
-        wire.extend_from_slice(b"\r\n");
-        (wire, body)
+        out.extend_from_slice(b"\r\n");
+        (out, body)
     }
 }
 
 /// The way that the end of a streamed body is signaled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Delimited {
+pub(crate) enum StreamFraming {
     Length(usize),
-    Chunks,
+    Chunked,
     /// By closing the connection.
-    End,
+    UntilClose,
 }
 
 impl ResponseMessage {
     /// Encodes the head of a response with a streamed body.
-    pub(crate) fn begun(
+    pub(crate) fn encode_stream_head(
         &self,
         request: &RequestMessage,
-        keeps_alive: bool,
-        delimited: Delimited,
+        keep_alive: bool,
+        framing: StreamFraming,
     ) -> Vec<u8> {
-        let mut wire = self.opening();
-        match delimited {
-            Delimited::Length(length) => {
-                write_length(&mut wire, length);
+        let mut out = self.encode_status_and_headers();
+        match framing {
+            StreamFraming::Length(length) => {
+                write_length(&mut out, length);
             }
-            Delimited::Chunks => write_header(&mut wire, "transfer-encoding", b"chunked"),
-            Delimited::End => {}
+            StreamFraming::Chunked => write_header(&mut out, "transfer-encoding", b"chunked"),
+            StreamFraming::UntilClose => {}
         }
-        match (request.version, keeps_alive) {
-            (_, false) => write_header(&mut wire, "connection", b"close"),
-            (Version::Ten, true) => write_header(&mut wire, "connection", b"keep-alive"),
-            (Version::Eleven, true) => {}
+        match (request.version, keep_alive) {
+            (_, false) => write_header(&mut out, "connection", b"close"),
+            (Version::Http10, true) => write_header(&mut out, "connection", b"keep-alive"),
+            (Version::Http11, true) => {}
         }
-        wire.extend_from_slice(b"\r\n");
-        wire
+        out.extend_from_slice(b"\r\n");
+        out
     }
 }
 
@@ -283,7 +283,7 @@ mod tests {
             version,
             headers: Headers::default(),
             body: Bytes::from_static(b"xyz"),
-            announced_body: true,
+            has_body: true,
         };
         for (name, value) in headers {
             message.headers.push(name, *value);
@@ -292,9 +292,9 @@ mod tests {
     }
 
     #[test]
-    fn hop_by_hop_headers_stay_on_their_connection() {
+    fn strips_hop_by_hop_headers() {
         let message = request(
-            Version::Eleven,
+            Version::Http11,
             &[
                 ("Host", "proxy:1"),
                 ("Connection", "keep-alive, X-Secret"),
@@ -306,7 +306,7 @@ mod tests {
                 ("X-Kept", "yes"),
             ],
         );
-        let head = String::from_utf8(message.head()).unwrap();
+        let head = String::from_utf8(message.encode_head()).unwrap();
         assert_eq!(
             head,
             "POST /a?b=c HTTP/1.1\r\nHost: proxy:1\r\nX-Kept: yes\r\ncontent-length: 3\r\n\r\n"
@@ -314,42 +314,42 @@ mod tests {
     }
 
     #[test]
-    fn the_wish_to_close_goes_along() {
-        let closing = request(Version::Eleven, &[("Connection", "close")]);
+    fn forwards_keep_alive_choice() {
+        let closing = request(Version::Http11, &[("Connection", "close")]);
         assert!(
-            String::from_utf8(closing.head())
+            String::from_utf8(closing.encode_head())
                 .unwrap()
                 .contains("connection: close\r\n")
         );
-        let old = request(Version::Ten, &[]);
-        assert!(!old.keeps_alive());
+        let old = request(Version::Http10, &[]);
+        assert!(!old.keep_alive());
         assert!(
-            String::from_utf8(old.head())
+            String::from_utf8(old.encode_head())
                 .unwrap()
                 .starts_with("POST /a?b=c HTTP/1.0\r\n")
         );
-        let kept = request(Version::Ten, &[("connection", "Keep-Alive")]);
-        assert!(kept.keeps_alive());
+        let kept = request(Version::Http10, &[("connection", "Keep-Alive")]);
+        assert!(kept.keep_alive());
         assert!(
-            String::from_utf8(kept.head())
+            String::from_utf8(kept.encode_head())
                 .unwrap()
                 .contains("connection: keep-alive\r\n")
         );
     }
 
     #[test]
-    fn a_reply_to_head_keeps_the_length_and_has_no_body() {
-        let mut head = request(Version::Eleven, &[]);
+    fn head_response_has_length_but_no_body() {
+        let mut head = request(Version::Http11, &[]);
         head.method = "HEAD".to_owned();
         let mut response = ResponseMessage::new(200, "", "");
         response.headers.push("Content-Length", "42");
-        let (wire, body) = response.wire(&head, true);
-        assert_eq!(wire, b"HTTP/1.1 200 OK\r\ncontent-length: 42\r\n\r\n");
+        let (out, body) = response.encode(&head, true);
+        assert_eq!(out, b"HTTP/1.1 200 OK\r\ncontent-length: 42\r\n\r\n");
         assert!(body.is_empty());
     }
 
     #[test]
-    fn an_absolute_target_is_recorded_by_its_path() {
+    fn strips_origin_from_absolute_target() {
         let split = |target: &str| split_target(target);
         assert_eq!(
             split("http://host:1/a/b?c"),

@@ -34,8 +34,8 @@ pub mod connection;
 pub mod dialect;
 mod headers;
 pub mod message;
-mod place;
 pub(crate) mod reader;
+mod selector;
 mod subject;
 #[cfg(test)]
 mod tests;
@@ -45,18 +45,18 @@ use std::io;
 
 pub use self::call::{HttpReply, HttpRequest};
 pub use self::headers::HeaderList;
-pub use self::place::{job_in_reply, lookup, lookup_header};
-use crate::tap::{Tap, TapContext};
+pub use self::selector::{job_in_reply, lookup, lookup_header};
+use crate::intercept::{Proxy, ProxyContext};
 pub use rehearsal_manifest::protocol::http::{
-    HTTP, HttpConfig, ReplyBody, Route, RouteReply, reads,
+    HTTP, HttpConfig, ReplyBody, Route, RouteReply, is_read_only,
 };
 
 /// Opens a proxy in front of an HTTP service.
 ///
 /// # Errors
 /// Fails if no port is available.
-pub async fn open(context: TapContext) -> io::Result<Tap> {
-    Tap::open(context, |stream, connection| {
+pub async fn open(context: ProxyContext) -> io::Result<Proxy> {
+    Proxy::open(context, |stream, connection| {
         connection::serve(stream, connection, dialect::Plain)
     })
     .await

@@ -10,19 +10,19 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::Instant;
 
-use super::body::{Begun, Rest};
+use super::body::{BodyDecoder, BodyPrefix};
 use super::headers::Headers;
 use super::message::{RequestMessage, ResponseMessage, Version, has_no_body};
 
-const HEAD_LIMIT: usize = 256 * 1024;
+const MAX_HEAD_LEN: usize = 256 * 1024;
 /// The longest body that is buffered in memory.
-pub(crate) const BODY_LIMIT: usize = 64 * 1024 * 1024;
-const HEADERS_LIMIT: usize = 256;
-const READ: usize = 8 * 1024;
+pub(crate) const MAX_BODY_LEN: usize = 64 * 1024 * 1024;
+const MAX_HEADERS: usize = 256;
+const READ_SIZE: usize = 8 * 1024;
 /// The read size for a streamed body.
-const PIECE: usize = 64 * 1024;
+const STREAM_READ_SIZE: usize = 64 * 1024;
 /// How long to buffer a reply of unknown length before streaming it.
-const PATIENCE: Duration = Duration::from_millis(50);
+const BUFFER_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The reason that a message is not valid HTTP/1.1.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,14 +33,14 @@ pub(crate) enum MalformedHttp {
     Tls,
     #[error("invalid HTTP/1.1: {0}")]
     Syntax(httparse::Error),
-    #[error("the headers are longer than {HEAD_LIMIT} bytes")]
+    #[error("the headers are longer than {MAX_HEAD_LEN} bytes")]
     HeadTooLong,
-    #[error("the body is longer than {BODY_LIMIT} bytes and cannot be streamed")]
+    #[error("the body is longer than {MAX_BODY_LEN} bytes and cannot be streamed")]
     BodyTooLong,
     #[error("content-length is not a single number")]
     Length,
     #[error("both content-length and transfer-encoding are set")]
-    TwoLengths,
+    ConflictingLengths,
     #[error("unsupported transfer-encoding; expected `chunked`")]
     Encoding,
     #[error("invalid chunked encoding")]
@@ -60,7 +60,7 @@ impl MalformedHttp {
             Self::Tls
             | Self::Syntax(_)
             | Self::Length
-            | Self::TwoLengths
+            | Self::ConflictingLengths
             | Self::Chunk
             | Self::Upgrade => 400,
         }
@@ -69,7 +69,7 @@ impl MalformedHttp {
 
 /// The way that one direction of a connection ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum StreamEnd {
     /// The peer closed it normally.
     Closed,
     /// It ended with this error.
@@ -78,18 +78,18 @@ pub(crate) enum End {
 
 /// The reason that no complete message was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum NoMessage {
-    Ended(End),
+pub(crate) enum ReadError {
+    Ended(StreamEnd),
     Malformed(MalformedHttp),
 }
 
-impl From<End> for NoMessage {
-    fn from(end: End) -> Self {
+impl From<StreamEnd> for ReadError {
+    fn from(end: StreamEnd) -> Self {
         Self::Ended(end)
     }
 }
 
-impl From<MalformedHttp> for NoMessage {
+impl From<MalformedHttp> for ReadError {
     fn from(malformed: MalformedHttp) -> Self {
         Self::Malformed(malformed)
     }
@@ -114,8 +114,8 @@ impl RequestHead {
     /// Returns whether the client waits for `100 Continue` before it sends the body.
     pub(crate) fn expects_continue(&self) -> bool {
         self.framing != Framing::None
-            && self.message.version == Version::Eleven
-            && self.message.headers.says("expect", "100-continue")
+            && self.message.version == Version::Http11
+            && self.message.headers.has_token("expect", "100-continue")
     }
 }
 
@@ -123,7 +123,7 @@ impl RequestHead {
 pub(crate) struct Reader<R> {
     half: R,
     buffer: BytesMut,
-    end: Option<End>,
+    end: Option<StreamEnd>,
 }
 
 impl<R: AsyncRead + Unpin> Reader<R> {
@@ -150,11 +150,11 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     }
 
     /// Reads more data into the buffer. Cancel safe.
-    pub(crate) fn fill(&mut self) -> impl Future<Output = Result<(), End>> {
+    pub(crate) fn fill(&mut self) -> impl Future<Output = Result<(), StreamEnd>> {
         poll_fn(|cx| self.poll_fill(cx))
     }
 
-    pub(crate) fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), End>> {
+    pub(crate) fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), StreamEnd>> {
         if let Some(end) = &self.end {
             return Poll::Ready(Err(end.clone()));
         }
@@ -164,19 +164,19 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         }
         // A message that is still in use shares the buffer, so always reserving the full size would
         // reallocate.
-        if self.buffer.capacity() - self.buffer.len() < READ / 4 {
-            self.buffer.reserve(READ);
+        if self.buffer.capacity() - self.buffer.len() < READ_SIZE / 4 {
+            self.buffer.reserve(READ_SIZE);
         }
         let end = match ready!(pin!(self.half.read_buf(&mut self.buffer)).poll(cx)) {
-            Ok(0) => End::Closed,
+            Ok(0) => StreamEnd::Closed,
             Ok(_) => return Poll::Ready(Ok(())),
-            Err(error) => End::Lost(error.to_string()),
+            Err(error) => StreamEnd::Lost(error.to_string()),
         };
         self.end = Some(end.clone());
         Poll::Ready(Err(end))
     }
 
-    pub(crate) async fn request_head(&mut self) -> Result<RequestHead, NoMessage> {
+    pub(crate) async fn read_request_head(&mut self) -> Result<RequestHead, ReadError> {
         loop {
             if let Some(head) = self.take_request_head()? {
                 return Ok(head);
@@ -186,22 +186,22 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     }
 
     /// Reads the body for `head`, buffering up to `max_buffered` bytes.
-    pub(crate) async fn request_body(
+    pub(crate) async fn read_request_body(
         &mut self,
         head: RequestHead,
-        at_most: usize,
-    ) -> Result<(RequestMessage, Option<Rest>), NoMessage> {
+        max_buffered: usize,
+    ) -> Result<(RequestMessage, Option<BodyDecoder>), ReadError> {
         let RequestHead {
             mut message,
             framing,
         } = head;
-        let begun = self.body(framing, at_most, None).await?;
-        message.body = begun.body;
-        Ok((message, begun.rest))
+        let prefix = self.read_body(framing, max_buffered, None).await?;
+        message.body = prefix.body;
+        Ok((message, prefix.rest))
     }
 
     /// Returns whether the body for `head` has yet to arrive.
-    pub(crate) fn lacks_body(&self, head: &RequestHead) -> bool {
+    pub(crate) fn is_body_pending(&self, head: &RequestHead) -> bool {
         match head.framing {
             Framing::None => false,
             Framing::Length(length) => self.buffer.len() < length,
@@ -211,15 +211,15 @@ impl<R: AsyncRead + Unpin> Reader<R> {
 
     /// Reads a response, buffering up to `max_buffered` bytes of its body. If `may_stream` is set,
     /// a slow body of unknown length is returned incomplete. Interim (1xx) responses are skipped.
-    pub(crate) async fn response(
+    pub(crate) async fn read_response(
         &mut self,
-        to_head: bool,
-        held: usize,
+        is_head: bool,
+        max_buffered: usize,
         may_stream: bool,
-    ) -> Result<(ResponseMessage, Option<Rest>), NoMessage> {
+    ) -> Result<(ResponseMessage, Option<BodyDecoder>), ReadError> {
         loop {
             let (mut message, framing) = loop {
-                if let Some(head) = self.take_response_head(to_head)? {
+                if let Some(head) = self.take_response_head(is_head)? {
                     break head;
                 }
                 self.fill().await?;
@@ -228,30 +228,30 @@ impl<R: AsyncRead + Unpin> Reader<R> {
                 101 => return Err(MalformedHttp::Upgrade.into()),
                 100..200 => {}
                 _ => {
-                    let is_open = matches!(framing, Framing::Chunked | Framing::UntilEnd);
-                    let until = (may_stream && is_open)
-                        .then(|| Instant::now() + patience(&message.headers));
-                    let begun = self.body(framing, held, until).await?;
-                    message.body = begun.body;
-                    return Ok((message, begun.rest));
+                    let is_length_unknown = matches!(framing, Framing::Chunked | Framing::UntilEnd);
+                    let deadline = (may_stream && is_length_unknown)
+                        .then(|| Instant::now() + buffer_timeout(&message.headers));
+                    let prefix = self.read_body(framing, max_buffered, deadline).await?;
+                    message.body = prefix.body;
+                    return Ok((message, prefix.rest));
                 }
             }
         }
     }
 
     fn take_request_head(&mut self) -> Result<Option<RequestHead>, MalformedHttp> {
-        foreign(&self.buffer)?;
-        let mut slots = [MaybeUninit::uninit(); HEADERS_LIMIT];
+        reject_other_protocols(&self.buffer)?;
+        let mut slots = [MaybeUninit::uninit(); MAX_HEADERS];
         let mut parsed = httparse::Request::new(&mut []);
         let parse = parsed.parse_with_uninit_headers(&self.buffer, &mut slots);
         let httparse::Status::Complete(length) = parse.map_err(MalformedHttp::Syntax)? else {
-            return self.within_head_limit().map(|()| None);
+            return self.check_head_length().map(|()| None);
         };
-        let headers = Headers::parsed(parsed.headers, length);
+        let headers = Headers::from_parsed(parsed.headers, length);
         let version = version(parsed.version);
         let framing = if headers.all("transfer-encoding").next().is_some() {
             if headers.all("content-length").next().is_some() {
-                return Err(MalformedHttp::TwoLengths);
+                return Err(MalformedHttp::ConflictingLengths);
             }
             if !is_chunked(&headers) {
                 return Err(MalformedHttp::Encoding);
@@ -266,7 +266,7 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             version,
             headers,
             body: Bytes::new(),
-            announced_body: framing != Framing::None,
+            has_body: framing != Framing::None,
         };
         self.buffer.advance(length);
         Ok(Some(RequestHead { message, framing }))
@@ -274,19 +274,19 @@ impl<R: AsyncRead + Unpin> Reader<R> {
 
     fn take_response_head(
         &mut self,
-        to_head: bool,
+        is_head: bool,
     ) -> Result<Option<(ResponseMessage, Framing)>, MalformedHttp> {
-        let mut slots = [MaybeUninit::uninit(); HEADERS_LIMIT];
+        let mut slots = [MaybeUninit::uninit(); MAX_HEADERS];
         let mut parsed = httparse::Response::new(&mut []);
         let parser = httparse::ParserConfig::default();
         let parse =
             parser.parse_response_with_uninit_headers(&mut parsed, &self.buffer, &mut slots);
         let httparse::Status::Complete(length) = parse.map_err(MalformedHttp::Syntax)? else {
-            return self.within_head_limit().map(|()| None);
+            return self.check_head_length().map(|()| None);
         };
-        let headers = Headers::parsed(parsed.headers, length);
+        let headers = Headers::from_parsed(parsed.headers, length);
         let status = parsed.code.unwrap_or_default();
-        let framing = if to_head || has_no_body(status) {
+        let framing = if is_head || has_no_body(status) {
             Framing::None
         } else if headers.all("transfer-encoding").next().is_some() {
             if !is_chunked(&headers) {
@@ -296,21 +296,21 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         } else {
             content_length(&headers)?.map_or(Framing::UntilEnd, Framing::Length)
         };
-        let keeps_alive =
-            framing != Framing::UntilEnd && version(parsed.version).keeps_alive(&headers);
+        let keep_alive =
+            framing != Framing::UntilEnd && version(parsed.version).keep_alive(&headers);
         let message = ResponseMessage {
             status,
             reason: parsed.reason.unwrap_or_default().to_owned(),
             headers,
             body: Bytes::new(),
-            keeps_alive,
+            keep_alive,
         };
         self.buffer.advance(length);
         Ok(Some((message, framing)))
     }
 
-    fn within_head_limit(&self) -> Result<(), MalformedHttp> {
-        if self.buffer.len() > HEAD_LIMIT {
+    fn check_head_length(&self) -> Result<(), MalformedHttp> {
+        if self.buffer.len() > MAX_HEAD_LEN {
             Err(MalformedHttp::HeadTooLong)
         } else {
             Ok(())
@@ -318,66 +318,72 @@ impl<R: AsyncRead + Unpin> Reader<R> {
     }
 
     /// Reads a body until it is complete, exceeds `max_buffered`, or the deadline passes.
-    async fn body(
+    async fn read_body(
         &mut self,
         framing: Framing,
-        held: usize,
-        until: Option<Instant>,
-    ) -> Result<Begun, NoMessage> {
+        max_buffered: usize,
+        deadline: Option<Instant>,
+    ) -> Result<BodyPrefix, ReadError> {
         match framing {
-            Framing::None => return Ok(Begun::whole(Bytes::new())),
+            Framing::None => return Ok(BodyPrefix::complete(Bytes::new())),
             Framing::Length(length) if length <= self.buffer.len() => {
-                return Ok(Begun::whole(self.buffer.split_to(length).freeze()));
+                return Ok(BodyPrefix::complete(self.buffer.split_to(length).freeze()));
             }
             _ => {}
         }
-        let mut rest = Rest::new(framing);
+        let mut rest = BodyDecoder::new(framing);
         loop {
-            let whole = rest.take(&mut self.buffer)?;
-            if whole {
-                return Ok(Begun::whole(rest.give()));
+            let is_complete = rest.decode(&mut self.buffer)?;
+            if is_complete {
+                return Ok(BodyPrefix::complete(rest.take_decoded()));
             }
-            if rest.len() > held || (rest.knows_more_than(held) && rest.len() >= held.min(PIECE)) {
-                return Ok(Begun::part(rest));
+            if rest.len() > max_buffered
+                || (rest.is_longer_than(max_buffered)
+                    && rest.len() >= max_buffered.min(STREAM_READ_SIZE))
+            {
+                return Ok(BodyPrefix::partial(rest));
             }
-            let more = self.more(&mut rest);
-            let read = match until {
-                Some(until) => match tokio::time::timeout_at(until, more).await {
+            let more = self.read_more(&mut rest);
+            let read = match deadline {
+                Some(deadline) => match tokio::time::timeout_at(deadline, more).await {
                     Ok(read) => read?,
-                    Err(_) => return Ok(Begun::part(rest)),
+                    Err(_) => return Ok(BodyPrefix::partial(rest)),
                 },
                 None => more.await?,
             };
             if !read {
-                return Ok(Begun::whole(rest.give()));
+                return Ok(BodyPrefix::complete(rest.take_decoded()));
             }
         }
     }
 
     /// Reads more of a body. Returns `false` at the end of a close-delimited body. Cancel safe.
-    async fn more(&mut self, rest: &mut Rest) -> Result<bool, NoMessage> {
+    async fn read_more(&mut self, rest: &mut BodyDecoder) -> Result<bool, ReadError> {
         match self.fill().await {
             Ok(()) => Ok(true),
-            Err(End::Closed) if rest.ends_with_connection() => Ok(false),
+            Err(StreamEnd::Closed) if rest.ends_with_connection() => Ok(false),
             Err(end) => Err(end.into()),
         }
     }
 
     /// Returns the next piece of a streamed body, or `None` at its end. Cancel safe.
-    pub(crate) async fn piece(&mut self, rest: &mut Rest) -> Result<Option<Bytes>, NoMessage> {
+    pub(crate) async fn read_body_piece(
+        &mut self,
+        rest: &mut BodyDecoder,
+    ) -> Result<Option<Bytes>, ReadError> {
         loop {
-            if !rest.is_whole() {
-                rest.take(&mut self.buffer)?;
+            if !rest.is_complete() {
+                rest.decode(&mut self.buffer)?;
             }
-            let piece = rest.give();
+            let piece = rest.take_decoded();
             if !piece.is_empty() {
                 return Ok(Some(piece));
             }
-            if rest.is_whole() {
+            if rest.is_complete() {
                 return Ok(None);
             }
-            self.buffer.reserve(PIECE);
-            if !self.more(rest).await? {
+            self.buffer.reserve(STREAM_READ_SIZE);
+            if !self.read_more(rest).await? {
                 return Ok(None);
             }
         }
@@ -386,15 +392,15 @@ impl<R: AsyncRead + Unpin> Reader<R> {
 
 /// Returns how long to buffer a reply. Event streams are not buffered, because the client waits for
 /// each event.
-fn patience(headers: &Headers) -> Duration {
+fn buffer_timeout(headers: &Headers) -> Duration {
     match headers.get("content-type") {
         Some(media_type) if media_type.starts_with("text/event-stream") => Duration::ZERO,
-        _ => PATIENCE,
+        _ => BUFFER_TIMEOUT,
     }
 }
 
 /// Rejects TLS and HTTP/2 as soon as the first bytes identify them.
-fn foreign(buffer: &[u8]) -> Result<(), MalformedHttp> {
+fn reject_other_protocols(buffer: &[u8]) -> Result<(), MalformedHttp> {
     if buffer.first() == Some(&0x16) {
         return Err(MalformedHttp::Tls);
     }
@@ -406,31 +412,32 @@ fn foreign(buffer: &[u8]) -> Result<(), MalformedHttp> {
 
 fn version(minor: Option<u8>) -> Version {
     if minor == Some(0) {
-        Version::Ten
+        Version::Http10
     } else {
-        Version::Eleven
+        Version::Http11
     }
 }
 
 fn is_chunked(headers: &Headers) -> bool {
-    headers.words("transfer-encoding").count() == 1 && headers.says("transfer-encoding", "chunked")
+    headers.tokens("transfer-encoding").count() == 1
+        && headers.has_token("transfer-encoding", "chunked")
 }
 
 fn content_length(headers: &Headers) -> Result<Option<usize>, MalformedHttp> {
     let mut length = None;
-    for word in headers.words("content-length") {
+    for token in headers.tokens("content-length") {
         // `parse` would accept a sign, which HTTP does not allow.
-        if !word.iter().all(u8::is_ascii_digit) {
+        if !token.iter().all(u8::is_ascii_digit) {
             return Err(MalformedHttp::Length);
         }
-        let said = std::str::from_utf8(word)
+        let value = std::str::from_utf8(token)
             .ok()
             .and_then(|it| it.parse().ok());
-        let said = said.ok_or(MalformedHttp::Length)?;
-        if length.is_some_and(|length| length != said) {
+        let value = value.ok_or(MalformedHttp::Length)?;
+        if length.is_some_and(|length| length != value) {
             return Err(MalformedHttp::Length);
         }
-        length = Some(said);
+        length = Some(value);
     }
     if length.is_none() && headers.all("content-length").next().is_some() {
         return Err(MalformedHttp::Length);

@@ -1,31 +1,33 @@
 //! Correlates HTTP requests with messages by the IDs in their bodies, headers and paths.
 
 use rehearsal_core::ids::DependencyName;
-use rehearsal_core::shape::Asked;
-use rehearsal_core::timeless::timeless;
+use rehearsal_core::normalized::Signature;
+use rehearsal_core::timestamps::mask_timestamps;
 use rehearsal_core::url::match_path;
 use rehearsal_manifest::{
-    CapturePlace, Dependency, Manifest, Pattern, Place, Recognise, Stage, Submit,
+    CaptureSource, CorrelationRule, Dependency, Manifest, Pattern, Selector, Stage, Submit,
 };
 
 use super::{HttpReply, HttpRequest, ReplyBody, Route, job_in_reply};
-use crate::call::{Concerns, IdCandidate, Reply, Subject, Wire};
+use crate::call::{CallContext, Correlate, IdCandidate, Reply, Subject};
 use crate::http::lookup;
 
-impl Concerns for HttpRequest {
+impl Correlate for HttpRequest {
     fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<IdCandidate> {
-        let Some(Recognise::Places(places)) = manifest.messages.recognise.get(dependency) else {
+        let Some(CorrelationRule::Selectors(selectors)) =
+            manifest.messages.correlate.get(dependency)
+        else {
             return Vec::new();
         };
-        let found = |place| at_place(manifest, dependency, place, self);
-        places
+        let found = |selector| select(manifest, dependency, selector, self);
+        selectors
             .iter()
             .flat_map(found)
             .map(IdCandidate::Exact)
             .collect()
     }
 
-    fn matches(&self, _wire: Wire<'_>, pattern: &Pattern) -> bool {
+    fn matches(&self, _context: CallContext<'_>, pattern: &Pattern) -> bool {
         let Pattern::Request { method, path } = pattern else {
             return false;
         };
@@ -33,21 +35,21 @@ impl Concerns for HttpRequest {
             && match_path(path, &self.path).is_some()
     }
 
-    fn subjects(&self, wire: Wire<'_>, stage: &Stage) -> Vec<Subject> {
+    fn stage_subjects(&self, context: CallContext<'_>, stage: &Stage) -> Vec<Subject> {
         let captured = stage
             .capture
             .iter()
-            .filter_map(|(name, place)| match place {
-                CapturePlace::Place(place) => {
-                    let found = at_place(wire.manifest, wire.dependency, place, self);
+            .filter_map(|(name, selector)| match selector {
+                CaptureSource::Selector(selector) => {
+                    let found = select(context.manifest, context.dependency, selector, self);
                     Some((name.clone(), found.into_iter().next()?))
                 }
-                CapturePlace::Bind(_) | CapturePlace::Column(_) => None,
+                CaptureSource::Bind(_) | CaptureSource::Column(_) => None,
             });
         vec![Subject {
-            ids: self.ids(wire.manifest, wire.dependency),
+            ids: self.ids(context.manifest, context.dependency),
             captured: captured.collect(),
-            settles: settles(self).map(Into::into),
+            idempotent_state: idempotent_state(self).map(Into::into),
             ..Subject::default()
         }]
     }
@@ -92,35 +94,37 @@ impl Concerns for HttpRequest {
         })
     }
 
-    fn asked(&self, wire: Wire<'_>) -> Asked {
-        Asked::Request {
+    fn normalize(&self, context: CallContext<'_>) -> Signature {
+        Signature::Request {
             method: self.method.to_ascii_uppercase(),
-            path: wire.manifest.path_shape(wire.dependency, &self.path),
+            path: context
+                .manifest
+                .normalize_path(context.dependency, &self.path),
         }
     }
 }
 
 /// Returns the state that an idempotent request leaves its resource in. `PUT` and `DELETE` are
 /// idempotent (RFC 9110, 9.2.2).
-fn settles(request: &HttpRequest) -> Option<String> {
+fn idempotent_state(request: &HttpRequest) -> Option<String> {
     let HttpRequest {
         method, path, body, ..
     } = request;
-    let is_so = !request.is_cut && matches!(method.as_str(), "PUT" | "DELETE");
+    let is_idempotent = !request.is_truncated && matches!(method.as_str(), "PUT" | "DELETE");
     let query = request.query.as_deref().unwrap_or_default();
     let body = String::from_utf8_lossy(body);
-    is_so.then(|| format!("{method} {path}?{query} {}", timeless(&body)))
+    is_idempotent.then(|| format!("{method} {path}?{query} {}", mask_timestamps(&body)))
 }
 
 /// Evaluates a selector, using the dependency's routes to resolve path segment names.
-fn at_place(
+fn select(
     manifest: &Manifest,
     dependency: &DependencyName,
-    place: &Place,
+    selector: &Selector,
     request: &HttpRequest,
 ) -> Vec<String> {
-    let known = manifest.dependencies.get(dependency);
-    let routes = known.map(Dependency::routes).unwrap_or_default();
+    let declared = manifest.dependencies.get(dependency);
+    let routes = declared.map(Dependency::routes).unwrap_or_default();
     let paths = routes.iter().map(|route| route.path.as_str());
-    lookup(place, request, paths)
+    lookup(selector, request, paths)
 }

@@ -3,14 +3,14 @@
 use std::pin::pin;
 
 use bytes::{Buf, Bytes};
-use rehearsal_core::boundary::Extent;
+use rehearsal_core::call::Extent;
 
-use super::body::Rest;
+use super::body::BodyDecoder;
 use super::chunked;
-use super::client::{AHEAD_OF_STREAM, Client};
-use super::message::{ResponseMessage, joined};
-use super::reader::{BODY_LIMIT, End, NoMessage, Reader};
-use crate::tap::{Discard, Gate, TapContext};
+use super::client::{Client, MAX_STREAM_READ_AHEAD};
+use super::message::{ResponseMessage, join_head_and_body};
+use super::reader::{MAX_BODY_LEN, ReadError, Reader, StreamEnd};
+use crate::intercept::{CloseMode, Gate, ProxyContext};
 use crate::tls::{ReadHalf, Stream, WriteHalf};
 
 /// The upstream connection for one client connection.
@@ -19,7 +19,7 @@ use crate::tls::{ReadHalf, Stream, WriteHalf};
 /// dependency's idle timeout. It also reconnects if the dependency closed the connection while a
 /// call was held. It never reconnects once any byte of a call has been sent.
 pub(crate) struct Upstream {
-    tap: TapContext,
+    proxy: ProxyContext,
     link: Option<Link>,
 }
 
@@ -30,9 +30,9 @@ struct Link {
 
 /// Limits on buffering a reply before it is delivered.
 #[derive(Clone, Copy)]
-pub(crate) struct Hold {
+pub(crate) struct Buffering {
     /// The maximum number of body bytes.
-    pub(crate) most: usize,
+    pub(crate) max_bytes: usize,
     /// Whether the rest may be streamed.
     pub(crate) may_stream: bool,
 }
@@ -42,63 +42,64 @@ pub(crate) struct Forwarded {
     /// How much of the call the dependency received.
     pub(crate) extent: Extent,
     /// Whether the client disconnected in the meantime.
-    pub(crate) left: bool,
+    pub(crate) client_closed: bool,
     /// The error, if connecting to the dependency failed.
-    pub(crate) unreachable: Option<String>,
+    pub(crate) connect_error: Option<String>,
 }
 
 impl Forwarded {
     pub(crate) fn nothing() -> Self {
         Self {
             extent: Extent::Nothing,
-            left: false,
-            unreachable: None,
+            client_closed: false,
+            connect_error: None,
         }
     }
 }
 
 /// A failure to read a complete reply.
-pub(crate) struct Broken {
+pub(crate) struct ReplyError {
     pub(crate) reason: String,
-    pub(crate) instead: Instead,
+    pub(crate) fallback: Fallback,
 }
 
 /// The outcome for the client when no valid reply arrives.
-pub(crate) enum Instead {
+pub(crate) enum Fallback {
     /// The client's connection ends in the same way as the upstream connection.
-    Discard(Discard),
+    Disconnect(CloseMode),
     /// The client gets an error response from the proxy.
-    Answer(Box<ResponseMessage>),
+    Respond(Box<ResponseMessage>),
 }
 
-impl Broken {
+impl ReplyError {
     fn unreachable(reason: String) -> Self {
         Self {
             reason,
-            instead: Instead::Discard(Discard::Reset),
+            fallback: Fallback::Disconnect(CloseMode::Reset),
         }
     }
 }
 
-impl From<NoMessage> for Broken {
-    fn from(no: NoMessage) -> Self {
-        match no {
-            NoMessage::Ended(End::Closed) => Self {
-                reason: "the dependency closed the connection before its reply was complete".to_owned(),
-                instead: Instead::Discard(Discard::Close),
+impl From<ReadError> for ReplyError {
+    fn from(failure: ReadError) -> Self {
+        match failure {
+            ReadError::Ended(StreamEnd::Closed) => Self {
+                reason: "the dependency closed the connection before its reply was complete"
+                    .to_owned(),
+                fallback: Fallback::Disconnect(CloseMode::Close),
             },
-            NoMessage::Ended(End::Lost(error)) => Self {
+            ReadError::Ended(StreamEnd::Lost(error)) => Self {
                 reason: format!(
                     "the connection to the dependency was lost before its reply was complete: {error}"
                 ),
-                instead: Instead::Discard(Discard::Reset),
+                fallback: Fallback::Disconnect(CloseMode::Reset),
             },
-            NoMessage::Malformed(malformed) => {
+            ReadError::Malformed(malformed) => {
                 let reason = format!("cannot forward the dependency's reply: {malformed}");
-                let answer = ResponseMessage::refusal(502, &reason);
+                let response = ResponseMessage::error(502, &reason);
                 Self {
                     reason,
-                    instead: Instead::Answer(Box::new(answer)),
+                    fallback: Fallback::Respond(Box::new(response)),
                 }
             }
         }
@@ -106,17 +107,17 @@ impl From<NoMessage> for Broken {
 }
 
 impl Upstream {
-    pub(crate) fn new(tap: TapContext) -> Self {
-        Self { tap, link: None }
+    pub(crate) fn new(proxy: ProxyContext) -> Self {
+        Self { proxy, link: None }
     }
 
     /// Waits until the dependency closes an idle connection or sends unexpected data. Returns the
     /// reason.
-    pub(crate) async fn idle_end(&mut self) -> String {
+    pub(crate) async fn wait_idle_close(&mut self) -> String {
         let Some(link) = &mut self.link else {
             return std::future::pending().await;
         };
-        link.idle_end().await
+        link.wait_idle_close().await
     }
 
     /// Forwards a call. Stops early if the gate closes or either side disconnects.
@@ -138,8 +139,8 @@ impl Upstream {
         }
         match &mut self.link {
             Some(link) => {
-                let wire = joined(head, body);
-                link.forward(gate, client, wire, BODY_LIMIT).await
+                let bytes = join_head_and_body(head, body);
+                link.forward(gate, client, bytes, MAX_BODY_LEN).await
             }
             None => Forwarded::nothing(),
         }
@@ -149,21 +150,21 @@ impl Upstream {
     async fn connect(&mut self, gate: &Gate, client: &mut Client) -> Result<(), Forwarded> {
         let nothing = Forwarded::nothing();
         let connecting = gate.forward(async {
-            self.link = Some(Link::of(self.tap.connect().await?));
+            self.link = Some(Link::new(self.proxy.connect().await?));
             Ok(())
         });
         let outcome = tokio::select! {
             biased;
             outcome = connecting => outcome,
-            () = client.gone() => return Err(Forwarded { left: true, ..nothing }),
+            () = client.wait_closed() => return Err(Forwarded { client_closed: true, ..nothing }),
         };
         match outcome {
-            Ok(Extent::Whole) => Ok(()),
+            Ok(Extent::Full) => Ok(()),
             Ok(_) => Err(nothing),
             Err(error) => {
-                let reason = format!("cannot connect to {}: {error}", self.tap.upstream);
+                let reason = format!("cannot connect to {}: {error}", self.proxy.upstream);
                 Err(Forwarded {
-                    unreachable: Some(reason),
+                    connect_error: Some(reason),
                     ..nothing
                 })
             }
@@ -174,26 +175,29 @@ impl Upstream {
     ///
     /// If the client disconnects first, this calls `on_client_closed` and half-closes the upstream
     /// connection. The dependency then sees the disconnect as it would without a proxy.
-    pub(crate) async fn reply(
+    pub(crate) async fn read_reply(
         &mut self,
         client: Option<&mut Client>,
-        to_head: bool,
-        hold: Hold,
-        left: impl FnOnce(),
-    ) -> Result<(ResponseMessage, Option<Rest>), Broken> {
+        is_head: bool,
+        buffering: Buffering,
+        on_client_closed: impl FnOnce(),
+    ) -> Result<(ResponseMessage, Option<BodyDecoder>), ReplyError> {
         let Some(Link { reader, writer }) = &mut self.link else {
-            return Err(Broken::unreachable("not connected to the dependency".to_owned()));
+            return Err(ReplyError::unreachable(
+                "not connected to the dependency".to_owned(),
+            ));
         };
-        let mut reading = pin!(reader.response(to_head, hold.most, hold.may_stream));
+        let mut reading =
+            pin!(reader.read_response(is_head, buffering.max_bytes, buffering.may_stream));
         if let Some(client) = client {
             tokio::select! {
                 biased;
-                () = client.gone() => left(),
-                outcome = &mut reading => return outcome.map_err(Broken::from),
+                () = client.wait_closed() => on_client_closed(),
+                outcome = &mut reading => return outcome.map_err(ReplyError::from),
             }
         }
         let _ = writer.shutdown().await;
-        reading.await.map_err(Broken::from)
+        reading.await.map_err(ReplyError::from)
     }
 
     /// Forwards a piece of a request body, or ends the body if `piece` is `None`.
@@ -202,25 +206,31 @@ impl Upstream {
         gate: &Gate,
         client: &mut Client,
         piece: Option<&Bytes>,
-        chunks: bool,
+        is_chunked: bool,
     ) -> Forwarded {
-        let wire = match (piece, chunks) {
-            (Some(piece), true) => chunked::chunk(piece),
+        let bytes = match (piece, is_chunked) {
+            (Some(piece), true) => chunked::encode_chunk(piece),
             (Some(piece), false) => piece.clone(),
-            (None, true) => Bytes::from_static(chunked::LAST),
+            (None, true) => Bytes::from_static(chunked::LAST_CHUNK),
             (None, false) => Bytes::new(),
         };
         match &mut self.link {
-            Some(link) => link.forward(gate, client, wire, AHEAD_OF_STREAM).await,
+            Some(link) => {
+                link.forward(gate, client, bytes, MAX_STREAM_READ_AHEAD)
+                    .await
+            }
             None => Forwarded::nothing(),
         }
     }
 
     /// Returns the next piece of a reply body, or `None` at its end. Cancel safe.
-    pub(crate) async fn piece(&mut self, rest: &mut Rest) -> Result<Option<Bytes>, NoMessage> {
+    pub(crate) async fn read_body_piece(
+        &mut self,
+        rest: &mut BodyDecoder,
+    ) -> Result<Option<Bytes>, ReadError> {
         match &mut self.link {
-            Some(link) => link.reader.piece(rest).await,
-            None => Err(NoMessage::Ended(End::Closed)),
+            Some(link) => link.reader.read_body_piece(rest).await,
+            None => Err(ReadError::Ended(StreamEnd::Closed)),
         }
     }
 
@@ -230,13 +240,13 @@ impl Upstream {
     }
 
     /// Returns the error for a dependency that cannot be reached.
-    pub(crate) fn unreachable(reason: String) -> Broken {
-        Broken::unreachable(reason)
+    pub(crate) fn unreachable(reason: String) -> ReplyError {
+        ReplyError::unreachable(reason)
     }
 
     /// Half-closes the connection and waits for the dependency to close it. Only then has the
     /// dependency released the connection's resources.
-    pub(crate) async fn part(self) {
+    pub(crate) async fn close(self) {
         let Some(Link {
             mut reader,
             mut writer,
@@ -252,7 +262,7 @@ impl Upstream {
 }
 
 impl Link {
-    fn of(stream: Stream) -> Self {
+    fn new(stream: Stream) -> Self {
         let (reader, writer) = stream.into_split();
         Self {
             reader: Reader::new(reader),
@@ -265,14 +275,16 @@ impl Link {
         self.reader.buffered() > 0 || !self.reader.half().is_idle()
     }
 
-    async fn idle_end(&mut self) -> String {
+    async fn wait_idle_close(&mut self) -> String {
         if self.reader.buffered() > 0 {
             return "the dependency sent unexpected data".to_owned();
         }
         match self.reader.fill().await {
             Ok(()) => "the dependency sent unexpected data".to_owned(),
-            Err(End::Closed) => "the dependency closed the connection".to_owned(),
-            Err(End::Lost(error)) => format!("the connection to the dependency was lost: {error}"),
+            Err(StreamEnd::Closed) => "the dependency closed the connection".to_owned(),
+            Err(StreamEnd::Lost(error)) => {
+                format!("the connection to the dependency was lost: {error}")
+            }
         }
     }
 
@@ -280,36 +292,36 @@ impl Link {
         &mut self,
         gate: &Gate,
         client: &mut Client,
-        mut wire: impl Buf,
-        ahead: usize,
+        mut bytes: impl Buf,
+        read_ahead: usize,
     ) -> Forwarded {
         let Self { reader, writer } = self;
-        let whole = wire.remaining();
-        let mut left = false;
+        let total = bytes.remaining();
+        let mut client_closed = false;
         let outcome = {
-            let writing = pin!(gate.forward(writer.write_all_buf(&mut wire)));
+            let writing = pin!(gate.forward(writer.write_all_buf(&mut bytes)));
             // A dependency may reply before it has read the whole request, and then stop reading.
             let reading = async {
-                while reader.buffered() < ahead && reader.fill().await.is_ok() {}
+                while reader.buffered() < read_ahead && reader.fill().await.is_ok() {}
                 std::future::pending::<()>().await;
             };
             tokio::select! {
                 biased;
                 outcome = writing => outcome.ok(),
-                () = client.gone_within(ahead) => { left = true; None }
+                () = client.wait_closed_with_limit(read_ahead) => { client_closed = true; None }
                 () = reading => None,
             }
         };
         // `remaining` is exact, because bytes are only consumed once the socket accepts them.
-        let extent = match (outcome, wire.remaining()) {
-            (Some(Extent::Whole), _) | (_, 0) => Extent::Whole,
-            (_, remaining) if remaining == whole => Extent::Nothing,
-            _ => Extent::Partly,
+        let extent = match (outcome, bytes.remaining()) {
+            (Some(Extent::Full), _) | (_, 0) => Extent::Full,
+            (_, remaining) if remaining == total => Extent::Nothing,
+            _ => Extent::Partial,
         };
         Forwarded {
             extent,
-            left,
-            unreachable: None,
+            client_closed,
+            connect_error: None,
         }
     }
 }

@@ -1,16 +1,16 @@
 //! Helpers that the proxies of all protocols share.
 
-mod spoilt;
+mod corrupt;
 
-pub use self::spoilt::spoilt;
+pub use self::corrupt::corrupt;
 
 /// The text of error replies that the harness sends in place of a dependency.
-pub const ORDERED: &str = "rehearsal answers";
+pub const INJECTED_ERROR_TEXT: &str = "rehearsal answers";
 
 /// Truncates text to about one line.
-pub fn shortened(text: &str) -> String {
-    const LONGEST: usize = 120;
-    match text.char_indices().nth(LONGEST) {
+pub fn truncate_line(text: &str) -> String {
+    const MAX_CHARS: usize = 120;
+    match text.char_indices().nth(MAX_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
     }

@@ -21,19 +21,19 @@ use time::{Duration, OffsetDateTime};
 use super::{Stream, provider};
 
 /// The file with only the authority's certificate.
-const ALONE: &str = "ca.pem";
+const CA_FILE: &str = "ca.pem";
 /// The file with the authority's certificate and the system roots, for variables that replace the
 /// trust store.
-const BUNDLE: &str = "bundle.pem";
+const BUNDLE_FILE: &str = "bundle.pem";
 
 /// The environment variables from which clients read trusted certificates.
-const VARIABLES: [(&str, &str); 6] = [
-    ("SSL_CERT_FILE", BUNDLE),
-    ("REQUESTS_CA_BUNDLE", BUNDLE),
-    ("CURL_CA_BUNDLE", BUNDLE),
-    ("AWS_CA_BUNDLE", BUNDLE),
-    ("NODE_EXTRA_CA_CERTS", ALONE),
-    ("PGSSLROOTCERT", ALONE),
+const TRUST_VARIABLES: [(&str, &str); 6] = [
+    ("SSL_CERT_FILE", BUNDLE_FILE),
+    ("REQUESTS_CA_BUNDLE", BUNDLE_FILE),
+    ("CURL_CA_BUNDLE", BUNDLE_FILE),
+    ("AWS_CA_BUNDLE", BUNDLE_FILE),
+    ("NODE_EXTRA_CA_CERTS", CA_FILE),
+    ("PGSSLROOTCERT", CA_FILE),
 ];
 
 /// A certificate authority and the server configuration for the proxies.
@@ -45,8 +45,8 @@ pub struct Authority {
 impl Authority {
     /// Creates an authority for proxies on loopback and at `listen_ip`, and writes its certificate
     /// to `directory`.
-    pub fn new(near_side: IpAddr, directory: &Path) -> io::Result<Self> {
-        let (root, leaf, key) = issue(near_side).map_err(io::Error::other)?;
+    pub fn new(listen_ip: IpAddr, directory: &Path) -> io::Result<Self> {
+        let (root, leaf, key) = issue(listen_ip).map_err(io::Error::other)?;
         let key = PrivatePkcs8KeyDer::from(key.serialize_der());
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
@@ -63,7 +63,7 @@ impl Authority {
         fs::create_dir_all(directory)?;
         // The processes under test may run as any user.
         fs::set_permissions(directory, Permissions::from_mode(0o755))?;
-        for (name, text) in [(ALONE, pem(&root)), (BUNDLE, bundle)] {
+        for (name, text) in [(CA_FILE, pem(&root)), (BUNDLE_FILE, bundle)] {
             fs::write(directory.join(name), text)?;
             fs::set_permissions(directory.join(name), Permissions::from_mode(0o644))?;
         }
@@ -75,13 +75,13 @@ impl Authority {
 
     /// Returns the path of the authority's PEM certificate.
     pub fn file(&self) -> PathBuf {
-        self.directory.join(ALONE)
+        self.directory.join(CA_FILE)
     }
 
     /// Returns the environment variables that make common clients trust the authority.
     pub fn variables(&self) -> impl Iterator<Item = (&'static str, PathBuf)> {
         let in_directory = |(name, file)| (name, self.directory.join(file));
-        VARIABLES.into_iter().map(in_directory)
+        TRUST_VARIABLES.into_iter().map(in_directory)
     }
 
     /// Performs the server side of a client's handshake.
@@ -93,20 +93,20 @@ impl Authority {
 
 /// Returns the authority's certificate, the proxies' certificate and the proxies' key.
 fn issue(
-    near_side: IpAddr,
+    listen_ip: IpAddr,
 ) -> Result<(CertificateDer<'static>, CertificateDer<'static>, KeyPair), rcgen::Error> {
-    let mut root = named("rehearsal temporary CA", Vec::new())?;
+    let mut root = certificate_params("rehearsal temporary CA", Vec::new())?;
     root.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     root.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     let root_key = KeyPair::generate()?;
     let root_certificate = root.self_signed(&root_key)?;
 
-    let near_side = near_side.to_string();
-    let mut names = ["localhost", "127.0.0.1", &near_side]
+    let listen_ip = listen_ip.to_string();
+    let mut names = ["localhost", "127.0.0.1", &listen_ip]
         .map(str::to_owned)
         .to_vec();
     names.dedup();
-    let mut leaf = named(&near_side, names)?;
+    let mut leaf = certificate_params(&listen_ip, names)?;
     leaf.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     leaf.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     // Strict verification, the default since Python 3.13, requires it.
@@ -116,7 +116,10 @@ fn issue(
     Ok((root_certificate.into(), certificate.into(), key))
 }
 
-fn named(subject: &str, names: Vec<String>) -> Result<CertificateParams, rcgen::Error> {
+fn certificate_params(
+    subject: &str,
+    names: Vec<String>,
+) -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(names)?;
     params.distinguished_name.push(DnType::CommonName, subject);
     let now = OffsetDateTime::now_utc();

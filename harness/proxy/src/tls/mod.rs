@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 pub use self::authority::Authority;
 pub use self::remote::Remote;
-pub(crate) use self::session::is_refusal;
+pub(crate) use self::session::is_tls_error;
 pub use self::stream::Stream;
 pub(crate) use self::stream::{ReadHalf, WriteHalf};
 pub use rehearsal_manifest::Verification;

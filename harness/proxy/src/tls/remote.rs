@@ -16,7 +16,7 @@ use super::verifier::Verifier;
 use super::{Stream, provider};
 
 /// The timeout for the probe's handshake. A server without TLS may wait for more data forever.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// PostgreSQL's `SSLRequest`.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 
@@ -53,7 +53,7 @@ impl Remote {
     }
 
     /// Starts TLS on a new connection to the dependency.
-    pub(crate) async fn secure(&self, stream: &mut Stream) -> io::Result<()> {
+    pub(crate) async fn start_tls(&self, stream: &mut Stream) -> io::Result<()> {
         if self.is_postgres {
             stream.write(&SSL_REQUEST).await?;
             let mut answer = BytesMut::new();
@@ -61,7 +61,10 @@ impl Remote {
                 return Err(ErrorKind::UnexpectedEof.into());
             }
             if answer != "S" {
-                return Err(io::Error::new(ErrorKind::InvalidData, "the server does not support TLS"));
+                return Err(io::Error::new(
+                    ErrorKind::InvalidData,
+                    "the server does not support TLS",
+                ));
             }
         }
         let client = ClientConnection::new(Arc::clone(&self.config), self.name.clone());
@@ -75,23 +78,25 @@ impl Remote {
     pub async fn probe(&self) -> io::Result<()> {
         let connecting = async {
             let mut stream = Stream::from(TcpStream::connect(self.address).await?);
-            self.secure(&mut stream).await.map(|()| stream)
+            self.start_tls(&mut stream).await.map(|()| stream)
         };
-        let silent = |_| {
-            let reason = format!("the handshake timed out after {HANDSHAKE:?}");
+        let timed_out = |_| {
+            let reason = format!("the handshake timed out after {HANDSHAKE_TIMEOUT:?}");
             io::Error::new(ErrorKind::TimedOut, reason)
         };
-        let mut stream = timeout(HANDSHAKE, connecting).await.map_err(silent)??;
+        let mut stream = timeout(HANDSHAKE_TIMEOUT, connecting)
+            .await
+            .map_err(timed_out)??;
         // In TLS 1.3, a server reports a missing client certificate only after the handshake.
         let _ = stream.shutdown().await;
-        match timeout(HANDSHAKE, stream.read(&mut BytesMut::new())).await {
-            Ok(Err(error)) if cause(&error) == Some(&WANTS_CERTIFICATE) => Err(error),
+        match timeout(HANDSHAKE_TIMEOUT, stream.read(&mut BytesMut::new())).await {
+            Ok(Err(error)) if cause(&error) == Some(&CERTIFICATE_REQUIRED) => Err(error),
             _ => Ok(()),
         }
     }
 
     /// Returns advice on how to fix an error from [`Remote::probe`].
-    pub(crate) fn mending(error: &io::Error) -> &'static str {
+    pub(crate) fn hint(error: &io::Error) -> &'static str {
         match cause(error) {
             Some(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
@@ -102,7 +107,7 @@ impl Remote {
             Some(Error::InvalidCertificate(_)) => {
                 "set `ca` to the PEM file of the server's certificate authority"
             }
-            Some(error) if *error == WANTS_CERTIFICATE => {
+            Some(error) if *error == CERTIFICATE_REQUIRED => {
                 "client certificates are not supported, so configure the server to accept a password"
             }
             _ => "check that the server is running and accepts TLS on this port, or fix `url`",
@@ -110,7 +115,7 @@ impl Remote {
     }
 }
 
-const WANTS_CERTIFICATE: Error = Error::AlertReceived(AlertDescription::CertificateRequired);
+const CERTIFICATE_REQUIRED: Error = Error::AlertReceived(AlertDescription::CertificateRequired);
 
 fn cause(error: &io::Error) -> Option<&Error> {
     error.get_ref()?.downcast_ref()

@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use super::stream::write_plain;
 
 /// The maximum plaintext length of one record (RFC 8446, 5.1).
-pub(super) const RECORD: usize = 16 * 1024;
+pub(super) const MAX_RECORD_LEN: usize = 16 * 1024;
 
 /// An established session. Clones share the same session.
 #[derive(Clone, Debug)]
@@ -27,13 +27,13 @@ pub(super) struct Session(Arc<Mutex<SessionState>>);
 struct SessionState {
     connection: Connection,
     /// Whether a record is partly written. If that write was cancelled, no other record can follow.
-    within_record: bool,
+    is_mid_record: bool,
     /// Whether this side has shut down writing.
     finished: bool,
 }
 
 /// Returns whether an error comes from TLS itself rather than from the underlying connection.
-pub(crate) fn is_refusal(error: &io::Error) -> bool {
+pub(crate) fn is_tls_error(error: &io::Error) -> bool {
     error.kind() == ErrorKind::InvalidData
 }
 
@@ -41,7 +41,7 @@ impl Session {
     pub(super) async fn handshake(connection: Connection, socket: &TcpStream) -> io::Result<Self> {
         let mut state = SessionState {
             connection,
-            within_record: false,
+            is_mid_record: false,
             finished: false,
         };
         loop {
@@ -50,7 +50,7 @@ impl Session {
                 return Ok(Self(Arc::new(Mutex::new(state))));
             }
             socket.readable().await?;
-            match state.receive(&mut Ready(socket)) {
+            match state.receive(&mut NonBlocking(socket)) {
                 Ok(0) => {
                     let reason = "the connection was closed during the TLS handshake";
                     return Err(io::Error::new(ErrorKind::UnexpectedEof, reason));
@@ -75,8 +75,8 @@ impl Session {
         &self,
         cx: &mut Context<'_>,
         socket: &TcpStream,
-        most: usize,
-        take: impl FnOnce(&[u8]),
+        max_len: usize,
+        consume: impl FnOnce(&[u8]),
     ) -> Poll<io::Result<usize>> {
         let mut state = self.state();
         loop {
@@ -87,8 +87,8 @@ impl Session {
                 // has the peer released the connection's resources.
                 Ok([]) if finished => true,
                 Ok(plain) => {
-                    let count = plain.len().min(most);
-                    take(&plain[..count]);
+                    let count = plain.len().min(max_len);
+                    consume(&plain[..count]);
                     io::BufRead::consume(&mut reader, count);
                     return Poll::Ready(Ok(count));
                 }
@@ -100,7 +100,7 @@ impl Session {
             let read = if is_closed {
                 socket.try_read(&mut [0; 512])
             } else {
-                state.receive(&mut Ready(socket))
+                state.receive(&mut NonBlocking(socket))
             };
             match read {
                 Ok(0) => return Poll::Ready(Ok(0)),
@@ -133,10 +133,10 @@ impl Session {
     /// sent.
     pub(super) async fn write(&self, socket: &TcpStream, plain: &mut impl Buf) -> io::Result<()> {
         while plain.has_remaining() {
-            let count = plain.chunk().len().min(RECORD);
+            let count = plain.chunk().len().min(MAX_RECORD_LEN);
             let record = self.state().seal(&plain.chunk()[..count])?;
             write_plain(socket, &record).await?;
-            self.state().within_record = false;
+            self.state().is_mid_record = false;
             plain.advance(count);
         }
         Ok(())
@@ -145,9 +145,9 @@ impl Session {
     /// Encrypts `plain` into records, which the caller must write in order.
     pub(super) fn seal(&self, plain: &[u8], records: &mut BytesMut) -> io::Result<()> {
         let mut state = self.state();
-        for part in plain.chunks(RECORD) {
+        for part in plain.chunks(MAX_RECORD_LEN) {
             records.extend_from_slice(&state.seal(part)?);
-            state.within_record = false;
+            state.is_mid_record = false;
         }
         Ok(())
     }
@@ -155,7 +155,7 @@ impl Session {
     /// Sends `close_notify`, if that can be done without waiting.
     pub(super) fn finish(&self, socket: &TcpStream) {
         let mut state = self.state();
-        if !std::mem::replace(&mut state.finished, true) && !state.within_record {
+        if !std::mem::replace(&mut state.finished, true) && !state.is_mid_record {
             state.connection.send_close_notify();
             let _ = socket.try_write(&state.outgoing());
         }
@@ -171,7 +171,7 @@ impl SessionState {
     }
 
     fn seal(&mut self, plain: &[u8]) -> io::Result<Vec<u8>> {
-        if std::mem::replace(&mut self.within_record, true) {
+        if std::mem::replace(&mut self.is_mid_record, true) {
             return Err(ErrorKind::BrokenPipe.into());
         }
         self.connection.writer().write_all(plain)?;
@@ -189,9 +189,9 @@ impl SessionState {
 }
 
 /// Adapts a Tokio socket to `Read` without blocking.
-struct Ready<'s>(&'s TcpStream);
+struct NonBlocking<'s>(&'s TcpStream);
 
-impl Read for Ready<'_> {
+impl Read for NonBlocking<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.0.try_read(into)
     }

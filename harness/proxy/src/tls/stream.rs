@@ -14,10 +14,10 @@ use tokio::io::{AsyncRead, AsyncWriteExt, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
-use super::session::{RECORD, Session};
+use super::session::{MAX_RECORD_LEN, Session};
 
 /// The content type of a TLS handshake record.
-const HANDSHAKE: u8 = 0x16;
+const HANDSHAKE_RECORD: u8 = 0x16;
 
 /// A plaintext or TLS connection. One read and one write can run concurrently.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ impl Stream {
     /// Waits for the peer's first byte and returns whether it starts a TLS handshake.
     pub(crate) async fn begins_handshake(&self) -> bool {
         let mut first = [0];
-        self.socket.peek(&mut first).await.is_ok() && first == [HANDSHAKE]
+        self.socket.peek(&mut first).await.is_ok() && first == [HANDSHAKE_RECORD]
     }
 
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -60,7 +60,7 @@ impl Stream {
     }
 
     /// Makes the next close send a reset.
-    pub fn set_zero_linger(&self) -> io::Result<()> {
+    pub fn reset_on_close(&self) -> io::Result<()> {
         self.socket.set_zero_linger()
     }
 
@@ -71,11 +71,12 @@ impl Stream {
     pub async fn read(&self, buffer: &mut BytesMut) -> io::Result<usize> {
         if let Some(session) = &self.session {
             let mut take = |plain: &[u8]| buffer.extend_from_slice(plain);
-            return poll_fn(|cx| session.poll_read(cx, &self.socket, RECORD, &mut take)).await;
+            return poll_fn(|cx| session.poll_read(cx, &self.socket, MAX_RECORD_LEN, &mut take))
+                .await;
         }
         loop {
             self.socket.readable().await?;
-            buffer.reserve(Self::READ);
+            buffer.reserve(Self::READ_SIZE);
             match read_plain(&self.socket, buffer) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 read => return read,
@@ -84,7 +85,7 @@ impl Stream {
     }
 
     /// The capacity to reserve for each read.
-    pub(crate) const READ: usize = 32 * 1024;
+    pub(crate) const READ_SIZE: usize = 32 * 1024;
 
     /// Writes all of `bytes`. Nothing more is sent once the future is dropped.
     ///
@@ -158,11 +159,11 @@ pub(super) async fn write_plain(socket: &TcpStream, mut bytes: &[u8]) -> io::Res
 /// Reads from the socket. A short read means that the socket is empty, so this clears its readiness
 /// to avoid a system call that would return nothing.
 fn read_plain(socket: &TcpStream, buffer: &mut BytesMut) -> io::Result<usize> {
-    let room = buffer.capacity() - buffer.len();
+    let spare = buffer.capacity() - buffer.len();
     let mut short = None;
     let read = socket.try_io(Interest::READABLE, || {
         match socket.try_read_buf(buffer)? {
-            count if (1..room).contains(&count) => {
+            count if (1..spare).contains(&count) => {
                 short = Some(count);
                 Err(ErrorKind::WouldBlock.into())
             }
@@ -186,8 +187,8 @@ impl ReadHalf {
         if let Some(session) = &self.session {
             return session.is_idle(socket);
         }
-        let look = MsgFlags::MSG_PEEK | MsgFlags::MSG_DONTWAIT;
-        recv(socket.as_raw_fd(), &mut [0], look) == Err(Errno::EAGAIN)
+        let flags = MsgFlags::MSG_PEEK | MsgFlags::MSG_DONTWAIT;
+        recv(socket.as_raw_fd(), &mut [0], flags) == Err(Errno::EAGAIN)
     }
 }
 
@@ -201,8 +202,8 @@ impl AsyncRead for ReadHalf {
         let Some(session) = session else {
             return Pin::new(half).poll_read(cx, into);
         };
-        let most = into.remaining();
-        let read = session.poll_read(cx, half.as_ref(), most, |plain| into.put_slice(plain));
+        let max_len = into.remaining();
+        let read = session.poll_read(cx, half.as_ref(), max_len, |plain| into.put_slice(plain));
         read.map_ok(|_| ())
     }
 }

@@ -16,37 +16,37 @@ use rehearsal_proxy::dependency::Expiry;
 use rehearsal_proxy::dependency::ProtocolRuntime;
 use rehearsal_proxy::dependency::server::read_log;
 use rehearsal_proxy::dependency::{
-    ContainerSpec, Lease, Login, ManagedServer, ProvideError, Provider, QueueCounts, QueueFailure,
-    Queues, Server, Site, Tenancy, VisitorLog, Visitors,
+    ClientPorts, ConnectionLog, ContainerSpec, Lease, LeaseRequest, Login, ManagedServer,
+    ProvideError, Provider, QueueCounts, QueueFailure, Queues, Server, ServerContext,
 };
-use rehearsal_proxy::tap::{Tap, TapContext};
+use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
 use self::server::RedisServer;
-use crate::proxy::{RedisAccess, RedisService, open_before};
+use crate::proxy::{ConnectionSettings, RedisService, open_with_view};
 
-pub(crate) struct RedisServices {
+pub(crate) struct RedisProvider {
     pub(crate) queues: IndexMap<String, RedisQueue>,
 }
 
-impl Provider for RedisServices {
+impl Provider for RedisProvider {
     /// Servers are never shared, because channels, scripts and `FLUSHALL` affect all databases.
-    fn shares(&self, _: &Provide) -> bool {
+    fn is_shared(&self, _: &Provide) -> bool {
         false
     }
 
-    fn embedded<'a>(
+    fn start_embedded<'a>(
         &'a self,
-        site: &'a Site<'a>,
+        site: &'a ServerContext<'a>,
     ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
         Box::pin(async {
-            let means = site.means;
-            let (path, directory) = (means.path(), means.logs.join(site.label()));
-            let started = RedisServer::start(path, directory, means.registry.clone()).await;
-            Ok(Arc::new(started.map_err(|error| site.failed(error))?) as _)
+            let context = site.resources;
+            let (path, directory) = (context.path(), context.logs.join(site.label()));
+            let started = RedisServer::start(path, directory, context.registry.clone()).await;
+            Ok(Arc::new(started.map_err(|error| site.error(error))?) as _)
         })
     }
 
-    fn container(&self, _: &Site<'_>, password: &str) -> ContainerSpec {
+    fn container_spec(&self, _: &ServerContext<'_>, password: &str) -> ContainerSpec {
         ContainerSpec {
             arguments: server::container_arguments(),
             files: vec![(
@@ -63,11 +63,11 @@ impl Provider for RedisServices {
 
     fn lease<'a>(
         &'a self,
-        site: &'a Site<'a>,
-        tenancy: Tenancy<'a>,
+        site: &'a ServerContext<'a>,
+        tenancy: LeaseRequest<'a>,
     ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>> {
         let (address, login) = (tenancy.server.address(), tenancy.server.login());
-        let access = RedisAccess {
+        let settings = ConnectionSettings {
             user: login.user,
             password: login.password,
             database: 0,
@@ -75,12 +75,12 @@ impl Provider for RedisServices {
         Box::pin(async move {
             let queues = self.queues.clone();
             if !tenancy.shared {
-                return Ok(Box::new(RedisService::new(address, access, queues)) as _);
+                return Ok(Box::new(RedisService::new(address, settings, queues)) as _);
             }
-            let claimed = RedisService::claim(address, &access, queues, &tenancy.tag).await;
+            let claimed = RedisService::claim(address, &settings, queues, &tenancy.tag).await;
             let service = claimed.map_err(|source| ProvideError::Claim {
                 dependency: site.name.clone(),
-                address: site.means.relays.behind(address),
+                address: site.resources.relays.server_address(address),
                 source: source.into(),
             })?;
             Ok(Box::new(service) as _)
@@ -89,17 +89,17 @@ impl Provider for RedisServices {
 }
 
 impl Lease for RedisService {
-    fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
+    fn placeholders(&self, at: SocketAddr) -> Vec<(String, String)> {
         vec![("url".to_owned(), self.url(at))]
     }
 
-    fn visitors<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, Visitors> {
+    fn client_ports<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, ClientPorts> {
         Box::pin(async {
-            let VisitorLog::File(log) = server.visitor_log() else {
+            let ConnectionLog::File(log) = server.connection_log() else {
                 return Ok(None);
             };
             Ok(Some(
-                &server::accepted(&read_log(&log)?) - &self.own_ports(),
+                &server::client_ports(&read_log(&log)?) - &self.own_ports(),
             ))
         })
     }
@@ -110,17 +110,22 @@ impl Lease for RedisService {
 
     fn release<'a>(&'a self, dependency: &'a DependencyName) -> BoxFuture<'a, Vec<String>> {
         Box::pin(async move {
-            let told = |error| format!("cannot empty the database of `{dependency}`: {error}");
-            self.release().await.err().map(told).into_iter().collect()
+            let describe = |error| format!("cannot empty the database of `{dependency}`: {error}");
+            self.release()
+                .await
+                .err()
+                .map(describe)
+                .into_iter()
+                .collect()
         })
     }
 
-    fn open_tap<'a>(
+    fn open_proxy<'a>(
         &'a self,
         _: &dyn ProtocolRuntime,
-        context: TapContext,
-    ) -> BoxFuture<'a, io::Result<Tap>> {
-        Box::pin(open_before(
+        context: ProxyContext,
+    ) -> BoxFuture<'a, io::Result<Proxy>> {
+        Box::pin(open_with_view(
             context,
             Arc::clone(&self.view),
             self.generated_password(),
@@ -129,14 +134,16 @@ impl Lease for RedisService {
 }
 
 impl Queues for RedisService {
-    fn name_at_server(&self, queue: &str) -> String {
+    fn server_name(&self, queue: &str) -> String {
         self.queues[queue].name()
     }
 
     fn counts<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<QueueCounts, QueueFailure>> {
         Box::pin(async {
-            let counted = self.counts(queue).await;
-            counted.map(Into::into).map_err(QueueFailure::of("counting messages"))
+            let result = self.counts(queue).await;
+            result
+                .map(Into::into)
+                .map_err(QueueFailure::during("counting messages"))
         })
     }
 
@@ -148,12 +155,12 @@ impl Queues for RedisService {
         Box::pin(async {
             self.put(queue, body)
                 .await
-                .map_err(QueueFailure::of("adding a message"))
+                .map_err(QueueFailure::during("adding a message"))
         })
     }
 
-    fn copies_beside(&self, queue: &str, copy: &str) -> Vec<(String, String)> {
-        self.view.copies_beside(&self.queues[queue], copy)
+    fn fanned_out_messages(&self, queue: &str, copy: &str) -> Vec<(String, String)> {
+        self.view.sibling_messages(&self.queues[queue], copy)
     }
 
     fn expire<'a>(
@@ -163,11 +170,11 @@ impl Queues for RedisService {
     ) -> BoxFuture<'a, Result<Expiry, QueueFailure>> {
         Box::pin(async {
             let expired = self.expire(receipt).await;
-            expired.map_err(QueueFailure::of("expiring a delivery"))
+            expired.map_err(QueueFailure::during("expiring a delivery"))
         })
     }
 
-    fn seen_waiting(&self, queue: &str) -> i64 {
+    fn observed_waiting(&self, queue: &str) -> i64 {
         self.view.waiting(&self.queues[queue])
     }
 }

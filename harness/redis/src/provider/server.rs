@@ -13,14 +13,16 @@ use rehearsal_core::redact::redactor;
 use rehearsal_process::readiness;
 use rehearsal_process::readiness::NotReady;
 use rehearsal_process::{
-    Child, Logs, Registry, RegistryError, Start, StartError, Variables, free_port,
+    Child, Logs, ProcessSpec, Registry, RegistryError, StartError, Variables, free_port,
 };
-use rehearsal_proxy::dependency::server::{Login, ManagedServer, Server, VisitorLog, living};
+use rehearsal_proxy::dependency::server::{
+    ConnectionLog, Login, ManagedServer, Server, running_pid,
+};
 
 /// The server programs, in order of preference.
 const PROGRAMS: [&str; 2] = ["redis-server", "valkey-server"];
 /// Directories to search in addition to `PATH`.
-const PLACES: [&str; 4] = [
+const SEARCH_DIRECTORIES: [&str; 4] = [
     "/usr/bin",
     "/usr/sbin",
     "/usr/local/bin",
@@ -29,11 +31,11 @@ const PLACES: [&str; 4] = [
 const CONFIG: &str = "redis.conf";
 pub(super) const CONTAINER_CONFIG: &str = "/rehearse-redis.conf";
 /// How long the server may take to start, including loading its data.
-const START: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// The log text that signals readiness. The first letter is omitted because its case varies.
-const SERVES: &str = "eady to accept connections";
+const READY_MESSAGE: &str = "eady to accept connections";
 /// The log text that precedes the address of each new connection.
-const ACCEPTED: &str = "Accepted ";
+const ACCEPTED_PREFIX: &str = "Accepted ";
 
 /// A failure to start the embedded server.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +45,7 @@ pub(super) enum ServerError {
          `provide: container` or `provide: external`",
         PROGRAMS.join("` or `")
     )]
-    NoProgram,
+    ProgramNotFound,
     #[error("cannot find a free port: {0}")]
     Port(#[source] std::io::Error),
     #[error(transparent)]
@@ -75,10 +77,10 @@ impl RedisServer {
         directory: PathBuf,
         registry: Registry,
     ) -> Result<Self, ServerError> {
-        let program = find(path).ok_or(ServerError::NoProgram)?;
+        let program = find_program(path).ok_or(ServerError::ProgramNotFound)?;
         let port = free_port().map_err(ServerError::Port)?;
         let label = format!("redis-{}", uuid::Uuid::new_v4().simple());
-        let data = registry.make_directory(registry.directory(), &label)?;
+        let data = registry.create_directory(registry.directory(), &label)?;
         let password = uuid::Uuid::new_v4().simple().to_string();
         redactor().add_password(&password);
         std::fs::write(data.join(CONFIG), config(&password)).map_err(ServerError::Config)?;
@@ -114,8 +116,8 @@ impl Server for RedisServer {
         }
     }
 
-    fn visitor_log(&self) -> VisitorLog {
-        VisitorLog::File(self.child().logs().stdout.clone())
+    fn connection_log(&self) -> ConnectionLog {
+        ConnectionLog::File(self.child().logs().stdout.clone())
     }
 
     fn stop(&self) -> BoxFuture<'_, Result<(), String>> {
@@ -128,21 +130,27 @@ impl Server for RedisServer {
 }
 
 impl ManagedServer for RedisServer {
-    fn title(&self) -> &'static str {
+    fn display_name(&self) -> &'static str {
         "the Redis server"
     }
 
     fn processes(&self) -> Vec<Pid> {
-        living(&self.child()).into_iter().collect()
+        running_pid(&self.child()).into_iter().collect()
     }
 
     fn kill(&self) -> BoxFuture<'_, Result<String, String>> {
-        Box::pin(async { Ok(format!("{} {}", self.title(), self.child().kill().await)) })
+        Box::pin(async {
+            Ok(format!(
+                "{} {}",
+                self.display_name(),
+                self.child().kill().await
+            ))
+        })
     }
 
     fn restart(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async {
-            let again = launch(
+            let restarted = launch(
                 &self.program,
                 &self.directory,
                 &self.data,
@@ -150,28 +158,30 @@ impl ManagedServer for RedisServer {
                 self.port,
             )
             .await;
-            let again = again.map_err(|error| error.to_string())?;
-            *self.child.lock().unwrap_or_else(PoisonError::into_inner) = again;
+            let restarted = restarted.map_err(|error| error.to_string())?;
+            *self.child.lock().unwrap_or_else(PoisonError::into_inner) = restarted;
             Ok(())
         })
     }
 }
 
 /// Returns the source ports of all connections in the server's log.
-pub(super) fn accepted(log: &str) -> BTreeSet<u16> {
+pub(super) fn client_ports(log: &str) -> BTreeSet<u16> {
     let ports = log.lines().filter_map(|line| {
-        let (_, address) = line.split_once(ACCEPTED)?;
+        let (_, address) = line.split_once(ACCEPTED_PREFIX)?;
         address.trim().rsplit_once(':')?.1.parse().ok()
     });
     ports.collect()
 }
 
-fn find(path: Option<&OsStr>) -> Option<PathBuf> {
+fn find_program(path: Option<&OsStr>) -> Option<PathBuf> {
     let directories = path.into_iter().flat_map(std::env::split_paths);
-    let directories: Vec<PathBuf> = directories.chain(PLACES.map(PathBuf::from)).collect();
+    let directories: Vec<PathBuf> = directories
+        .chain(SEARCH_DIRECTORIES.map(PathBuf::from))
+        .collect();
     let mut programs = PROGRAMS.iter().flat_map(|program| {
-        let places = directories.iter();
-        places.map(move |directory| directory.join(program))
+        let candidates = directories.iter();
+        candidates.map(move |directory| directory.join(program))
     });
     programs.find(|program| program.is_file())
 }
@@ -183,22 +193,27 @@ async fn launch(
     registry: &Registry,
     port: u16,
 ) -> Result<Child, ServerError> {
-    let start = Start {
+    let start = ProcessSpec {
         name: "Redis".to_owned(),
         program: program.to_owned(),
         arguments: arguments(port),
         environment: Variables::default(),
         directory: data.to_owned(),
-        logs: Logs::together(directory.join("redis.log")),
+        logs: Logs::combined(directory.join("redis.log")),
         account: None,
         memory: None,
         namespace: false,
     };
     let child = Child::start(start, registry).await?;
-    let serves = readiness::output(&child, SERVES);
-    readiness::ready(&child, START, readiness::at_most(START), serves)
-        .await
-        .map_err(Box::new)?;
+    let is_ready = readiness::output(&child, READY_MESSAGE);
+    readiness::wait_until_ready(
+        &child,
+        START_TIMEOUT,
+        readiness::max_timeout(START_TIMEOUT),
+        is_ready,
+    )
+    .await
+    .map_err(Box::new)?;
     Ok(child)
 }
 
@@ -219,11 +234,11 @@ fn arguments(port: u16) -> Vec<OsString> {
         ("--loglevel", "verbose".as_ref()),
         ("--logfile", "".as_ref()),
     ];
-    let words = settings
+    let flags = settings
         .iter()
         .flat_map(|(name, value)| [OsStr::new(name), value]);
     std::iter::once(OsStr::new(CONFIG))
-        .chain(words)
+        .chain(flags)
         .map(OsStr::to_owned)
         .collect()
 }
@@ -260,15 +275,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn its_log_says_who_came() {
+    fn parses_client_ports() {
         let log = "1:M 01 Dec 2026 - Accepted 127.0.0.1:41324\n\
             1:M 01 Dec 2026 - DB 0: 1 keys\n1:M - Accepted 127.0.0.1:7\n";
-        assert_eq!(accepted(log), BTreeSet::from([7, 41324]));
+        assert_eq!(client_ports(log), BTreeSet::from([7, 41324]));
     }
 
     #[test]
-    fn a_machine_without_a_server_is_told_what_to_install() {
-        let told = ServerError::NoProgram.to_string();
-        assert!(told.contains("Debian package `redis-server`"), "{told}");
+    fn missing_server_error_names_package() {
+        let message = ServerError::ProgramNotFound.to_string();
+        assert!(
+            message.contains("Debian package `redis-server`"),
+            "{message}"
+        );
     }
 }

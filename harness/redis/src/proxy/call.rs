@@ -1,16 +1,16 @@
 //! Redis requests and replies as the proxy records them.
 
 use bytes::Bytes;
-use rehearsal_core::boundary::Said;
+use rehearsal_core::call::Payload;
 use rehearsal_manifest::protocol::redis::KeyPattern;
-use rehearsal_proxy::call::{Answers, Asks};
-use rehearsal_proxy::protocol::{ORDERED, shortened};
-use rehearsal_proxy::tap::{Reply, Request};
+use rehearsal_proxy::call::{ProtocolRequest, ProtocolResponse};
+use rehearsal_proxy::intercept::{Reply, Request};
+use rehearsal_proxy::protocol::{INJECTED_ERROR_TEXT, truncate_line};
 
 use super::command::Command;
 use super::value::RespValue;
 use super::view::QueueEffect;
-use super::{describe, subject};
+use super::{correlation, describe};
 
 /// One command, or a whole transaction at its `EXEC`. Queued commands have no effect before then.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,7 +25,7 @@ pub struct RedisRequest {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RedisReply {
     /// The result of each command, in order. Empty if nothing was executed.
-    pub answers: Vec<RespValue>,
+    pub results: Vec<RespValue>,
     /// The error, if the whole call failed.
     pub error: Option<String>,
     /// The call's effects on queues.
@@ -46,24 +46,24 @@ impl RedisRequest {
         &'r self,
         reply: &'r RedisReply,
     ) -> impl Iterator<Item = (&'r Command, &'r RespValue)> {
-        let answered = self.commands.iter().zip(&reply.answers);
-        answered.filter(|(command, answer)| command.took_effect(answer))
+        let pairs = self.commands.iter().zip(&reply.results);
+        pairs.filter(|(command, result)| command.took_effect(result))
     }
 }
 
 impl RedisReply {
     /// Builds the reply to `request`. It has no results if a watched key aborted the transaction.
-    pub(super) fn of(request: &RedisRequest, value: RespValue) -> Self {
+    pub(super) fn from_value(request: &RedisRequest, value: RespValue) -> Self {
         if let Some(error) = value.error() {
             return Self::failed(error);
         }
-        let answers = match value {
+        let results = match value {
             RespValue::List(items) if request.transaction => items,
             _ if request.transaction => Vec::new(),
             value => vec![value],
         };
         Self {
-            answers,
+            results,
             ..Self::default()
         }
     }
@@ -77,8 +77,8 @@ impl RedisReply {
     }
 
     /// Encodes the reply as RESP. Returns `None` unless it is an error, an integer or a status.
-    pub(super) fn written(&self) -> Option<Bytes> {
-        let line = match (&self.error, self.answers.as_slice()) {
+    pub(super) fn encode(&self) -> Option<Bytes> {
+        let line = match (&self.error, self.results.as_slice()) {
             (Some(error), _) => format!("-{}", error.replace(['\r', '\n'], " ")),
             (None, [RespValue::Integer(number)]) => format!(":{number}"),
             (None, [RespValue::Status(status)]) => format!("+{}", String::from_utf8_lossy(status)),
@@ -89,78 +89,78 @@ impl RedisReply {
 }
 
 /// Returns the reply that a server would send on success, if it can be predicted from the request.
-pub(super) fn pretended(request: &RedisRequest) -> Result<RedisReply, String> {
+pub(super) fn fake_success_reply(request: &RedisRequest) -> Result<RedisReply, String> {
     let [command] = request.commands.as_slice() else {
         return Err("cannot fake a success reply to a transaction".to_owned());
     };
     if request.transaction {
         return Err("cannot fake a success reply to a transaction".to_owned());
     }
-    let after = |keys: usize| {
+    let count_after = |keys: usize| {
         let items = command.arguments.len().saturating_sub(keys);
         RespValue::Integer(i64::try_from(items).unwrap_or(i64::MAX))
     };
-    let answer = match (command.name.as_str(), command.arguments.len()) {
-        ("DEL" | "UNLINK", _) => after(0),
-        ("HDEL" | "ZREM" | "SREM" | "XDEL" | "SADD" | "LPUSH" | "RPUSH", _) => after(1),
-        ("XACK", _) => after(2),
+    let result = match (command.name.as_str(), command.arguments.len()) {
+        ("DEL" | "UNLINK", _) => count_after(0),
+        ("HDEL" | "ZREM" | "SREM" | "XDEL" | "SADD" | "LPUSH" | "RPUSH", _) => count_after(1),
+        ("XACK", _) => count_after(2),
         ("LREM" | "EXPIRE" | "PEXPIRE" | "ZADD", _) => RespValue::Integer(1),
         ("SET", 2) => RespValue::Status(Bytes::from_static(b"OK")),
         (name, _) => return Err(format!("cannot predict the success reply to `{name}`")),
     };
     Ok(RedisReply {
-        answers: vec![answer],
+        results: vec![result],
         ..RedisReply::default()
     })
 }
 
-impl Asks for RedisRequest {
+impl ProtocolRequest for RedisRequest {
     fn describe(&self) -> String {
-        shortened(&describe::request(self))
+        truncate_line(&describe::request(self))
     }
 
     fn actions(&self) -> Vec<String> {
         self.commands.iter().map(describe::command).collect()
     }
 
-    fn said(&self) -> Said {
-        Said {
+    fn payload(&self) -> Payload {
+        Payload {
             statements: None,
             content: describe::content(self),
         }
     }
 
-    fn is_only(&self, only: &str) -> bool {
+    fn matches_filter(&self, only: &str) -> bool {
         let (name, key) = only.split_once(' ').unwrap_or((only, "*"));
         let key = KeyPattern::parse(key).ok().filter(|_| only.contains(' '));
         let mut commands = self.commands.iter();
-        commands.any(|command| subject::is(command, name, key.as_ref()))
+        commands.any(|command| correlation::command_matches(command, name, key.as_ref()))
     }
 
-    fn refusal(&self, code: &str) -> Result<Reply, String> {
+    fn error_reply(&self, code: &str) -> Result<Reply, String> {
         let code = if code.starts_with(|first: char| first.is_ascii_digit()) {
             format!("ERR {code}")
         } else {
             code.to_owned()
         };
         Ok(Reply::new(RedisReply::failed(format!(
-            "{code} {ORDERED} {code}"
+            "{code} {INJECTED_ERROR_TEXT} {code}"
         ))))
     }
 
-    fn texts(&self) -> Vec<Bytes> {
+    fn searchable_texts(&self) -> Vec<Bytes> {
         let commands = self.commands.iter();
         commands
             .flat_map(|command| command.arguments.iter().cloned())
             .collect()
     }
 
-    fn pretended(&self) -> Result<Reply, String> {
-        pretended(self).map(Reply::new)
+    fn fake_success(&self) -> Result<Reply, String> {
+        fake_success_reply(self).map(Reply::new)
     }
 }
 
-impl Answers for RedisReply {
+impl ProtocolResponse for RedisReply {
     fn describe(&self) -> String {
         describe::reply(self)
     }
@@ -173,8 +173,8 @@ impl Answers for RedisReply {
         self.error.is_none()
     }
 
-    fn took_place(&self) -> bool {
-        self.is_success() && !self.answers.is_empty()
+    fn took_effect(&self) -> bool {
+        self.is_success() && !self.results.is_empty()
     }
 
     fn wrote(&self, request: &Request) -> bool {
@@ -182,7 +182,7 @@ impl Answers for RedisReply {
             return false;
         };
         let mut effective = request.effective(self);
-        effective.any(|(command, answer)| command.wrote(answer))
+        effective.any(|(command, result)| command.wrote(result))
     }
 
     fn effects(&self) -> &[QueueEffect] {

@@ -6,17 +6,17 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rehearsal_proxy::tap::wire::BufferedSocket;
+use rehearsal_proxy::intercept::socket::BufferedSocket;
 use tokio::net::TcpStream;
 
 use super::value::{RespValue, Scanner};
 
 /// The timeout for each connect, write and read.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The credentials for a server, and the database that the rehearsal uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RedisAccess {
+pub(crate) struct ConnectionSettings {
     pub(crate) user: Option<String>,
     pub(crate) password: Option<String>,
     pub(crate) database: u32,
@@ -24,7 +24,7 @@ pub(crate) struct RedisAccess {
 
 /// A direct connection from the harness to a server.
 pub(crate) struct RedisClient {
-    side: BufferedSocket,
+    socket: BufferedSocket,
     scanner: Scanner,
 }
 
@@ -36,59 +36,66 @@ pub enum ClientError {
     Io(#[from] io::Error),
     /// The server replied with an error.
     #[error("the server replied with an error: {0}")]
-    Refused(String),
+    ErrorReply(String),
 }
 
 impl RedisClient {
     pub(crate) async fn open(
         address: SocketAddr,
-        access: &RedisAccess,
+        settings: &ConnectionSettings,
     ) -> Result<Self, ClientError> {
-        let stream = in_time(TcpStream::connect(address)).await?;
+        let stream = with_timeout(TcpStream::connect(address)).await?;
         stream.set_nodelay(true)?;
         let mut client = Self {
-            side: BufferedSocket::new(stream),
+            socket: BufferedSocket::new(stream),
             scanner: Scanner::default(),
         };
-        if let Some(password) = &access.password {
-            let mut words = vec![&b"AUTH"[..]];
-            words.extend(access.user.as_ref().map(String::as_bytes));
-            words.push(password.as_bytes());
-            client.ask(&words).await?;
+        if let Some(password) = &settings.password {
+            let mut args = vec![&b"AUTH"[..]];
+            args.extend(settings.user.as_ref().map(String::as_bytes));
+            args.push(password.as_bytes());
+            client.query(&args).await?;
         }
-        if access.database > 0 {
-            let database = access.database.to_string();
-            client.ask(&[b"SELECT", database.as_bytes()]).await?;
+        if settings.database > 0 {
+            let database = settings.database.to_string();
+            client.query(&[b"SELECT", database.as_bytes()]).await?;
         }
         Ok(client)
     }
 
     /// Returns the local port of the connection.
     pub(crate) fn port(&self) -> Option<u16> {
-        self.side.stream.local_addr().ok().map(|own| own.port())
+        self.socket
+            .stream
+            .local_addr()
+            .ok()
+            .map(|address| address.port())
     }
 
-    pub(crate) async fn ask(&mut self, words: &[&[u8]]) -> Result<RespValue, ClientError> {
-        let request = written(words);
-        in_time(self.side.stream.write(&request)).await?;
-        let value = in_time(self.answer()).await?;
+    pub(crate) async fn query(&mut self, args: &[&[u8]]) -> Result<RespValue, ClientError> {
+        let request = encode_command(args);
+        with_timeout(self.socket.stream.write(&request)).await?;
+        let value = with_timeout(self.read_reply()).await?;
         match value.error() {
-            Some(error) => Err(ClientError::Refused(error)),
+            Some(error) => Err(ClientError::ErrorReply(error)),
             None => Ok(value),
         }
     }
 
-    async fn answer(&mut self) -> io::Result<RespValue> {
-        let strange = |error| io::Error::new(io::ErrorKind::InvalidData, error);
+    async fn read_reply(&mut self) -> io::Result<RespValue> {
+        let invalid_data = |error| io::Error::new(io::ErrorKind::InvalidData, error);
         loop {
-            if !self.side.buffer.is_empty() {
-                let found = self.scanner.frame(&self.side.buffer).map_err(strange)?;
+            if !self.socket.buffer.is_empty() {
+                let found = self
+                    .scanner
+                    .frame(&self.socket.buffer)
+                    .map_err(invalid_data)?;
                 if let Some(length) = found {
-                    let frame: Bytes = self.side.buffer.split_to(length).freeze();
-                    return RespValue::read(&frame).map_err(strange);
+                    let frame: Bytes = self.socket.buffer.split_to(length).freeze();
+                    return RespValue::parse(&frame).map_err(invalid_data);
                 }
             }
-            if self.side.fill().await? == 0 {
+            if self.socket.fill().await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
@@ -96,17 +103,19 @@ impl RedisClient {
 }
 
 /// Encodes a command as RESP.
-pub(super) fn written(words: &[&[u8]]) -> Vec<u8> {
-    let mut request = format!("*{}\r\n", words.len()).into_bytes();
-    for word in words {
-        request.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-        request.extend_from_slice(word);
+pub(super) fn encode_command(args: &[&[u8]]) -> Vec<u8> {
+    let mut request = format!("*{}\r\n", args.len()).into_bytes();
+    for arg in args {
+        request.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
+        request.extend_from_slice(arg);
         request.extend_from_slice(b"\r\n");
     }
     request
 }
 
-async fn in_time<T>(doing: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let late = |_| io::Error::from(io::ErrorKind::TimedOut);
-    tokio::time::timeout(PATIENCE, doing).await.map_err(late)?
+async fn with_timeout<T>(operation: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let timed_out = |_| io::Error::from(io::ErrorKind::TimedOut);
+    tokio::time::timeout(TIMEOUT, operation)
+        .await
+        .map_err(timed_out)?
 }

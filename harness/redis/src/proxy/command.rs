@@ -4,9 +4,9 @@
 mod tests;
 
 use bytes::Bytes;
-use rehearsal_core::timeless::timeless;
+use rehearsal_core::timestamps::mask_timestamps;
 use rehearsal_manifest::protocol::redis::commands::{
-    KeyPositions, NOUGHT_IS_NOTHING, READS, SETTLING, is_receive, keys_of,
+    IDEMPOTENT_WRITES, KeyPositions, READS, ZERO_MEANS_UNCHANGED, is_receive, key_positions,
 };
 use rehearsal_manifest::protocol::redis::{KeyKind, RedisQueue};
 
@@ -14,7 +14,7 @@ use super::elements::{Element, Part, pairs};
 use super::value::{MalformedResp, RespValue, Scanner};
 
 /// The maximum length of an inline command. Redis has the same limit.
-const LONGEST_INLINE: usize = 64 * 1024;
+const MAX_INLINE_LEN: usize = 64 * 1024;
 
 /// A Redis command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,19 +26,19 @@ pub struct Command {
 
 /// Parses commands from a client's byte stream.
 #[derive(Debug, Default)]
-pub(super) struct Commands {
+pub(super) struct CommandParser {
     scanner: Scanner,
 }
 
 /// The raw bytes of a request and its command, which is `None` for an empty request.
-pub(super) type Sent = (Bytes, Option<Command>);
+pub(super) type ParsedCommand = (Bytes, Option<Command>);
 
-impl Commands {
+impl CommandParser {
     /// Removes the first complete command from the buffer and returns it.
     pub(super) fn next(
         &mut self,
         buffer: &mut bytes::BytesMut,
-    ) -> Result<Option<Sent>, MalformedResp> {
+    ) -> Result<Option<ParsedCommand>, MalformedResp> {
         match buffer.first() {
             None => Ok(None),
             Some(b'*') => {
@@ -46,25 +46,25 @@ impl Commands {
                     return Ok(None);
                 };
                 let bytes = buffer.split_to(length).freeze();
-                let words: Option<Vec<Bytes>> = match RespValue::read(&bytes)? {
+                let words: Option<Vec<Bytes>> = match RespValue::parse(&bytes)? {
                     RespValue::List(items) => items.into_iter().map(RespValue::into_text).collect(),
                     _ => Some(Vec::new()),
                 };
-                let command = Command::of(words.ok_or(MalformedResp::Command)?);
+                let command = Command::from_args(words.ok_or(MalformedResp::Command)?);
                 Ok(Some((bytes, command)))
             }
             Some(0x16) => Err(MalformedResp::Tls),
             Some(_) => {
                 let Some(end) = buffer.iter().position(|byte| *byte == b'\n') else {
-                    let long = buffer.len() > LONGEST_INLINE;
-                    return if long {
+                    let is_too_long = buffer.len() > MAX_INLINE_LEN;
+                    return if is_too_long {
                         Err(MalformedResp::Line)
                     } else {
                         Ok(None)
                     };
                 };
                 let bytes = buffer.split_to(end + 1).freeze();
-                let command = Command::of(words(&bytes)?);
+                let command = Command::from_args(words(&bytes)?);
                 Ok(Some((bytes, command)))
             }
         }
@@ -98,48 +98,48 @@ fn words(line: &[u8]) -> Result<Vec<Bytes>, MalformedResp> {
 }
 
 /// Commands that run a script. A script that names a queue may take elements from it.
-const SCRIPTS: [&str; 3] = ["EVAL", "EVALSHA", "FCALL"];
+const SCRIPT_COMMANDS: [&str; 3] = ["EVAL", "EVALSHA", "FCALL"];
 
 /// The assumed number of elements for a command that sets no limit.
-const MANY: u32 = 1_000;
+const UNLIMITED_COUNT: u32 = 1_000;
 
 impl Command {
     /// Returns the maximum number of elements that the command requests from `queue`, if it
     /// requests any.
-    pub fn asks(&self, queue: &RedisQueue) -> Option<u32> {
-        let named = self.reaches(queue.key());
-        let asks = match &queue.kind {
+    pub fn requested_count(&self, queue: &RedisQueue) -> Option<u32> {
+        let named = self.touches_key(queue.key());
+        let is_request = match &queue.kind {
             KeyKind::List { .. } => self.is_receive() || self.is_script(),
             KeyKind::Stream { group, .. } => {
-                self.is_receive() && self.group().is_some_and(|asked| asked == group)
+                self.is_receive() && self.group().is_some_and(|name| name == group)
             }
             KeyKind::Sorted { .. } => {
                 self.is_receive() || self.name.starts_with("ZRANGE") || self.is_script()
             }
         };
-        (named && asks).then(|| self.at_most())
+        (named && is_request).then(|| self.max_count())
     }
 
     /// Returns `true` if the command runs a script that may write.
     pub(super) fn is_script(&self) -> bool {
-        SCRIPTS.contains(&self.name.as_str())
+        SCRIPT_COMMANDS.contains(&self.name.as_str())
     }
 
     /// Returns `true` if the command names `key`. For a script, a namespace prefix also counts,
     /// because scripts can build keys from it.
-    pub(super) fn reaches(&self, key: &str) -> bool {
+    pub(super) fn touches_key(&self, key: &str) -> bool {
         self.keys().into_iter().any(|named| {
             key.as_bytes()
                 .strip_prefix(named.as_ref())
                 .is_some_and(|rest| {
-                    let is_below = rest.starts_with(b":") || named.ends_with(b":");
-                    rest.is_empty() || (is_below && self.is_script())
+                    let is_in_namespace = rest.starts_with(b":") || named.ends_with(b":");
+                    rest.is_empty() || (is_in_namespace && self.is_script())
                 })
         })
     }
 
     /// Returns the maximum number of elements that the command requests.
-    fn at_most(&self) -> u32 {
+    fn max_count(&self) -> u32 {
         let after = |option: &str| self.option(option).map(|at| at + 1);
         let count = match self.name.as_str() {
             "XREADGROUP" | "XAUTOCLAIM" | "LMPOP" | "BLMPOP" | "ZMPOP" | "BZMPOP" => after("COUNT"),
@@ -149,11 +149,13 @@ impl Command {
         };
         let count = count.and_then(|at| number(self.arguments.get(at)?));
         let unbounded = self.name == "XREADGROUP" || self.name.starts_with("ZRANGE");
-        let most = if unbounded { MANY } else { 1 };
-        count.map_or(most, |count| u32::try_from(count).unwrap_or(u32::MAX))
+        let default_count = if unbounded { UNLIMITED_COUNT } else { 1 };
+        count.map_or(default_count, |count| {
+            u32::try_from(count).unwrap_or(u32::MAX)
+        })
     }
 
-    fn of(words: Vec<Bytes>) -> Option<Self> {
+    fn from_args(words: Vec<Bytes>) -> Option<Self> {
         let mut words = words.into_iter();
         let name = words.next()?;
         Some(Self {
@@ -165,23 +167,23 @@ impl Command {
     /// Creates a command from its name and arguments.
     pub fn new(words: &[&[u8]]) -> Self {
         let words = words.iter().map(|word| Bytes::copy_from_slice(word));
-        Self::of(words.collect()).expect("a command should have a name")
+        Self::from_args(words.collect()).expect("a command should have a name")
     }
 
     /// Returns an argument in upper case, for matching options and subcommands.
-    pub(super) fn word(&self, place: usize) -> Option<String> {
-        let argument = self.arguments.get(place)?;
+    pub(super) fn uppercase_argument(&self, position: usize) -> Option<String> {
+        let argument = self.arguments.get(position)?;
         Some(String::from_utf8_lossy(argument).to_ascii_uppercase())
     }
 
     /// Returns the position of `option` among the arguments, ignoring case.
     pub(super) fn option(&self, option: &str) -> Option<usize> {
-        let is = |argument: &Bytes| argument.eq_ignore_ascii_case(option.as_bytes());
-        self.arguments.iter().position(is)
+        let is_option = |argument: &Bytes| argument.eq_ignore_ascii_case(option.as_bytes());
+        self.arguments.iter().position(is_option)
     }
 
     /// Returns the position of the consumer group argument of a stream command.
-    pub(super) fn group_place(&self) -> Option<usize> {
+    pub(super) fn group_position(&self) -> Option<usize> {
         match self.name.as_str() {
             "XREADGROUP" => self.option("GROUP").map(|at| at + 1),
             "XCLAIM" | "XAUTOCLAIM" | "XACK" => Some(1),
@@ -190,18 +192,18 @@ impl Command {
     }
 
     pub(super) fn group(&self) -> Option<&Bytes> {
-        self.arguments.get(self.group_place()?)
+        self.arguments.get(self.group_position()?)
     }
 
     /// Returns the positions of the key arguments in ascending order.
-    fn key_places(&self) -> Vec<usize> {
+    fn key_positions(&self) -> Vec<usize> {
         let count = self.arguments.len();
         let counted = |at: usize| {
             let number = self.arguments.get(at).and_then(|text| number(text));
             let number = number.unwrap_or(0).min(count.saturating_sub(at + 1));
             at + 1..at + 1 + number
         };
-        let places: Vec<usize> = match keys_of(&self.name) {
+        let positions: Vec<usize> = match key_positions(&self.name) {
             KeyPositions::None => Vec::new(),
             KeyPositions::First => vec![0],
             KeyPositions::Second => vec![1],
@@ -216,18 +218,18 @@ impl Command {
                 (from..from + count.saturating_sub(from) / 2).collect()
             }
         };
-        places.into_iter().filter(|at| *at < count).collect()
+        positions.into_iter().filter(|at| *at < count).collect()
     }
 
     /// Returns the arguments that are Redis keys.
     pub fn keys(&self) -> Vec<&Bytes> {
-        let places = self.key_places().into_iter();
-        places.map(|at| &self.arguments[at]).collect()
+        let positions = self.key_positions().into_iter();
+        positions.map(|at| &self.arguments[at]).collect()
     }
 
     /// Returns the arguments that are not Redis keys.
     pub fn values(&self) -> Vec<&Bytes> {
-        let keys = self.key_places();
+        let keys = self.key_positions();
         let arguments = self.arguments.iter().enumerate();
         arguments
             .filter(|(at, _)| keys.binary_search(at).is_err())
@@ -246,33 +248,36 @@ impl Command {
     }
 
     /// Returns `true` if the reply shows that the command read or changed something.
-    pub fn took_effect(&self, answer: &RespValue) -> bool {
-        match answer {
+    pub fn took_effect(&self, reply: &RespValue) -> bool {
+        match reply {
             RespValue::Error(_) => false,
-            answer if answer.is_nothing() => self.is_read(),
-            RespValue::Integer(0) => !NOUGHT_IS_NOTHING.contains(&self.name.as_str()),
+            reply if reply.is_empty() => self.is_read(),
+            RespValue::Integer(0) => !ZERO_MEANS_UNCHANGED.contains(&self.name.as_str()),
             _ => true,
         }
     }
 
     /// Returns a fingerprint of the write if it is idempotent, with timestamps masked.
-    pub(crate) fn settles(&self) -> Option<String> {
-        let adds = self
+    pub(crate) fn idempotent_fingerprint(&self) -> Option<String> {
+        let increments = self
             .arguments
             .iter()
-            .any(|one| one.eq_ignore_ascii_case(b"INCR"));
-        let is_so = SETTLING.contains(&self.name.as_str()) && !(self.name == "ZADD" && adds);
-        is_so.then(|| {
-            let written = self.arguments.iter();
-            let written = written.map(|text| String::from_utf8_lossy(text));
-            let words: Vec<String> = written.map(|text| timeless(&text).into_owned()).collect();
+            .any(|argument| argument.eq_ignore_ascii_case(b"INCR"));
+        let is_idempotent =
+            IDEMPOTENT_WRITES.contains(&self.name.as_str()) && !(self.name == "ZADD" && increments);
+        is_idempotent.then(|| {
+            let texts = self.arguments.iter();
+            let texts = texts.map(|text| String::from_utf8_lossy(text));
+            let words: Vec<String> = texts
+                .map(|text| mask_timestamps(&text).into_owned())
+                .collect();
             format!("{} {words:?}", self.name)
         })
     }
 
     /// Returns `true` if the command changed data.
-    pub fn wrote(&self, answer: &RespValue) -> bool {
-        !self.is_read() && self.took_effect(answer)
+    pub fn wrote(&self, reply: &RespValue) -> bool {
+        !self.is_read() && self.took_effect(reply)
     }
 
     /// Splits the command into parts that may each belong to a different message. Received elements
@@ -286,7 +291,7 @@ impl Command {
         }
         let keys: Vec<Bytes> = self.keys().into_iter().cloned().collect();
         let values: Vec<Bytes> = self.values().into_iter().cloned().collect();
-        let each = |texts: Vec<Bytes>| -> Vec<Part> {
+        let part_per_text = |texts: Vec<Bytes>| -> Vec<Part> {
             let part = |text| Part {
                 keys: keys.clone(),
                 texts: vec![text],
@@ -295,9 +300,11 @@ impl Command {
             texts.into_iter().map(part).collect()
         };
         match self.name.as_str() {
-            "LPUSH" | "RPUSH" | "LPUSHX" | "RPUSHX" | "SADD" | "SREM" | "ZREM" => each(values),
-            "ZADD" => each(
-                self.scored()
+            "LPUSH" | "RPUSH" | "LPUSHX" | "RPUSHX" | "SADD" | "SREM" | "ZREM" => {
+                part_per_text(values)
+            }
+            "ZADD" => part_per_text(
+                self.zadd_members()
                     .into_iter()
                     .map(|(member, _)| member)
                     .collect(),
@@ -317,7 +324,10 @@ impl Command {
                 ..Part::default()
             }],
             "XADD" => vec![Part {
-                fields: self.added().map(|(_, fields)| fields).unwrap_or_default(),
+                fields: self
+                    .xadd_entry()
+                    .map(|(_, fields)| fields)
+                    .unwrap_or_default(),
                 keys,
                 ..Part::default()
             }],
@@ -344,7 +354,7 @@ impl Command {
     }
 
     /// Returns the members of a `ZADD` with their scores.
-    pub(crate) fn scored(&self) -> Vec<(Bytes, f64)> {
+    pub(crate) fn zadd_members(&self) -> Vec<(Bytes, f64)> {
         let is_option = |word: &Bytes| {
             ["NX", "XX", "GT", "LT", "CH", "INCR"]
                 .iter()
@@ -364,18 +374,18 @@ impl Command {
     }
 
     /// Returns the requested entry ID and the fields of an `XADD`.
-    pub(crate) fn added(&self) -> Option<(Bytes, Vec<(Bytes, Bytes)>)> {
+    pub(crate) fn xadd_entry(&self) -> Option<(Bytes, Vec<(Bytes, Bytes)>)> {
         let mut at = 1;
         loop {
-            match self.word(at)?.as_str() {
+            match self.uppercase_argument(at)?.as_str() {
                 "NOMKSTREAM" => at += 1,
                 "MAXLEN" | "MINID" => {
                     at += 1;
-                    if matches!(self.word(at)?.as_str(), "=" | "~") {
+                    if matches!(self.uppercase_argument(at)?.as_str(), "=" | "~") {
                         at += 1;
                     }
                     at += 1;
-                    if self.word(at)? == "LIMIT" {
+                    if self.uppercase_argument(at)? == "LIMIT" {
                         at += 2;
                     }
                 }
@@ -387,62 +397,63 @@ impl Command {
     }
 
     /// Returns the elements in the reply to a receive command.
-    pub(crate) fn received(&self, answer: &RespValue) -> Vec<Element> {
+    pub(crate) fn received(&self, reply: &RespValue) -> Vec<Element> {
         let key = self
             .keys()
             .first()
             .map(|key| (*key).clone())
             .unwrap_or_default();
-        let plain = |key: &Bytes, value: &RespValue| {
+        let to_element = |key: &Bytes, value: &RespValue| {
             Some(Element {
                 key: key.clone(),
                 text: value.text()?.clone(),
                 ..Element::default()
             })
         };
-        let every = |key: &Bytes, value: &RespValue| -> Vec<Element> {
+        let all_elements = |key: &Bytes, value: &RespValue| -> Vec<Element> {
             match value {
-                RespValue::List(items) => {
-                    items.iter().filter_map(|item| plain(key, item)).collect()
-                }
-                value => plain(key, value).into_iter().collect(),
+                RespValue::List(items) => items
+                    .iter()
+                    .filter_map(|item| to_element(key, item))
+                    .collect(),
+                value => to_element(key, value).into_iter().collect(),
             }
         };
         let named = |items: &[RespValue]| items.first().and_then(RespValue::text).cloned();
         match self.name.as_str() {
             "LPOP" | "RPOP" | "RPOPLPUSH" | "BRPOPLPUSH" | "LMOVE" | "BLMOVE" | "SPOP" => {
-                every(&key, answer)
+                all_elements(&key, reply)
             }
-            "BLPOP" | "BRPOP" | "BZPOPMIN" | "BZPOPMAX" => match answer.items() {
+            "BLPOP" | "BRPOP" | "BZPOPMIN" | "BZPOPMAX" => match reply.items() {
                 [_, element, ..] => {
-                    let key = named(answer.items()).unwrap_or_default();
-                    plain(&key, element).into_iter().collect()
+                    let key = named(reply.items()).unwrap_or_default();
+                    to_element(&key, element).into_iter().collect()
                 }
                 _ => Vec::new(),
             },
-            "LMPOP" | "BLMPOP" => match answer.items() {
-                [_, elements] => every(&named(answer.items()).unwrap_or_default(), elements),
+            "LMPOP" | "BLMPOP" => match reply.items() {
+                [_, elements] => all_elements(&named(reply.items()).unwrap_or_default(), elements),
                 _ => Vec::new(),
             },
-            "ZPOPMIN" | "ZPOPMAX" => members(answer)
+            "ZPOPMIN" | "ZPOPMAX" => members(reply)
                 .iter()
-                .filter_map(|member| plain(&key, member))
+                .filter_map(|member| to_element(&key, member))
                 .collect(),
-            "ZMPOP" | "BZMPOP" => match answer.items() {
+            "ZMPOP" | "BZMPOP" => match reply.items() {
                 [_, elements] => {
-                    let key = named(answer.items()).unwrap_or_default();
+                    let key = named(reply.items()).unwrap_or_default();
                     let members = members(elements);
                     members
                         .iter()
-                        .filter_map(|member| plain(&key, member))
+                        .filter_map(|member| to_element(&key, member))
                         .collect()
                 }
                 _ => Vec::new(),
             },
-            "XREADGROUP" => of_streams(answer),
-            "XCLAIM" => of_entries(&key, answer),
-            "XAUTOCLAIM" => match answer.items() {
-                [_, entries, ..] => of_entries(&key, entries),
+            "XREADGROUP" => stream_elements(reply),
+            "XCLAIM" => entry_elements(&key, reply),
+            "XAUTOCLAIM" => match reply.items() {
+                [_, entries, ..] => entry_elements(&key, entries),
                 _ => Vec::new(),
             },
             _ => Vec::new(),
@@ -456,22 +467,22 @@ pub(super) fn number(text: &[u8]) -> Option<usize> {
 
 /// Returns the members of a reply that lists them with scores, either as nested pairs or as a flat
 /// list.
-fn members(answer: &RespValue) -> Vec<RespValue> {
-    match answer.items().first() {
+fn members(reply: &RespValue) -> Vec<RespValue> {
+    match reply.items().first() {
         Some(RespValue::List(_)) => {
-            let pairs = answer.items().iter();
+            let pairs = reply.items().iter();
             pairs
                 .filter_map(|pair| pair.items().first().cloned())
                 .collect()
         }
-        _ => answer.items().iter().step_by(2).cloned().collect(),
+        _ => reply.items().iter().step_by(2).cloned().collect(),
     }
 }
 
-fn of_streams(answer: &RespValue) -> Vec<Element> {
-    let streams: Vec<(&RespValue, &RespValue)> = match answer {
+fn stream_elements(reply: &RespValue) -> Vec<Element> {
+    let streams: Vec<(&RespValue, &RespValue)> = match reply {
         RespValue::Map(pairs) => pairs.iter().map(|(key, value)| (key, value)).collect(),
-        _ => answer
+        _ => reply
             .items()
             .iter()
             .filter_map(|stream| match stream.items() {
@@ -483,13 +494,13 @@ fn of_streams(answer: &RespValue) -> Vec<Element> {
     streams
         .into_iter()
         .flat_map(|(key, entries)| match key.text() {
-            Some(key) => of_entries(key, entries),
+            Some(key) => entry_elements(key, entries),
             None => Vec::new(),
         })
         .collect()
 }
 
-fn of_entries(key: &Bytes, entries: &RespValue) -> Vec<Element> {
+fn entry_elements(key: &Bytes, entries: &RespValue) -> Vec<Element> {
     let entries = entries.items().iter();
     entries
         .filter_map(|entry| {

@@ -5,49 +5,49 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
-use rehearsal_core::boundary::{Extent, Side as Boundary};
+use rehearsal_core::call::{Extent, Side as Boundary};
 use rehearsal_process::sockets;
-use rehearsal_proxy::tap::wire::{self, BufferedSocket, Stopped, ended};
-use rehearsal_proxy::tap::{
-    After, Before, Call, ConnectionContext, Director, Discard, Reply, Request,
+use rehearsal_proxy::intercept::socket::{self, BufferedSocket, Interrupted, close_reason};
+use rehearsal_proxy::intercept::{
+    Call, CloseMode, ConnectionContext, Interceptor, Reply, ReplyAction, Request, RequestAction,
 };
 use rehearsal_proxy::tls::Stream;
 
 use super::call::{RedisReply, RedisRequest};
-use super::client::written;
-use super::command::{Command, Commands};
+use super::client::encode_command;
+use super::command::{Command, CommandParser};
 use super::script::Script;
-use super::session::{Class, Session};
+use super::session::{Handling, Session};
 use super::value::{MalformedResp, RespValue, Scanner};
-use super::view::View;
+use super::view::QueueView;
 
 /// The maximum number of client bytes to buffer. Further bytes stay in the socket, so the proxy
 /// only notices a disconnect once it resumes reading.
-const LARGEST_AHEAD: usize = 16 << 20;
+const MAX_BUFFERED_BYTES: usize = 16 << 20;
 
 /// The reason why a connection closed.
 #[derive(Debug)]
-pub(super) enum RedisEnding {
+pub(super) enum CloseReason {
     /// The client disconnected.
     Client(String),
     /// The proxy is shutting down.
     Closing,
     /// The dependency closed the connection.
     Upstream(String),
-    /// The `Director` decided to drop the connection.
-    Discarded(Discard),
+    /// The `Interceptor` decided to drop the connection.
+    Discarded(CloseMode),
     /// The gate is closed. The client must not notice.
     GateClosed,
     /// The client sent invalid RESP.
     Malformed(MalformedResp),
 }
 
-impl From<Stopped> for RedisEnding {
-    fn from(stopped: Stopped) -> Self {
+impl From<Interrupted> for CloseReason {
+    fn from(stopped: Interrupted) -> Self {
         match stopped {
-            Stopped::GateClosed => Self::GateClosed,
-            Stopped::Client(reason) => Self::Client(reason),
-            Stopped::Closing => Self::Closing,
+            Interrupted::GateClosed => Self::GateClosed,
+            Interrupted::Client(reason) => Self::Client(reason),
+            Interrupted::Closing => Self::Closing,
         }
     }
 }
@@ -63,8 +63,8 @@ pub(super) struct RedisConnection {
     pub(super) outstanding: Option<Arc<Call>>,
     /// Set if the outstanding call is a script that is wrapped in two snapshots.
     pub(super) script: Option<Script>,
-    pub(super) view: Arc<View>,
-    commands: Commands,
+    pub(super) view: Arc<QueueView>,
+    commands: CommandParser,
     /// The password with which the proxy logs in for this client.
     password: Option<Arc<str>>,
 }
@@ -73,7 +73,7 @@ pub(super) struct RedisConnection {
 pub(super) async fn serve(
     client: Stream,
     context: ConnectionContext,
-    view: Arc<View>,
+    view: Arc<QueueView>,
     password: Option<Arc<str>>,
 ) -> String {
     let password = match (password, client.local_addr()) {
@@ -84,23 +84,23 @@ pub(super) async fn serve(
         _ => None,
     };
     let mut client = BufferedSocket::new(client);
-    if context.tap.gate.is_closed() {
+    if context.proxy.gate.is_closed() {
         tokio::select! {
-            () = client.drained() => {}
+            () = client.drain() => {}
             () = context.closing.cancelled() => {}
         }
         return "the gate was closed".to_owned();
     }
     let upstream = tokio::select! {
-        connected = context.tap.connect() => connected,
-        reason = client.gone(LARGEST_AHEAD) => return format!("the client {reason}"),
+        connected = context.proxy.connect() => connected,
+        reason = client.wait_closed(MAX_BUFFERED_BYTES) => return format!("the client {reason}"),
         () = context.closing.cancelled() => return "the proxy was closed".to_owned(),
     };
     let upstream = match upstream {
         Ok(upstream) => upstream,
         Err(error) => {
             // A reset is the closest thing to "connection refused" once a connection is accepted.
-            let _ = client.stream.set_zero_linger();
+            let _ = client.stream.reset_on_close();
             return format!("the dependency could not be reached: {error}");
         }
     };
@@ -113,58 +113,58 @@ pub(super) async fn serve(
         outstanding: None,
         script: None,
         view,
-        commands: Commands::default(),
+        commands: CommandParser::default(),
         password,
     };
     match connection.run().await {
         Ok(never) => match never {},
-        Err(ending) => connection.end(ending).await,
+        Err(ending) => connection.close(ending).await,
     }
 }
 
 impl RedisConnection {
-    fn director(&self) -> &dyn Director {
-        self.context.tap.director.as_ref()
+    fn interceptor(&self) -> &dyn Interceptor {
+        self.context.proxy.interceptor.as_ref()
     }
 
-    async fn run(&mut self) -> Result<std::convert::Infallible, RedisEnding> {
+    async fn run(&mut self) -> Result<std::convert::Infallible, CloseReason> {
         self.log_in().await?;
         loop {
             loop {
                 let next = self.commands.next(&mut self.client.buffer);
-                let Some((sent, command)) = next.map_err(RedisEnding::Malformed)? else {
+                let Some((sent, command)) = next.map_err(CloseReason::Malformed)? else {
                     break;
                 };
                 // Commands that a killed process left in its socket do not count as calls.
-                if self.context.tap.gate.is_closed() {
-                    return Err(RedisEnding::GateClosed);
+                if self.context.proxy.gate.is_closed() {
+                    return Err(CloseReason::GateClosed);
                 }
-                match command.map(|command| self.session.class(command)) {
-                    Some(Class::Call(request)) => {
+                match command.map(|command| self.session.classify(command)) {
+                    Some(Handling::Call(request)) => {
                         let transaction = request.transaction;
-                        self.session.watches |= request.commands[0].name == "WATCH";
-                        let done = self.call(&sent, request).await;
+                        self.session.is_watching |= request.commands[0].name == "WATCH";
+                        let result = self.call(&sent, request).await;
                         if transaction {
                             self.session.close_transaction();
                         }
-                        done?;
+                        result?;
                     }
-                    Some(Class::Aside(command)) => {
+                    Some(Handling::PassThrough(command)) => {
                         let replaced = self.with_password(&command);
                         self.forward(replaced.as_deref().unwrap_or(&sent)).await?;
-                        let (frame, value) = self.answer().await?;
-                        self.session.answered(&command, &sent, &value);
+                        let (frame, value) = self.read_reply().await?;
+                        self.session.on_reply(&command, &sent, &value);
                         if command.name == "RESET" {
                             self.log_in().await?;
                         }
                         self.deliver(&frame).await?;
                     }
-                    Some(Class::Subscription(command)) => {
-                        self.session.subscribing(&command);
+                    Some(Handling::Subscription(command)) => {
+                        self.session.on_subscription(&command);
                         self.forward(&sent).await?;
                     }
-                    Some(Class::Refused(reason)) => {
-                        self.tell(&RedisReply::failed(format!("ERR {reason}")))
+                    Some(Handling::Rejected(reason)) => {
+                        self.send_reply(&RedisReply::failed(format!("ERR {reason}")))
                             .await?;
                     }
                     None => self.forward(&sent).await?,
@@ -172,27 +172,27 @@ impl RedisConnection {
             }
             // Forward pushed frames, such as pub/sub messages.
             while let Some((frame, value)) = self.next_frame()? {
-                self.session.takes_push(&value);
+                self.session.consume_push(&value);
                 self.deliver(&frame).await?;
             }
             tokio::select! {
                 biased;
-                read = self.client.fill() => if let Some(reason) = ended(read) {
-                    return Err(RedisEnding::Client(reason));
+                read = self.client.fill() => if let Some(reason) = close_reason(read) {
+                    return Err(CloseReason::Client(reason));
                 },
-                read = self.upstream.fill() => if let Some(reason) = ended(read) {
-                    return Err(RedisEnding::Upstream(reason));
+                read = self.upstream.fill() => if let Some(reason) = close_reason(read) {
+                    return Err(CloseReason::Upstream(reason));
                 },
-                () = self.context.closing.cancelled() => return Err(RedisEnding::Closing),
+                () = self.context.closing.cancelled() => return Err(CloseReason::Closing),
             }
         }
     }
 
-    async fn log_in(&mut self) -> Result<(), RedisEnding> {
+    async fn log_in(&mut self) -> Result<(), CloseReason> {
         if let Some(password) = self.password.clone() {
-            self.forward(&written(&[b"AUTH", password.as_bytes()]))
+            self.forward(&encode_command(&[b"AUTH", password.as_bytes()]))
                 .await?;
-            self.answer().await?;
+            self.read_reply().await?;
         }
         Ok(())
     }
@@ -201,121 +201,133 @@ impl RedisConnection {
     /// one without a password, which accepts any login.
     fn with_password(&self, command: &Command) -> Option<Vec<u8>> {
         let password = self.password.as_ref()?;
-        let mut words = vec![command.name.as_bytes()];
-        words.extend(command.arguments.iter().map(|word| &word[..]));
-        let position = match words[..] {
+        let mut args = vec![command.name.as_bytes()];
+        args.extend(command.arguments.iter().map(|arg| &arg[..]));
+        let position = match args[..] {
             [b"AUTH", b"default", _] => 2,
             [b"AUTH", _] => 1,
             [b"HELLO", ..] => {
                 let is_login =
                     |it: &[&[u8]]| it[0].eq_ignore_ascii_case(b"AUTH") && it[1] == b"default";
-                words.windows(3).position(is_login)? + 2
+                args.windows(3).position(is_login)? + 2
             }
             _ => return None,
         };
-        words[position] = password.as_bytes();
-        Some(written(&words))
+        args[position] = password.as_bytes();
+        Some(encode_command(&args))
     }
 
-    async fn call(&mut self, sent: &Bytes, request: RedisRequest) -> Result<(), RedisEnding> {
+    async fn call(&mut self, sent: &Bytes, request: RedisRequest) -> Result<(), CloseReason> {
         let transaction = request.transaction;
         let call = Arc::new(Call {
-            id: self.director().next_call(),
-            author: self.context.tap.author.clone(),
-            dependency: self.context.tap.dependency.clone(),
+            id: self.interceptor().next_call_id(),
+            caller: self.context.proxy.caller.clone(),
+            dependency: self.context.proxy.dependency.clone(),
             connection: self.context.id,
             request: Request::new(request),
         });
-        match wire::decided(&call, &self.context, &mut self.client, LARGEST_AHEAD).await? {
-            Before::Forward | Before::ForwardInstead(_) => {}
-            Before::ForwardAgain(_) | Before::TakeBack | Before::AnswerFirst(_) | Before::Spoil => {
+        match socket::await_decision(&call, &self.context, &mut self.client, MAX_BUFFERED_BYTES)
+            .await?
+        {
+            RequestAction::Forward | RequestAction::ForwardWithBody(_) => {}
+            RequestAction::ForwardAndReplay(_)
+            | RequestAction::RollBack
+            | RequestAction::AcknowledgeEarly(_)
+            | RequestAction::Corrupt => {
                 let reason = "this protocol mutation is not supported for Redis";
-                self.director().misbehaved(&call, Err(reason));
+                self.interceptor().on_mutation_result(&call, Err(reason));
             }
-            Before::ForwardTwice => self.first_of_two(&call, sent, transaction).await?,
-            Before::Discard(how) => return Err(RedisEnding::Discarded(how)),
-            Before::Answer(ref reply) if let Some(reply) = reply.get::<RedisReply>() => {
+            RequestAction::ForwardTwice => {
+                self.send_first_of_duplicate(&call, sent, transaction)
+                    .await?
+            }
+            RequestAction::Disconnect(how) => return Err(CloseReason::Discarded(how)),
+            RequestAction::Respond(ref reply) if let Some(reply) = reply.get::<RedisReply>() => {
                 if transaction {
-                    self.drop_transaction().await?;
+                    self.discard_transaction().await?;
                 }
-                return self.tell(reply).await;
+                return self.send_reply(reply).await;
             }
             // The client could not understand a reply from another protocol.
-            Before::Answer(_) => return Err(RedisEnding::Discarded(Discard::Close)),
+            RequestAction::Respond(_) => return Err(CloseReason::Discarded(CloseMode::Close)),
         }
         self.send(&call, sent).await?;
-        if let Some(reason) = self.client.left.take() {
-            return Err(RedisEnding::Client(reason));
+        if let Some(reason) = self.client.close_reason.take() {
+            return Err(CloseReason::Client(reason));
         }
-        let (frame, value) = self.outcome().await?;
-        let reply = reply_to(&call, value, &self.view, self.script.as_ref()).await;
-        match self.held_after(&call, reply).await? {
-            After::Deliver => self.deliver(&frame).await,
-            After::Discard(how) => Err(RedisEnding::Discarded(how)),
-            After::Replace(ref reply) if let Some(reply) = reply.get::<RedisReply>() => {
-                self.tell(reply).await
+        let (frame, value) = self.await_outstanding().await?;
+        let reply = build_reply(&call, value, &self.view, self.script.as_ref()).await;
+        match self.hold_after(&call, reply).await? {
+            ReplyAction::Deliver => self.deliver(&frame).await,
+            ReplyAction::Disconnect(how) => Err(CloseReason::Discarded(how)),
+            ReplyAction::Replace(ref reply) if let Some(reply) = reply.get::<RedisReply>() => {
+                self.send_reply(reply).await
             }
-            After::Replace(_) => Err(RedisEnding::Discarded(Discard::Close)),
+            ReplyAction::Replace(_) => Err(CloseReason::Discarded(CloseMode::Close)),
         }
     }
 
     /// Sends a duplicated request for the first time. Its reply is hidden from the client.
-    async fn first_of_two(
+    async fn send_first_of_duplicate(
         &mut self,
         call: &Arc<Call>,
         sent: &Bytes,
         transaction: bool,
-    ) -> Result<(), RedisEnding> {
+    ) -> Result<(), CloseReason> {
         self.send(call, sent).await?;
-        let (_, value) = self.outcome().await?;
-        let reply = reply_to(call, value, &self.view, self.script.as_ref()).await;
-        let told = self
-            .director()
+        let (_, value) = self.await_outstanding().await?;
+        let reply = build_reply(call, value, &self.view, self.script.as_ref()).await;
+        let decision = self
+            .interceptor()
             .after(Arc::clone(call), Arc::new(reply), false);
         self.script = None;
-        told.await;
+        decision.await;
         if transaction {
-            let (again, answers) = self.session.once_more();
-            self.forward(&again).await?;
-            for _ in 0..answers {
-                self.answer().await?;
+            let (replay, reply_count) = self.session.replay_transaction();
+            self.forward(&replay).await?;
+            for _ in 0..reply_count {
+                self.read_reply().await?;
             }
         }
         Ok(())
     }
 
     /// Discards the open transaction on the server.
-    async fn drop_transaction(&mut self) -> Result<(), RedisEnding> {
+    async fn discard_transaction(&mut self) -> Result<(), CloseReason> {
         self.forward(b"*1\r\n$7\r\nDISCARD\r\n").await?;
-        self.answer().await.map(|_| ())
+        self.read_reply().await.map(|_| ())
     }
 
-    async fn held_after(&mut self, call: &Arc<Call>, reply: Reply) -> Result<After, RedisEnding> {
-        let director = &self.context.tap.director;
-        let decision = director.after(Arc::clone(call), Arc::new(reply), true);
+    async fn hold_after(
+        &mut self,
+        call: &Arc<Call>,
+        reply: Reply,
+    ) -> Result<ReplyAction, CloseReason> {
+        let interceptor = &self.context.proxy.interceptor;
+        let decision = interceptor.after(Arc::clone(call), Arc::new(reply), true);
         self.script = None;
         let ending = tokio::select! {
             biased;
             decision = decision => return Ok(decision),
-            reason = self.client.gone(LARGEST_AHEAD) => RedisEnding::Client(reason),
-            () = self.context.closing.cancelled() => RedisEnding::Closing,
+            reason = self.client.wait_closed(MAX_BUFFERED_BYTES) => CloseReason::Client(reason),
+            () = self.context.closing.cancelled() => CloseReason::Closing,
         };
-        director.abandoned(call, Boundary::After);
+        interceptor.on_abandoned(call, Boundary::After);
         Err(ending)
     }
 
     /// Forwards a call and marks it as outstanding.
-    async fn send(&mut self, call: &Arc<Call>, sent: &[u8]) -> Result<(), RedisEnding> {
+    async fn send(&mut self, call: &Arc<Call>, sent: &[u8]) -> Result<(), CloseReason> {
         let wrapped = self.wrap(call, sent).await;
         let sent = wrapped.as_deref().unwrap_or(sent);
         self.outstanding = Some(Arc::clone(call));
         if let Some(request) = call.request.get::<RedisRequest>() {
-            self.view.sending(&call.author, call.id, request);
+            self.view.on_send(&call.caller, call.id, request);
         }
-        let (extent, stopped) = self.pass(sent).await;
-        self.director().forwarded(call, extent);
+        let (extent, stopped) = self.write_upstream(sent).await;
+        self.interceptor().on_forwarded(call, extent);
         if extent == Extent::Nothing {
-            self.view.unsent(call.id);
+            self.view.on_unsent(call.id);
             self.outstanding = None;
             self.script = None;
         }
@@ -325,133 +337,142 @@ impl RedisConnection {
     /// Wraps a script in two snapshots of the queues, if that is necessary and possible.
     async fn wrap(&mut self, call: &Call, sent: &[u8]) -> Option<Vec<u8>> {
         let request = call.request.get::<RedisRequest>()?;
-        if request.transaction || self.session.watches || !request.commands[0].is_script() {
+        if request.transaction || self.session.is_watching || !request.commands[0].is_script() {
             return None;
         }
         let globs = Some(self.view.globs()).filter(|globs| !globs.is_empty())?;
-        let (bytes, script) = Script::around(sent, &globs, self.view.turn().await);
+        let (bytes, script) = Script::wrap(sent, &globs, self.view.lock_scripts().await);
         self.script = Some(script);
         Some(bytes)
     }
 
-    async fn forward(&mut self, bytes: &[u8]) -> Result<(), RedisEnding> {
-        let (_, stopped) = self.pass(bytes).await;
+    async fn forward(&mut self, bytes: &[u8]) -> Result<(), CloseReason> {
+        let (_, stopped) = self.write_upstream(bytes).await;
         stopped.map_or(Ok(()), |stopped| Err(stopped.into()))
     }
 
     /// Writes to the dependency through the gate.
-    fn pass(&mut self, bytes: &[u8]) -> impl Future<Output = (Extent, Option<Stopped>)> {
+    fn write_upstream(
+        &mut self,
+        bytes: &[u8],
+    ) -> impl Future<Output = (Extent, Option<Interrupted>)> {
         let (context, upstream) = (&self.context, &mut self.upstream);
-        wire::pass(bytes, context, upstream, &mut self.client, LARGEST_AHEAD)
+        socket::forward(
+            bytes,
+            context,
+            upstream,
+            &mut self.client,
+            MAX_BUFFERED_BYTES,
+        )
     }
 
     /// Waits for the reply to the outstanding call.
-    async fn outcome(&mut self) -> Result<(Bytes, RespValue), RedisEnding> {
-        match self.answer().await {
-            Ok(answer) => {
+    async fn await_outstanding(&mut self) -> Result<(Bytes, RespValue), CloseReason> {
+        match self.read_reply().await {
+            Ok(response) => {
                 self.outstanding = None;
-                Ok(answer)
+                Ok(response)
             }
-            Err(RedisEnding::Upstream(reason)) => Err(self.broken(reason).await),
+            Err(CloseReason::Upstream(reason)) => Err(self.on_upstream_closed(reason).await),
             Err(ending) => Err(ending),
         }
     }
 
     /// Reads one complete reply, and forwards any frames that are pushed in the meantime.
-    async fn answer(&mut self) -> Result<(Bytes, RespValue), RedisEnding> {
+    async fn read_reply(&mut self) -> Result<(Bytes, RespValue), CloseReason> {
         loop {
             while let Some((frame, value)) = self.next_frame()? {
-                if self.session.takes_push(&value) {
+                if self.session.consume_push(&value) {
                     self.deliver(&frame).await?;
-                } else if let Some(answer) = for_client(self.script.as_mut(), (frame, value)) {
-                    return Ok(answer);
+                } else if let Some(response) = client_reply(self.script.as_mut(), (frame, value)) {
+                    return Ok(response);
                 }
             }
             tokio::select! {
                 biased;
-                read = self.upstream.fill() => if let Some(reason) = ended(read) {
-                    return Err(RedisEnding::Upstream(reason));
+                read = self.upstream.fill() => if let Some(reason) = close_reason(read) {
+                    return Err(CloseReason::Upstream(reason));
                 },
-                reason = self.client.gone(LARGEST_AHEAD) => return Err(RedisEnding::Client(reason)),
-                () = self.context.closing.cancelled() => return Err(RedisEnding::Closing),
+                reason = self.client.wait_closed(MAX_BUFFERED_BYTES) => return Err(CloseReason::Client(reason)),
+                () = self.context.closing.cancelled() => return Err(CloseReason::Closing),
             }
         }
     }
 
     /// Handles the dependency closing the connection while a call is outstanding.
-    async fn broken(&mut self, reason: String) -> RedisEnding {
+    async fn on_upstream_closed(&mut self, reason: String) -> CloseReason {
         let Some(call) = self.outstanding.take() else {
-            return RedisEnding::Upstream(reason);
+            return CloseReason::Upstream(reason);
         };
         let broken = Reply::Broken {
             reason: reason.clone(),
         };
-        match self.held_after(&call, broken).await {
-            Ok(After::Deliver) => {}
-            Ok(After::Discard(how)) => return RedisEnding::Discarded(how),
-            Ok(After::Replace(reply)) => {
+        match self.hold_after(&call, broken).await {
+            Ok(ReplyAction::Deliver) => {}
+            Ok(ReplyAction::Disconnect(how)) => return CloseReason::Discarded(how),
+            Ok(ReplyAction::Replace(reply)) => {
                 if let Some(reply) = reply.get::<RedisReply>()
-                    && let Err(ending) = self.tell(reply).await
+                    && let Err(ending) = self.send_reply(reply).await
                 {
                     return ending;
                 }
             }
             Err(ending) => return ending,
         }
-        RedisEnding::Upstream(reason)
+        CloseReason::Upstream(reason)
     }
 
-    fn next_frame(&mut self) -> Result<Option<(Bytes, RespValue)>, RedisEnding> {
+    fn next_frame(&mut self) -> Result<Option<(Bytes, RespValue)>, CloseReason> {
         next_frame(&mut self.upstream.buffer, &mut self.scanner)
     }
 
     /// Sends the client a reply that the harness generated.
-    async fn tell(&mut self, reply: &RedisReply) -> Result<(), RedisEnding> {
-        match reply.written() {
+    async fn send_reply(&mut self, reply: &RedisReply) -> Result<(), CloseReason> {
+        match reply.encode() {
             Some(bytes) => self.deliver(&bytes).await,
-            None => Err(RedisEnding::Discarded(Discard::Close)),
+            None => Err(CloseReason::Discarded(CloseMode::Close)),
         }
     }
 
-    async fn deliver(&mut self, frame: &[u8]) -> Result<(), RedisEnding> {
+    async fn deliver(&mut self, frame: &[u8]) -> Result<(), CloseReason> {
         tokio::select! {
             biased;
             written = self.client.stream.write(frame) => {
-                written.map_err(|error| RedisEnding::Client(format!("lost its connection: {error}")))
+                written.map_err(|error| CloseReason::Client(format!("lost its connection: {error}")))
             }
-            () = self.context.closing.cancelled() => Err(RedisEnding::Closing),
+            () = self.context.closing.cancelled() => Err(CloseReason::Closing),
         }
     }
 
     /// Closes both sides and returns the reason.
-    async fn end(mut self, ending: RedisEnding) -> String {
+    async fn close(mut self, ending: CloseReason) -> String {
         match &ending {
-            RedisEnding::Malformed(malformed) => {
-                let answer = format!("-ERR Protocol error: {malformed}\r\n");
+            CloseReason::Malformed(malformed) => {
+                let response = format!("-ERR Protocol error: {malformed}\r\n");
                 // Ignore errors, because the connection closes either way.
-                let _ = self.client.stream.write(answer.as_bytes()).now_or_never();
-                self.client.finish().await;
+                let _ = self.client.stream.write(response.as_bytes()).now_or_never();
+                self.client.shutdown().await;
             }
-            RedisEnding::Upstream(_) | RedisEnding::Discarded(Discard::Close) => {
-                self.client.finish().await;
+            CloseReason::Upstream(_) | CloseReason::Discarded(CloseMode::Close) => {
+                self.client.shutdown().await;
             }
             // A client that is about to be killed must not see its connection close first.
-            RedisEnding::GateClosed => tokio::select! {
-                () = self.client.drained() => {}
+            CloseReason::GateClosed => tokio::select! {
+                () = self.client.drain() => {}
                 () = self.context.closing.cancelled() => {}
             },
-            RedisEnding::Closing if !self.context.cut.is_cancelled() => {}
-            RedisEnding::Closing | RedisEnding::Discarded(Discard::Reset) => {
+            CloseReason::Closing if !self.context.reset.is_cancelled() => {}
+            CloseReason::Closing | CloseReason::Discarded(CloseMode::Reset) => {
                 // With `SO_LINGER` set to zero, closing the socket sends a reset.
-                let _ = self.client.stream.set_zero_linger();
+                let _ = self.client.stream.reset_on_close();
             }
-            RedisEnding::Client(_) => {}
+            CloseReason::Client(_) => {}
         }
-        let stays = matches!(
+        let needs_drain = matches!(
             ending,
-            RedisEnding::Malformed(_)
-                | RedisEnding::Upstream(_)
-                | RedisEnding::Discarded(Discard::Close)
+            CloseReason::Malformed(_)
+                | CloseReason::Upstream(_)
+                | CloseReason::Discarded(CloseMode::Close)
         );
         let Self {
             context,
@@ -465,25 +486,25 @@ impl RedisConnection {
             ..
         } = self;
         // Drop the client socket now, unless it must be drained for a graceful close.
-        let mut client = stays.then_some(client);
-        let director = &context.tap.director;
+        let mut client = needs_drain.then_some(client);
+        let interceptor = &context.proxy.interceptor;
         if let Some(call) = &late {
-            director.abandoned(call, Boundary::After);
+            interceptor.on_abandoned(call, Boundary::After);
         }
-        upstream.finish().await;
-        let mut told = futures::future::pending().boxed();
-        let mut telling = true;
+        upstream.shutdown().await;
+        let mut decision = futures::future::pending().boxed();
+        let mut is_deciding = true;
         loop {
             while late.is_some() {
                 match next_frame(&mut upstream.buffer, &mut scanner) {
-                    Ok(Some((_, value))) if session.takes_push(&value) => {}
-                    Ok(Some(answer)) => {
-                        if let Some((_, value)) = for_client(script.as_mut(), answer)
+                    Ok(Some((_, value))) if session.consume_push(&value) => {}
+                    Ok(Some(response)) => {
+                        if let Some((_, value)) = client_reply(script.as_mut(), response)
                             && let Some(call) = late.take()
                         {
-                            let reply = reply_to(&call, value, &view, script.as_ref()).await;
-                            told = director.after(call, Arc::new(reply), false);
-                            telling = true;
+                            let reply = build_reply(&call, value, &view, script.as_ref()).await;
+                            decision = interceptor.after(call, Arc::new(reply), false);
+                            is_deciding = true;
                         }
                     }
                     Ok(None) => break,
@@ -497,7 +518,7 @@ impl RedisConnection {
             tokio::select! {
                 biased;
                 // This reply is never delivered, so the decision on it is ignored.
-                _ = &mut told, if telling => telling = false,
+                _ = &mut decision, if is_deciding => is_deciding = false,
                 read = upstream.fill() => if matches!(read, Ok(0) | Err(_)) { break },
                 () = drained(&mut client) => client = None,
             }
@@ -510,65 +531,70 @@ impl RedisConnection {
 fn next_frame(
     buffer: &mut BytesMut,
     scanner: &mut Scanner,
-) -> Result<Option<(Bytes, RespValue)>, RedisEnding> {
+) -> Result<Option<(Bytes, RespValue)>, CloseReason> {
     if buffer.is_empty() {
         return Ok(None);
     }
-    let strange = |fault| RedisEnding::Upstream(format!("sent invalid RESP: {fault}"));
-    let Some(length) = scanner.frame(buffer).map_err(strange)? else {
+    let malformed = |error| CloseReason::Upstream(format!("sent invalid RESP: {error}"));
+    let Some(length) = scanner.frame(buffer).map_err(malformed)? else {
         return Ok(None);
     };
     let frame = buffer.split_to(length).freeze();
-    let value = RespValue::read(&frame).map_err(strange)?;
+    let value = RespValue::parse(&frame).map_err(malformed)?;
     Ok(Some((frame, value)))
 }
 
 /// Returns the reply for the client, if this frame completes one.
-fn for_client(
+fn client_reply(
     script: Option<&mut Script>,
-    answer: (Bytes, RespValue),
+    response: (Bytes, RespValue),
 ) -> Option<(Bytes, RespValue)> {
     match script {
-        Some(script) => script.take(answer),
-        None => Some(answer),
+        Some(script) => script.push_reply(response),
+        None => Some(response),
     }
 }
 
-async fn reply_to(call: &Call, value: RespValue, view: &View, script: Option<&Script>) -> Reply {
+async fn build_reply(
+    call: &Call,
+    value: RespValue,
+    view: &QueueView,
+    script: Option<&Script>,
+) -> Reply {
     let Some(request) = call.request.get::<RedisRequest>() else {
         unreachable!("a Redis proxy should only create Redis calls");
     };
     let at = (call.id, call.connection);
     if let Some(script) = script {
-        let ran = (&request.commands[0], &value);
-        let effects = view.scripted(&call.author, at, ran, script.readings.as_ref());
+        let execution = (&request.commands[0], &value);
+        let effects = view.on_script_reply(&call.caller, at, execution, script.snapshots.as_ref());
         return Reply::new(RedisReply {
             effects,
-            ..RedisReply::of(request, value)
+            ..RedisReply::from_value(request, value)
         });
     }
-    let _turn = view.turn_of_answer().await;
-    let mut reply = RedisReply::of(request, value);
-    reply.effects = view.answered(&call.author, at, request, &reply);
+    let _guard = view.lock_scripts_for_reply().await;
+    let mut reply = RedisReply::from_value(request, value);
+    reply.effects = view.on_reply(&call.caller, at, request, &reply);
     Reply::new(reply)
 }
 
 /// Waits for the client to close its side, so that unread bytes do not turn the close into a reset.
 async fn drained(client: &mut Option<BufferedSocket>) {
     match client {
-        Some(client) => client.drained().await,
+        Some(client) => client.drain().await,
         None => std::future::pending().await,
     }
 }
 
-fn reason(ending: &RedisEnding) -> String {
+fn reason(ending: &CloseReason) -> String {
     match ending {
-        RedisEnding::Client(reason) => format!("the client {reason}"),
-        RedisEnding::Closing => "the proxy was closed".to_owned(),
-        RedisEnding::Upstream(reason) => format!("the dependency {reason}"),
-        RedisEnding::Discarded(Discard::Close) => "closed by a fault".to_owned(),
-        RedisEnding::Discarded(Discard::Reset) => "reset by a fault".to_owned(),
-        RedisEnding::GateClosed => "the gate was closed".to_owned(),
-        RedisEnding::Malformed(malformed) => format!("the client sent invalid data: {malformed}"),
+        CloseReason::Client(reason) => format!("the client {reason}"),
+        CloseReason::Closing => "the proxy was closed".to_owned(),
+        CloseReason::Upstream(reason) => format!("the dependency {reason}"),
+        CloseReason::Discarded(CloseMode::Close) => "closed by a fault".to_owned(),
+        CloseReason::Discarded(CloseMode::Reset) => "reset by a fault".to_owned(),
+        CloseReason::GateClosed => "the gate was closed".to_owned(),
+        CloseReason::Malformed(malformed) => format!("the client sent invalid data: {malformed}"),
     }
 }

@@ -5,7 +5,7 @@ use super::command::Command;
 use super::value::RespValue;
 
 /// The maximum number of payload bytes kept for display.
-const SHOWN: usize = 16 * 1024;
+const MAX_PAYLOAD_LEN: usize = 16 * 1024;
 
 /// Formats each command of a request with its keys, such as `LPUSH jobs`.
 pub(crate) fn request(request: &RedisRequest) -> String {
@@ -33,7 +33,7 @@ pub(crate) fn content(request: &RedisRequest) -> Vec<u8> {
         }
         content.push(b'\n');
     }
-    content.truncate(SHOWN);
+    content.truncate(MAX_PAYLOAD_LEN);
     content
 }
 
@@ -41,15 +41,15 @@ pub(crate) fn content(request: &RedisRequest) -> Vec<u8> {
 pub(crate) fn reply(reply: &RedisReply) -> String {
     match &reply.error {
         Some(error) => format!("error {error}"),
-        None if reply.answers.is_empty() => "nothing executed".to_owned(),
+        None if reply.results.is_empty() => "nothing executed".to_owned(),
         None => {
-            let answers: Vec<String> = reply.answers.iter().map(answer).collect();
-            answers.join("; ")
+            let results: Vec<String> = reply.results.iter().map(result).collect();
+            results.join("; ")
         }
     }
 }
 
-fn answer(value: &RespValue) -> String {
+fn result(value: &RespValue) -> String {
     match value {
         RespValue::Error(text) => format!("error {}", String::from_utf8_lossy(text)),
         RespValue::Status(text) | RespValue::Scalar(text) => {
@@ -66,12 +66,12 @@ fn answer(value: &RespValue) -> String {
 /// Returns the strings in a reply, one per line.
 pub(crate) fn reply_content(reply: &RedisReply) -> Vec<u8> {
     let mut content = Vec::new();
-    for answer in &reply.answers {
-        for text in answer.texts() {
+    for result in &reply.results {
+        for text in result.texts() {
             content.extend_from_slice(text);
             content.push(b'\n');
         }
     }
-    content.truncate(SHOWN);
+    content.truncate(MAX_PAYLOAD_LEN);
     content
 }

@@ -72,13 +72,13 @@ mod tests {
         RespValue::List(items.to_vec())
     }
 
-    fn received(line: &str, answer: &RespValue) -> Vec<(String, String)> {
-        let shown = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
-        let elements = command(line).received(answer).into_iter();
+    fn received(line: &str, reply: &RespValue) -> Vec<(String, String)> {
+        let lossy = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
+        let elements = command(line).received(reply).into_iter();
         elements
             .map(|element| {
-                let what = element.entry.as_ref().unwrap_or(&element.text);
-                (shown(&element.key), shown(what))
+                let value = element.entry.as_ref().unwrap_or(&element.text);
+                (lossy(&element.key), lossy(value))
             })
             .collect()
     }
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_answer_hands_over_stands_where_each_command_has_it() {
+    fn extracts_received_elements() {
         let (a, b) = (text("a"), text("b"));
         assert_eq!(received("LPOP jobs", &a), [pair("jobs", "a")]);
         let two = [pair("jobs", "a"), pair("jobs", "b")];
@@ -127,18 +127,18 @@ mod tests {
     }
 
     #[test]
-    fn a_command_with_several_elements_has_several_parts() {
+    fn splits_commands_into_parts() {
         assert_eq!(command("LPUSH jobs a b").parts().len(), 2);
-        assert_eq!(command("ZADD jobs NX CH 1 a 2 b").scored().len(), 2);
+        assert_eq!(command("ZADD jobs NX CH 1 a 2 b").zadd_members().len(), 2);
         assert_eq!(command("DEL a b").parts().len(), 2);
         assert_eq!(command("XACK s g 1-0 2-0").parts().len(), 2);
         assert_eq!(command("HSET h a 1 b 2").parts()[0].fields.len(), 2);
         assert_eq!(command("XCLAIM s g c 0 1-0 IDLE 5").parts().len(), 1);
         assert_eq!(command("BLPOP jobs 0").parts(), []);
         let (id, fields) = command("XADD s MAXLEN ~ 100 LIMIT 5 * job 7")
-            .added()
+            .xadd_entry()
             .unwrap();
         assert_eq!((id.as_ref(), fields.len()), (&b"*"[..], 1));
-        assert_eq!(command("XADD s *").added().unwrap().1, []);
+        assert_eq!(command("XADD s *").xadd_entry().unwrap().1, []);
     }
 }

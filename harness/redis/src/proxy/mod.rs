@@ -28,13 +28,13 @@ mod call;
 mod client;
 mod command;
 mod connection;
+pub(crate) mod correlation;
 pub(crate) mod describe;
 pub(crate) mod elements;
+mod normalize;
 mod script;
 mod service;
 mod session;
-mod shape;
-pub(crate) mod subject;
 #[cfg(test)]
 mod tests;
 mod value;
@@ -45,24 +45,24 @@ use std::sync::Arc;
 
 pub use self::call::{RedisReply, RedisRequest};
 pub use self::client::ClientError;
-pub(crate) use self::client::RedisAccess;
+pub(crate) use self::client::ConnectionSettings;
 pub use self::command::Command;
 pub use self::service::ClaimError;
 pub(crate) use self::service::RedisService;
 pub use self::value::RespValue;
-pub(crate) use self::view::View;
+pub(crate) use self::view::QueueView;
 pub use self::view::{Item, QueueEffect};
 pub use rehearsal_manifest::protocol::redis::{
     KeyKind, KeyPattern, REDIS, RedisConfig, RedisQueue,
 };
-use rehearsal_proxy::tap::{Tap, TapContext};
+use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
 /// Opens a proxy that does not track any queues.
 ///
 /// # Errors
 /// Fails if no port can be bound.
-pub async fn open(context: TapContext) -> io::Result<Tap> {
-    open_before(context, Arc::default(), None).await
+pub async fn open(context: ProxyContext) -> io::Result<Proxy> {
+    open_with_view(context, Arc::default(), None).await
 }
 
 /// Opens a proxy that tracks queue elements in `view`. With a `password`, the proxy logs in on
@@ -70,12 +70,12 @@ pub async fn open(context: TapContext) -> io::Result<Tap> {
 ///
 /// # Errors
 /// Fails if no port can be bound.
-pub(crate) async fn open_before(
-    context: TapContext,
-    view: Arc<View>,
+pub(crate) async fn open_with_view(
+    context: ProxyContext,
+    view: Arc<QueueView>,
     password: Option<Arc<str>>,
-) -> io::Result<Tap> {
-    Tap::open(context, move |client, connection| {
+) -> io::Result<Proxy> {
+    Proxy::open(context, move |client, connection| {
         connection::serve(client, connection, Arc::clone(&view), password.clone())
     })
     .await

@@ -11,14 +11,14 @@
 use bytes::Bytes;
 use tokio::sync::OwnedMutexGuard;
 
-use super::client::written;
+use super::client::encode_command;
 use super::value::{RespValue, Scanner};
 
 /// A script that lists the key, type, member, and score or value of every member of the keys that
 /// match its arguments.
-const READING: &str = include_str!("snapshot.lua");
+const SNAPSHOT_SCRIPT: &str = include_str!("snapshot.lua");
 /// The number of replies to a wrapped script: `MULTI`, three queued commands and `EXEC`.
-const ANSWERS: usize = 5;
+const REPLY_COUNT: usize = 5;
 
 /// One member of a Redis key. A string counts as a key with one empty member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -32,76 +32,78 @@ pub(super) struct Member {
 }
 
 /// The contents of all queue keys before and after a script.
-pub(super) struct Readings {
+pub(super) struct Snapshots {
     pub(super) before: Vec<Member>,
     pub(super) after: Vec<Member>,
 }
 
 /// A script that was sent between two snapshots.
 pub(super) struct Script {
-    answers: Vec<(Bytes, RespValue)>,
+    replies: Vec<(Bytes, RespValue)>,
     /// `None` if the server rejected the snapshots.
-    pub(super) readings: Option<Readings>,
+    pub(super) snapshots: Option<Snapshots>,
     /// The script lock, held until the script's effects are recorded.
-    _turn: OwnedMutexGuard<()>,
+    _guard: OwnedMutexGuard<()>,
 }
 
 impl Script {
     /// Wraps a script. Returns the bytes to send instead, and the state that collects the replies.
-    pub(super) fn around(
+    pub(super) fn wrap(
         sent: &[u8],
         globs: &[String],
-        turn: OwnedMutexGuard<()>,
+        guard: OwnedMutexGuard<()>,
     ) -> (Vec<u8>, Self) {
-        let mut words = vec![&b"EVAL"[..], READING.as_bytes(), b"0"];
-        words.extend(globs.iter().map(String::as_bytes));
-        let reading = written(&words);
-        let (open, close) = (written(&[b"MULTI"]), written(&[b"EXEC"]));
+        let mut args = vec![&b"EVAL"[..], SNAPSHOT_SCRIPT.as_bytes(), b"0"];
+        args.extend(globs.iter().map(String::as_bytes));
+        let snapshot = encode_command(&args);
+        let (open, close) = (encode_command(&[b"MULTI"]), encode_command(&[b"EXEC"]));
         let script = Self {
-            answers: Vec::new(),
-            readings: None,
-            _turn: turn,
+            replies: Vec::new(),
+            snapshots: None,
+            _guard: guard,
         };
         (
-            [&open[..], &reading, sent, &reading, &close].concat(),
+            [&open[..], &snapshot, sent, &snapshot, &close].concat(),
             script,
         )
     }
 
     /// Collects one server reply. After the last one, returns the reply for the client.
-    pub(super) fn take(&mut self, answer: (Bytes, RespValue)) -> Option<(Bytes, RespValue)> {
-        self.answers.push(answer);
-        let [opened, _, queued, _, executed] = self.answers.first_chunk::<ANSWERS>()?;
+    pub(super) fn push_reply(&mut self, reply: (Bytes, RespValue)) -> Option<(Bytes, RespValue)> {
+        self.replies.push(reply);
+        let [opened, _, queued, _, executed] = self.replies.first_chunk::<REPLY_COUNT>()?;
         // `MULTI` failed, so the script ran outside a transaction.
         if opened.1.error().is_some() {
             return Some(queued.clone());
         }
         if queued.1.error().is_some() {
-            self.readings = Some(Readings {
+            self.snapshots = Some(Snapshots {
                 before: Vec::new(),
                 after: Vec::new(),
             });
             return Some(queued.clone());
         }
-        let ([before, own, after], Some(frame)) = (executed.1.items(), second(&executed.0)) else {
+        let ([before, script_reply, after], Some(frame)) =
+            (executed.1.items(), second_item(&executed.0))
+        else {
             return Some(executed.clone());
         };
         let both = members(before).zip(members(after));
-        self.readings = both.map(|(before, after)| Readings { before, after });
-        Some((frame, own.clone()))
+        self.snapshots = both.map(|(before, after)| Snapshots { before, after });
+        Some((frame, script_reply.clone()))
     }
 }
 
 /// Returns the raw bytes of the second item in an array of three.
-fn second(list: &Bytes) -> Option<Bytes> {
+fn second_item(list: &Bytes) -> Option<Bytes> {
     let length = |bytes: &[u8]| Scanner::default().frame(bytes).ok().flatten();
     let items = list.strip_prefix(b"*3\r\n")?;
     let rest = &items[length(items)?..];
     Some(list.slice_ref(&rest[..length(rest)?]))
 }
 
-fn members(reading: &RespValue) -> Option<Vec<Member>> {
-    let RespValue::List(rows) = reading else {
+fn members(snapshot: &RespValue) -> Option<Vec<Member>> {
+    let RespValue::List(rows) = snapshot else {
         return None;
     };
     let member = |row: &RespValue| {

@@ -4,56 +4,58 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rehearsal_core::boundary::Extent;
-use rehearsal_core::ids::{Author, CallId};
-use rehearsal_proxy::tap::{After, Before, Discard, Gate, Recorder, Reply, Tap, TapContext, Told};
+use rehearsal_core::call::Extent;
+use rehearsal_core::ids::{CallId, Caller};
+use rehearsal_proxy::intercept::{
+    CloseMode, Gate, Proxy, ProxyContext, ProxyEvent, Recorder, Reply, ReplyAction, RequestAction,
+};
 use rehearsal_proxy::tls::Tls;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command as Program};
 
-use super::{RedisReply, describe, open_before};
+use super::{RedisReply, describe, open_with_view};
 
 /// Formats the recorded events as lines. Forwarding events appear only if they were incomplete.
-fn lines(events: &[Told]) -> Vec<String> {
+fn lines(events: &[ProxyEvent]) -> Vec<String> {
     let commands = |id: &CallId| {
-        let call = events.iter().find_map(|told| match told {
-            Told::Before(call) if call.id == *id => call.request.get(),
+        let call = events.iter().find_map(|event| match event {
+            ProxyEvent::Before(call) if call.id == *id => call.request.get(),
             _ => None,
         });
         describe::request(call.unwrap())
     };
-    let line = |told: &Told| {
-        Some(match told {
-            Told::Disconnected(_, reason) => format!("closed: {reason}"),
-            Told::Before(call) => format!("before {}", commands(&call.id)),
-            Told::Forwarded(id, extent) if *extent != Extent::Whole => {
+    let line = |event: &ProxyEvent| {
+        Some(match event {
+            ProxyEvent::Disconnected(_, reason) => format!("closed: {reason}"),
+            ProxyEvent::Before(call) => format!("before {}", commands(&call.id)),
+            ProxyEvent::Forwarded(id, extent) if *extent != Extent::Full => {
                 format!("{extent:?} of {}", commands(id))
             }
-            Told::After(_, reply, got) => format!(
+            ProxyEvent::After(_, reply, delivered) => format!(
                 "after {}{}",
                 reply.describe(),
-                if *got { "" } else { " (lost)" }
+                if *delivered { "" } else { " (lost)" }
             ),
-            Told::Late(id) => format!("late {}", commands(id)),
-            Told::Abandoned(id, side) => format!("abandoned {} {side:?}", commands(id)),
+            ProxyEvent::Delayed(id) => format!("late {}", commands(id)),
+            ProxyEvent::Abandoned(id, side) => format!("abandoned {} {side:?}", commands(id)),
             _ => return None,
         })
     };
     events.iter().filter_map(line).collect()
 }
 
-struct Bench {
+struct Fixture {
     recorder: Arc<Recorder>,
     gate: Arc<Gate>,
-    tap: Tap,
+    proxy: Proxy,
     server: SocketAddr,
     _child: Child,
     _home: TempDir,
 }
 
-impl Bench {
+impl Fixture {
     /// Starts a server and a proxy. Returns `None` if `redis-server` is not installed.
     async fn new() -> Option<Self> {
         let home = TempDir::new().unwrap();
@@ -89,20 +91,20 @@ impl Bench {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         let (recorder, gate) = (Recorder::new(), Arc::new(Gate::new()));
-        let context = TapContext {
-            author: Author::Client,
+        let context = ProxyContext {
+            caller: Caller::Client,
             dependency: "redis".into(),
             upstream: server,
-            near_side: server.ip(),
-            director: recorder.clone(),
+            listen_ip: server.ip(),
+            interceptor: recorder.clone(),
             gate: gate.clone(),
             tls: Tls::default(),
         };
-        let tap = open_before(context, Arc::default(), None).await.unwrap();
+        let proxy = open_with_view(context, Arc::default(), None).await.unwrap();
         Some(Self {
             recorder,
             gate,
-            tap,
+            proxy,
             server,
             _child: child,
             _home: home,
@@ -110,21 +112,21 @@ impl Bench {
     }
 
     async fn client(&self) -> TcpStream {
-        TcpStream::connect(self.tap.address()).await.unwrap()
+        TcpStream::connect(self.proxy.address()).await.unwrap()
     }
 
-    fn decide(&self, before: Before) {
+    fn decide(&self, before: RequestAction) {
         self.recorder.decide_before(before);
     }
 
-    fn decide_after(&self, after: After) {
+    fn decide_after(&self, after: ReplyAction) {
         self.recorder.decide_after(after);
     }
 
     /// Sends a command directly to the server, bypassing the proxy.
-    async fn asked(&self, line: &str) -> String {
+    async fn query_directly(&self, line: &str) -> String {
         let mut direct = TcpStream::connect(self.server).await.unwrap();
-        says(
+        exchange(
             &mut direct,
             &format!("{line}\r\nECHO end\r\n"),
             "$3\r\nend\r\n",
@@ -132,44 +134,47 @@ impl Bench {
         .await
     }
 
-    fn seen(&self) -> Vec<String> {
+    fn events(&self) -> Vec<String> {
         lines(&self.recorder.events())
     }
 
-    async fn sees(&self, what: &str) {
-        let seen = |events: &[Told]| lines(events).into_iter().find(|line| line == what);
-        self.recorder.until(seen).await;
+    async fn wait_for(&self, expected: &str) {
+        let seen = |events: &[ProxyEvent]| lines(events).into_iter().find(|line| line == expected);
+        self.recorder.wait_until(seen).await;
     }
 }
 
 /// Sends `sent` and reads until the reply ends with `end`.
-async fn says(stream: &mut TcpStream, sent: &str, end: &str) -> String {
+async fn exchange(stream: &mut TcpStream, sent: &str, end: &str) -> String {
     stream.write_all(sent.as_bytes()).await.unwrap();
-    let mut seen = Vec::new();
+    let mut received = Vec::new();
     let reading = async {
-        while !String::from_utf8_lossy(&seen).ends_with(end) {
-            if stream.read_buf(&mut seen).await.unwrap_or(0) == 0 {
+        while !String::from_utf8_lossy(&received).ends_with(end) {
+            if stream.read_buf(&mut received).await.unwrap_or(0) == 0 {
                 break;
             }
         }
     };
     let done = tokio::time::timeout(Duration::from_secs(20), reading).await;
-    let seen = String::from_utf8_lossy(&seen).into_owned();
-    assert!(done.is_ok(), "timed out after sending {sent:?}; received {seen:?}");
-    seen
+    let received = String::from_utf8_lossy(&received).into_owned();
+    assert!(
+        done.is_ok(),
+        "timed out after sending {sent:?}; received {received:?}"
+    );
+    received
 }
 
 #[tokio::test]
-async fn a_pipeline_passes_unchanged_and_each_command_is_a_call() {
-    let Some(bench) = Bench::new().await else {
+async fn pipeline_is_forwarded_as_separate_calls() {
+    let Some(fixture) = Fixture::new().await else {
         return;
     };
     let sent = "LPUSH jobs a b\r\n*2\r\n$4\r\nLLEN\r\n$4\r\njobs\r\nLRANGE jobs 0 -1\r\nNOSUCH\r\nECHO z\r\n";
-    let through = says(&mut bench.client().await, sent, "$1\r\nz\r\n").await;
-    bench.asked("FLUSHALL").await;
-    let mut direct = TcpStream::connect(bench.server).await.unwrap();
-    assert_eq!(through, says(&mut direct, sent, "$1\r\nz\r\n").await);
-    let seen = bench.seen();
+    let through = exchange(&mut fixture.client().await, sent, "$1\r\nz\r\n").await;
+    fixture.query_directly("FLUSHALL").await;
+    let mut direct = TcpStream::connect(fixture.server).await.unwrap();
+    assert_eq!(through, exchange(&mut direct, sent, "$1\r\nz\r\n").await);
+    let seen = fixture.events();
     let expected = [
         "before LPUSH jobs",
         "after 2",
@@ -184,174 +189,198 @@ async fn a_pipeline_passes_unchanged_and_each_command_is_a_call() {
 }
 
 #[tokio::test]
-async fn a_transaction_is_one_call_at_exec() {
-    let Some(bench) = Bench::new().await else {
+async fn transaction_is_one_call_at_exec() {
+    let Some(fixture) = Fixture::new().await else {
         return;
     };
-    let mut client = bench.client().await;
+    let mut client = fixture.client().await;
     let sent = "MULTI\r\nLPUSH jobs a\r\nSET k v\r\nEXEC\r\n";
-    let answer = says(&mut client, sent, "*2\r\n:1\r\n+OK\r\n").await;
-    assert_eq!(answer, "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:1\r\n+OK\r\n");
-    assert_eq!(bench.seen(), ["before LPUSH jobs; SET k", "after 1; OK"]);
+    let reply = exchange(&mut client, sent, "*2\r\n:1\r\n+OK\r\n").await;
+    assert_eq!(reply, "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:1\r\n+OK\r\n");
+    assert_eq!(
+        fixture.events(),
+        ["before LPUSH jobs; SET k", "after 1; OK"]
+    );
     // A rejected transaction is discarded on the server.
-    bench.decide(Before::Answer(Reply::new(RedisReply::failed(
+    fixture.decide(RequestAction::Respond(Reply::new(RedisReply::failed(
         "LOADING rehearsal answers LOADING",
     ))));
-    let answer = says(&mut client, sent, "LOADING\r\n").await;
+    let reply = exchange(&mut client, sent, "LOADING\r\n").await;
     assert!(
-        answer.ends_with("+QUEUED\r\n-LOADING rehearsal answers LOADING\r\n"),
-        "{answer}"
+        reply.ends_with("+QUEUED\r\n-LOADING rehearsal answers LOADING\r\n"),
+        "{reply}"
     );
-    assert_eq!(says(&mut client, "LLEN jobs\r\n", ":1\r\n").await, ":1\r\n");
-    // A duplicated transaction runs twice, but the client gets one reply.
-    bench.decide(Before::ForwardTwice);
-    let answer = says(&mut client, sent, ":3\r\n+OK\r\n").await;
-    assert_eq!(answer, "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:3\r\n+OK\r\n");
     assert_eq!(
-        says(&mut client, "LLEN jobs\r\n", ":3\r\n")
+        exchange(&mut client, "LLEN jobs\r\n", ":1\r\n").await,
+        ":1\r\n"
+    );
+    // A duplicated transaction runs twice, but the client gets one reply.
+    fixture.decide(RequestAction::ForwardTwice);
+    let reply = exchange(&mut client, sent, ":3\r\n+OK\r\n").await;
+    assert_eq!(reply, "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:3\r\n+OK\r\n");
+    assert_eq!(
+        exchange(&mut client, "LLEN jobs\r\n", ":3\r\n")
             .await
             .matches(":3")
             .count(),
         1
     );
     // Nothing is executed if a watched key has changed.
-    says(&mut client, "WATCH k\r\n", "+OK\r\n").await;
-    bench.asked("SET k w").await;
+    exchange(&mut client, "WATCH k\r\n", "+OK\r\n").await;
+    fixture.query_directly("SET k w").await;
     assert!(
-        says(&mut client, sent, "*-1\r\n")
+        exchange(&mut client, sent, "*-1\r\n")
             .await
             .ends_with("*-1\r\n")
     );
-    assert!(bench.seen().contains(&"after nothing executed".to_owned()));
+    assert!(
+        fixture
+            .events()
+            .contains(&"after nothing executed".to_owned())
+    );
 }
 
 #[tokio::test]
-async fn a_lost_reply_took_effect_and_a_lost_request_did_not() {
-    let Some(bench) = Bench::new().await else {
+async fn lost_reply_takes_effect_but_lost_request_does_not() {
+    let Some(fixture) = Fixture::new().await else {
         return;
     };
-    bench.decide_after(After::Discard(Discard::Reset));
+    fixture.decide_after(ReplyAction::Disconnect(CloseMode::Reset));
     assert_eq!(
-        says(&mut bench.client().await, "LPUSH jobs a\r\n", "never").await,
+        exchange(&mut fixture.client().await, "LPUSH jobs a\r\n", "never").await,
         ""
     );
-    assert!(bench.asked("LLEN jobs").await.starts_with(":1"));
-    bench.decide(Before::Discard(Discard::Close));
+    assert!(fixture.query_directly("LLEN jobs").await.starts_with(":1"));
+    fixture.decide(RequestAction::Disconnect(CloseMode::Close));
     assert_eq!(
-        says(&mut bench.client().await, "LPUSH jobs a\r\n", "never").await,
+        exchange(&mut fixture.client().await, "LPUSH jobs a\r\n", "never").await,
         ""
     );
-    assert!(bench.asked("LLEN jobs").await.starts_with(":1"));
-    bench.decide_after(After::Replace(Reply::new(RedisReply::failed(
+    assert!(fixture.query_directly("LLEN jobs").await.starts_with(":1"));
+    fixture.decide_after(ReplyAction::Replace(Reply::new(RedisReply::failed(
         "OOM rehearsal answers OOM",
     ))));
-    let mut client = bench.client().await;
+    let mut client = fixture.client().await;
     assert_eq!(
-        says(&mut client, "INCR n\r\n", "\r\n").await,
+        exchange(&mut client, "INCR n\r\n", "\r\n").await,
         "-OOM rehearsal answers OOM\r\n"
     );
-    assert_eq!(says(&mut client, "INCR n\r\n", "\r\n").await, ":2\r\n");
+    assert_eq!(exchange(&mut client, "INCR n\r\n", "\r\n").await, ":2\r\n");
 }
 
 #[tokio::test]
-async fn a_pop_that_waits_takes_nothing_once_its_client_is_gone() {
-    let Some(bench) = Bench::new().await else {
+async fn blocked_pop_is_canceled_on_disconnect() {
+    let Some(fixture) = Fixture::new().await else {
         return;
     };
-    let mut client = bench.client().await;
+    let mut client = fixture.client().await;
     client.write_all(b"BLPOP jobs 0\r\n").await.unwrap();
-    bench.sees("before BLPOP jobs").await;
+    fixture.wait_for("before BLPOP jobs").await;
     drop(client);
-    bench.sees("closed: the client closed its connection").await;
-    bench.sees("abandoned BLPOP jobs After").await;
-    assert!(bench.asked("LPUSH jobs a").await.starts_with(":1"));
-    assert!(bench.asked("LLEN jobs").await.starts_with(":1"));
+    fixture
+        .wait_for("closed: the client closed its connection")
+        .await;
+    fixture.wait_for("abandoned BLPOP jobs After").await;
+    assert!(
+        fixture
+            .query_directly("LPUSH jobs a")
+            .await
+            .starts_with(":1")
+    );
+    assert!(fixture.query_directly("LLEN jobs").await.starts_with(":1"));
     // A client that is still connected receives the element.
-    let mut client = bench.client().await;
-    let popped = says(&mut client, "BLPOP jobs 0\r\n", "a\r\n").await;
+    let mut client = fixture.client().await;
+    let popped = exchange(&mut client, "BLPOP jobs 0\r\n", "a\r\n").await;
     assert_eq!(popped, "*2\r\n$4\r\njobs\r\n$1\r\na\r\n");
 }
 
 #[tokio::test]
-async fn a_late_call_reaches_its_dependency_though_its_client_left() {
-    let Some(bench) = Bench::new().await else {
+async fn late_call_is_forwarded_after_disconnect() {
+    let Some(fixture) = Fixture::new().await else {
         return;
     };
-    let release = bench.recorder.hold_before();
-    bench.recorder.be_late();
-    let mut client = bench.client().await;
+    let release = fixture.recorder.hold_before();
+    fixture.recorder.delay_held_calls();
+    let mut client = fixture.client().await;
     client.write_all(b"LPUSH jobs a\r\n").await.unwrap();
-    bench.sees("before LPUSH jobs").await;
+    fixture.wait_for("before LPUSH jobs").await;
     drop(client);
-    bench.sees("late LPUSH jobs").await;
-    release.send(Before::Forward).unwrap();
-    bench.sees("after 1 (lost)").await;
-    assert!(bench.asked("LLEN jobs").await.starts_with(":1"));
+    fixture.wait_for("late LPUSH jobs").await;
+    release.send(RequestAction::Forward).unwrap();
+    fixture.wait_for("after 1 (lost)").await;
+    assert!(fixture.query_directly("LLEN jobs").await.starts_with(":1"));
 }
 
 #[tokio::test]
-async fn nothing_passes_a_closed_gate() {
-    let Some(bench) = Bench::new().await else {
+async fn closed_gate_blocks_traffic() {
+    let Some(fixture) = Fixture::new().await else {
         return;
     };
-    let mut client = bench.client().await;
-    says(&mut client, "PING\r\n", "+PONG\r\n").await;
-    bench.gate.close().await;
+    let mut client = fixture.client().await;
+    exchange(&mut client, "PING\r\n", "+PONG\r\n").await;
+    fixture.gate.close().await;
     client.write_all(b"LPUSH jobs a\r\n").await.unwrap();
     drop(client);
-    bench.tap.drain().await;
-    assert!(bench.asked("LLEN jobs").await.starts_with(":0"));
-    assert_eq!(bench.seen().last().unwrap(), "closed: the gate was closed");
+    fixture.proxy.drain().await;
+    assert!(fixture.query_directly("LLEN jobs").await.starts_with(":0"));
+    assert_eq!(
+        fixture.events().last().unwrap(),
+        "closed: the gate was closed"
+    );
 }
 
 #[tokio::test]
-async fn channels_go_by_and_the_connection_serves_on() {
-    let Some(bench) = Bench::new().await else {
+async fn connection_is_usable_after_pub_sub() {
+    let Some(fixture) = Fixture::new().await else {
         return;
     };
     for version in ["2", "3"] {
-        let mut client = bench.client().await;
-        let hello = says(&mut client, &format!("HELLO {version}\r\n"), "\r\n").await;
+        let mut client = fixture.client().await;
+        let hello = exchange(&mut client, &format!("HELLO {version}\r\n"), "\r\n").await;
         assert!(
             hello.contains("redis") || hello.contains("valkey"),
             "{hello}"
         );
         let mut rest = hello;
         while !rest.contains("modules") {
-            rest.push_str(&says(&mut client, "", "\r\n").await);
+            rest.push_str(&exchange(&mut client, "", "\r\n").await);
         }
-        says(&mut client, "SUBSCRIBE c\r\n", ":1\r\n").await;
-        bench.asked("PUBLISH c text").await;
-        assert!(says(&mut client, "", "text\r\n").await.contains("message"));
-        says(&mut client, "UNSUBSCRIBE c\r\n", ":0\r\n").await;
+        exchange(&mut client, "SUBSCRIBE c\r\n", ":1\r\n").await;
+        fixture.query_directly("PUBLISH c text").await;
+        assert!(
+            exchange(&mut client, "", "text\r\n")
+                .await
+                .contains("message")
+        );
+        exchange(&mut client, "UNSUBSCRIBE c\r\n", ":0\r\n").await;
         assert_eq!(
-            says(&mut client, "GET none\r\n", "\r\n").await.len(),
+            exchange(&mut client, "GET none\r\n", "\r\n").await.len(),
             if version == "3" { 3 } else { 5 }
         );
-        bench.sees("after nothing").await;
+        fixture.wait_for("after nothing").await;
     }
 }
 
 #[tokio::test]
-async fn what_would_hide_the_replies_is_refused() {
-    let Some(bench) = Bench::new().await else {
+async fn rejects_unsupported_commands_and_tls() {
+    let Some(fixture) = Fixture::new().await else {
         return;
     };
-    let mut client = bench.client().await;
+    let mut client = fixture.client().await;
     assert!(
-        says(&mut client, "MONITOR\r\n", "\r\n")
+        exchange(&mut client, "MONITOR\r\n", "\r\n")
             .await
             .starts_with("-ERR the rehearse proxy")
     );
     assert!(
-        says(&mut client, "CLIENT REPLY OFF\r\n", "\r\n")
+        exchange(&mut client, "CLIENT REPLY OFF\r\n", "\r\n")
             .await
             .starts_with("-ERR the rehearse proxy")
     );
-    assert_eq!(says(&mut client, "PING\r\n", "\r\n").await, "+PONG\r\n");
-    let mut tls = bench.client().await;
+    assert_eq!(exchange(&mut client, "PING\r\n", "\r\n").await, "+PONG\r\n");
+    let mut tls = fixture.client().await;
     assert!(
-        says(&mut tls, "\u{16}\u{3}\u{1}", "\r\n")
+        exchange(&mut tls, "\u{16}\u{3}\u{1}", "\r\n")
             .await
             .contains("TLS")
     );

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 
 /// The maximum nesting depth. No real reply is deeper.
-const DEEPEST: usize = 64;
+const MAX_DEPTH: usize = 64;
 /// The maximum length of a bulk string, which matches the server's `proto-max-bulk-len`.
-const LONGEST_STRING: usize = 512 * 1024 * 1024;
+const MAX_STRING_LEN: usize = 512 * 1024 * 1024;
 /// The maximum length of a line that holds a simple string, a number or a length.
-const LONGEST_LINE: usize = 1024 * 1024;
+const MAX_LINE_LEN: usize = 1024 * 1024;
 
 /// A parsed RESP frame.
 #[derive(Clone, Debug, PartialEq)]
@@ -41,7 +41,7 @@ pub enum MalformedResp {
     Length,
     #[error("a string does not match its declared length")]
     End,
-    #[error("a frame is nested more than {DEEPEST} levels deep")]
+    #[error("a frame is nested more than {MAX_DEPTH} levels deep")]
     Depth,
     #[error("a line is empty or not terminated")]
     Line,
@@ -66,7 +66,7 @@ pub(super) struct Scanner {
 
 #[derive(Debug)]
 struct Level {
-    left: usize,
+    remaining: usize,
     /// Whether this level is an attribute map, which precedes the value that it describes.
     attributes: bool,
 }
@@ -103,13 +103,16 @@ impl Scanner {
                 b'*' | b'~' | b'>' | b'%' | b'|' => {
                     self.at = after;
                     let pairs = matches!(kind, b'%' | b'|');
-                    let left = length(rest)?.unwrap_or(0) * if pairs { 2 } else { 1 };
+                    let remaining = length(rest)?.unwrap_or(0) * if pairs { 2 } else { 1 };
                     let attributes = kind == b'|';
-                    if left > 0 {
-                        if self.open.len() == DEEPEST {
+                    if remaining > 0 {
+                        if self.open.len() == MAX_DEPTH {
                             return Err(MalformedResp::Depth);
                         }
-                        self.open.push(Level { left, attributes });
+                        self.open.push(Level {
+                            remaining,
+                            attributes,
+                        });
                         continue;
                     }
                     if attributes {
@@ -118,17 +121,17 @@ impl Scanner {
                 }
                 other => return Err(MalformedResp::Kind(other)),
             }
-            if self.ends() {
+            if self.complete_value() {
                 return Ok(Some(std::mem::take(&mut self.at)));
             }
         }
     }
 
     /// Records a completed value. Returns `true` if it also completes the frame.
-    fn ends(&mut self) -> bool {
+    fn complete_value(&mut self) -> bool {
         while let Some(level) = self.open.last_mut() {
-            level.left -= 1;
-            if level.left > 0 {
+            level.remaining -= 1;
+            if level.remaining > 0 {
                 return false;
             }
             if self.open.pop().is_some_and(|level| level.attributes) {
@@ -144,7 +147,7 @@ fn line(buffer: &[u8], at: usize) -> Result<Option<(&[u8], usize)>, MalformedRes
     let rest = &buffer[at..];
     match rest.windows(2).position(|pair| pair == b"\r\n") {
         Some(end) => Ok(Some((&rest[..end], at + end + 2))),
-        None if rest.len() > LONGEST_LINE => Err(MalformedResp::Line),
+        None if rest.len() > MAX_LINE_LEN => Err(MalformedResp::Line),
         None => Ok(None),
     }
 }
@@ -156,7 +159,7 @@ fn length(text: &[u8]) -> Result<Option<usize>, MalformedResp> {
     }
     number(text)
         .and_then(|number| usize::try_from(number).ok())
-        .filter(|length| *length <= LONGEST_STRING)
+        .filter(|length| *length <= MAX_STRING_LEN)
         .map(Some)
         .ok_or(MalformedResp::Length)
 }
@@ -170,25 +173,25 @@ impl RespValue {
     ///
     /// # Errors
     /// Fails if the frame is malformed.
-    pub fn read(frame: &Bytes) -> Result<Self, MalformedResp> {
+    pub fn parse(frame: &Bytes) -> Result<Self, MalformedResp> {
         let mut at = 0;
-        Self::read_at(frame, &mut at)
+        Self::parse_at(frame, &mut at)
     }
 
-    fn read_at(frame: &Bytes, at: &mut usize) -> Result<Self, MalformedResp> {
+    fn parse_at(frame: &Bytes, at: &mut usize) -> Result<Self, MalformedResp> {
         let (text, after) = line(frame, *at)?.ok_or(MalformedResp::Line)?;
         let Some((&kind, rest)) = text.split_first() else {
             return Err(MalformedResp::Line);
         };
         *at = after;
-        let mut many = |per: usize| -> Result<Option<Vec<Self>>, MalformedResp> {
+        let mut parse_items = |values_per_item: usize| -> Result<Option<Vec<Self>>, MalformedResp> {
             let Some(count) = length(rest)? else {
                 return Ok(None);
             };
             // Do not allocate the declared count up front, because it is untrusted.
             let mut items = Vec::new();
-            for _ in 0..count * per {
-                items.push(Self::read_at(frame, at)?);
+            for _ in 0..count * values_per_item {
+                items.push(Self::parse_at(frame, at)?);
             }
             Ok(Some(items))
         };
@@ -216,10 +219,10 @@ impl RespValue {
                     }
                 }
             },
-            b'*' | b'~' => many(1)?.map_or(Self::Null, Self::List),
-            b'>' => Self::Push(many(1)?.unwrap_or_default()),
+            b'*' | b'~' => parse_items(1)?.map_or(Self::Null, Self::List),
+            b'>' => Self::Push(parse_items(1)?.unwrap_or_default()),
             b'%' => {
-                let mut items = many(2)?.unwrap_or_default().into_iter();
+                let mut items = parse_items(2)?.unwrap_or_default().into_iter();
                 let mut pairs = Vec::new();
                 while let (Some(key), Some(value)) = (items.next(), items.next()) {
                     pairs.push((key, value));
@@ -227,8 +230,8 @@ impl RespValue {
                 Self::Map(pairs)
             }
             b'|' => {
-                many(2)?;
-                return Self::read_at(frame, at);
+                parse_items(2)?;
+                return Self::parse_at(frame, at);
             }
             other => return Err(MalformedResp::Kind(other)),
         })
@@ -278,7 +281,7 @@ impl RespValue {
     }
 
     /// Returns `true` for null, an empty list or an empty map.
-    pub fn is_nothing(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         match self {
             Self::Null => true,
             Self::List(items) => items.is_empty(),
@@ -290,22 +293,22 @@ impl RespValue {
     /// Returns all bulk strings in the value, including nested ones.
     pub fn texts(&self) -> Vec<&Bytes> {
         let mut texts = Vec::new();
-        self.gather(&mut texts);
+        self.collect_texts(&mut texts);
         texts
     }
 
-    fn gather<'v>(&'v self, texts: &mut Vec<&'v Bytes>) {
+    fn collect_texts<'v>(&'v self, texts: &mut Vec<&'v Bytes>) {
         match self {
             Self::Text(text) => texts.push(text),
             Self::List(items) | Self::Push(items) => {
                 for item in items {
-                    item.gather(texts);
+                    item.collect_texts(texts);
                 }
             }
             Self::Map(pairs) => {
                 for (key, value) in pairs {
-                    key.gather(texts);
-                    value.gather(texts);
+                    key.collect_texts(texts);
+                    value.collect_texts(texts);
                 }
             }
             _ => {}

@@ -12,16 +12,16 @@ use crate::steps::{ScenarioWorld, Step};
 
 /// Returns all steps that are registered for the world `W`.
 pub(super) fn collect<W: WorldInventory + AsMut<Rehearsal>>() -> Vec<Step> {
-    let mut steps: Vec<Step> = of_kind::<W, W::Given>(StepKind::Given)
-        .chain(of_kind::<W, W::When>(StepKind::When))
-        .chain(of_kind::<W, W::Then>(StepKind::Then))
+    let mut steps: Vec<Step> = steps_of_kind::<W, W::Given>(StepKind::Given)
+        .chain(steps_of_kind::<W, W::When>(StepKind::When))
+        .chain(steps_of_kind::<W, W::Then>(StepKind::Then))
         .collect();
     // The order of registration depends on the linker.
     steps.sort_by(|one, other| one.expression.cmp(&other.expression));
     steps
 }
 
-fn of_kind<W, C>(kind: StepKind) -> impl Iterator<Item = Step>
+fn steps_of_kind<W, C>(kind: StepKind) -> impl Iterator<Item = Step>
 where
     W: cucumber::World + AsMut<Rehearsal>,
     C: inventory::Collect + StepConstructor<W>,
@@ -47,7 +47,7 @@ where
     let mut state: Box<W> = match kept.and_then(|state| state.downcast().ok()) {
         Some(state) => state,
         None => W::new().await.map(Box::new).map_err(|error| {
-            StepError::broken(format!(
+            StepError::harness_error(format!(
                 "cannot create the world of the custom steps: {error}"
             ))
         })?,

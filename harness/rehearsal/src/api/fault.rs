@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
-use rehearsal_core::whose::Whose;
+use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_engine::fault;
 use rehearsal_engine::fault::{Effect, Times};
-use rehearsal_gherkin::{ProcessRef, StepError, read_messages};
+use rehearsal_gherkin::{ProcessRef, StepError, parse_messages};
 use rehearsal_manifest::Manifest;
 
 use crate::steps::{self, ScenarioWorld};
@@ -68,7 +68,7 @@ impl Fault {
 
     /// Rejects the stage's call with `error`: an HTTP status, an SQS error name or an SQLSTATE.
     pub fn reject(process: &str, stage: &str, error: &str) -> Self {
-        Self::new(Effect::Answer(error.to_owned()), process, stage)
+        Self::new(Effect::ErrorReply(error.to_owned()), process, stage)
     }
 
     /// Delays the stage's call. The delay must be above zero and below `limits.step`.
@@ -123,13 +123,13 @@ impl Fault {
             ProcessRef { role, instance },
             stage(manifest, &self.stage)?,
         )?;
-        let whose = match &self.messages {
-            Some(text) => Whose::These(messages(text)?),
-            None => Whose::Any,
+        let target = match &self.messages {
+            Some(text) => MessageFilter::Only(messages(text)?),
+            None => MessageFilter::Any,
         };
-        steps::suitable(
+        steps::validate(
             manifest,
-            fault::Fault::new(self.effect, point, whose, self.times),
+            fault::Fault::new(self.effect, point, target, self.times),
         )
     }
 }
@@ -176,20 +176,20 @@ impl Outage {
 
     /// Drops all calls. They get no reply, even after the outage.
     pub fn black_hole(dependency: &str) -> Self {
-        Self::new(Effect::Swallow, dependency)
+        Self::new(Effect::BlackHole, dependency)
     }
 
     /// Responds to every call with an HTTP status from 200 to 599 instead of forwarding it.
     pub fn http_status(dependency: &str, status: u16) -> Self {
         Self {
             is_status: true,
-            ..Self::new(Effect::Answer(status.to_string()), dependency)
+            ..Self::new(Effect::ErrorReply(status.to_string()), dependency)
         }
     }
 
     /// Responds to every call with an error, such as an SQLSTATE, instead of forwarding it.
     pub fn error(dependency: &str, error: &str) -> Self {
-        Self::new(Effect::Answer(error.to_owned()), dependency)
+        Self::new(Effect::ErrorReply(error.to_owned()), dependency)
     }
 
     /// Validates the outage as the built-in steps do.
@@ -200,7 +200,7 @@ impl Outage {
 }
 
 pub(super) fn messages(text: &str) -> Result<Vec<MessageName>, StepError> {
-    read_messages(text).ok_or_else(|| {
+    parse_messages(text).ok_or_else(|| {
         StepError::invalid(format!("invalid message list `{text}`"))
             .with_help("write `M1`, `M1 and M3` or `M1 to M5`")
     })

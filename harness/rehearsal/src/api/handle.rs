@@ -76,7 +76,7 @@ impl Rehearsal {
 
     /// Starts an outage, before or while the system runs.
     pub async fn start_outage(&mut self, outage: Outage) {
-        self.call(async |world| world.strike(outage.resolve(world.manifest())?).await)
+        self.call(async |world| world.start_outage(outage.resolve(world.manifest())?).await)
             .await;
     }
 
@@ -84,7 +84,7 @@ impl Rehearsal {
     pub async fn end_outage(&mut self, dependency: &str) {
         let name = dependency.to_owned();
         self.call(async move |world| {
-            steps::heal(world, fault::dependency(world.manifest(), &name)?).await
+            steps::end_outage(world, fault::dependency(world.manifest(), &name)?).await
         })
         .await;
     }
@@ -95,7 +95,7 @@ impl Rehearsal {
         let (messages, stage) = (fault::messages(messages), stage.to_owned());
         self.call(async move |world| {
             let stage = fault::stage(world.manifest(), &stage)?;
-            steps::wait(world, messages?, stage, 1).await
+            steps::wait_for_stage(world, messages?, stage, 1).await
         })
         .await;
     }
@@ -137,7 +137,7 @@ impl Rehearsal {
                 return Err(StepError::invalid(format!("`{name}` is not a database")));
             }
             let rows = world.running().await?.select(&name, &sql).await;
-            rows.map_err(StepError::broken)
+            rows.map_err(StepError::harness_error)
         })
         .await
     }
@@ -145,18 +145,21 @@ impl Rehearsal {
     /// Waits until the system is idle and returns the history so far, oldest entry first.
     pub async fn history(&mut self) -> Vec<HistoryEntry> {
         self.call(async |world| {
-            let live = world.at_rest().await?.history();
+            let live = world.wait_until_idle().await?.history();
             // Only the file has every entry. Its final line is not written yet, so ignore that
             // error.
             let last = live.last();
-            let (entries, end) = history::read_as_far(live.path()).map_err(StepError::broken)?;
+            let (entries, end) =
+                history::read_partial(live.path()).map_err(StepError::harness_error)?;
             if let Some(end) = end.filter(|_| entries.last().is_none_or(|entry| entry.seq < last)) {
-                return Err(StepError::broken(end));
+                return Err(StepError::harness_error(end));
             }
             let entries = entries
                 .iter()
                 .map(|entry| serde_json::to_value(entry).map(HistoryEntry::new));
-            entries.collect::<Result<_, _>>().map_err(StepError::broken)
+            entries
+                .collect::<Result<_, _>>()
+                .map_err(StepError::harness_error)
         })
         .await
     }
@@ -174,7 +177,7 @@ impl Rehearsal {
             let feature = gherkin::read(&FeatureText::new("run_steps", &text));
             let feature = feature.map_err(|problems| invalid(Problems { problems }))?;
             let vocabulary = steps::checked_at_run_time(world.manifest()).compile();
-            let vocabulary = vocabulary.map_err(StepError::broken)?;
+            let vocabulary = vocabulary.map_err(StepError::harness_error)?;
             let plan = Plan::new(&feature.scenarios, &vocabulary, 0).map_err(invalid)?;
             plan.warnings().iter().for_each(|it| warn_once(it));
             plan.run_steps(world).await

@@ -11,13 +11,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use cucumber::codegen::WorldInventory;
 use miette::{IntoDiagnostic as _, Report, miette};
 use rehearsal_gherkin as gherkin;
-use rehearsal_gherkin::report::Repeat;
+use rehearsal_gherkin::report::RerunCommand;
 use rehearsal_gherkin::report::diagnostic::diagnostic;
-use rehearsal_gherkin::report::terminal::ending::of_scenario;
-use rehearsal_gherkin::report::terminal::paint::Paint;
+use rehearsal_gherkin::report::terminal::color::Painter;
+use rehearsal_gherkin::report::terminal::results::format_scenario;
 use rehearsal_gherkin::{
-    FeatureText, Interrupt, Listener as _, Parameters, Phrase, Plan, Problems, Project as _,
-    RunOptions, RunResult, Vocabulary,
+    FeatureText, Interrupt, Listener as _, Parameters, Plan, Problems, Project as _, RunOptions,
+    RunResult, StepDefinition, StepLibrary,
 };
 use rehearsal_manifest::Manifest;
 
@@ -161,7 +161,7 @@ impl Harness {
         body: impl AsyncFnOnce(&mut Rehearsal) + Send + 'static,
     ) -> Outcome {
         let body = Mutex::new(Some(body));
-        let step = Phrase::when(TEST_STEP).example(format!("When {TEST_STEP}"));
+        let step = StepDefinition::when(TEST_STEP).example(format!("When {TEST_STEP}"));
         let step = step.run(async move |world: &mut ScenarioWorld| {
             let body = body.lock().unwrap_or_else(PoisonError::into_inner).take();
             let body = body.expect("the scenario runs once");
@@ -176,7 +176,7 @@ impl Harness {
         let thread = std::thread::current();
         let name = thread.name().unwrap_or("test");
         let command = format!("cargo test -- --exact {name}");
-        let repeat = Repeat::Recorded(Arc::new(vec![command]));
+        let repeat = RerunCommand::Recorded(Arc::new(vec![command]));
         // The runner creates and drops runtimes, which Tokio forbids inside `#[tokio::test]`.
         let joined = std::thread::scope(|scope| {
             scope
@@ -204,7 +204,7 @@ impl Harness {
         step: Step,
         name: &str,
         caller: &Location<'_>,
-        repeat: &Repeat,
+        repeat: &RerunCommand,
     ) -> Result<RunResult, Report> {
         let suite = Arc::new(self.suite()?);
         // Blank lines put the step on the caller's line, for reports and annotations.
@@ -212,14 +212,15 @@ impl Harness {
         let text = format!("Feature: Rust tests\n{padding}Scenario: {name}\nWhen {TEST_STEP}\n");
         let feature = gherkin::read(&FeatureText::new(caller.file(), &text));
         let feature = feature.map_err(|problems| Problems { problems })?;
-        let vocabulary = Vocabulary::new(Parameters::new()).with([step]);
+        let vocabulary = StepLibrary::new(Parameters::new()).with([step]);
         let vocabulary = vocabulary.compile().into_diagnostic()?;
         let plan = Plan::new(&feature.scenarios, &vocabulary, self.target.seed)?;
-        let run = test_target::run_of(&self.target, suite.system(), false);
+        let run = test_target::new_run(&self.target, suite.system(), false);
         let mut limits = suite.limits();
         limits.step = limits.scenario;
         let options = RunOptions::new(Some(NonZeroUsize::MIN), limits);
-        let mut reports = test_target::wanted(&self.target, repeat.clone()).of(&run);
+        let mut reports =
+            test_target::report_options(&self.target, repeat.clone()).into_reports(&run);
         let mut listener = |event: &_| reports.event(event);
         let result = gherkin::rehearse(
             &suite,
@@ -248,7 +249,7 @@ impl Harness {
             .map_err(|error| miette!("cannot find the test executable: {error}"))?;
         let mut machine = Machine::with_program(program);
         if !self.programs.is_empty() {
-            let path = machine.ambient.entry("PATH".into()).or_default();
+            let path = machine.variables.entry("PATH".into()).or_default();
             let directories = self.programs.iter().cloned().chain(env::split_paths(path));
             *path = env::join_paths(directories).into_diagnostic()?;
         }
@@ -265,16 +266,16 @@ fn target_name() -> String {
         .to_owned()
 }
 
-fn describe(result: &RunResult, repeat: &Repeat) -> String {
+fn describe(result: &RunResult, repeat: &RerunCommand) -> String {
     let mut text = String::new();
     for evidence in &result.evidence {
         let _ = writeln!(text, "{}: {}", evidence.verdict, evidence.message);
     }
     for (scenario, outcome) in result.scenarios.iter().filter(|(_, outcome)| outcome.ran) {
-        text.push_str(&of_scenario(
+        text.push_str(&format_scenario(
             scenario,
             outcome,
-            Paint { colour: false },
+            Painter { color: false },
             repeat,
         ));
     }

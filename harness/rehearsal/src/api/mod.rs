@@ -12,4 +12,4 @@ pub use handle::Rehearsal;
 pub use harness::Harness;
 pub use history::HistoryEntry;
 pub use outcome::{Outcome, Verdict};
-pub use rehearsal_checker::judge::Rule;
+pub use rehearsal_checker::check::Rule;

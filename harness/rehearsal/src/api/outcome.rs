@@ -1,6 +1,6 @@
 //! The result of a plain Rust test.
 
-use rehearsal_checker::judge::Rule;
+use rehearsal_checker::check::Rule;
 use rehearsal_gherkin::{Exit, RunResult};
 
 /// The overall result of a rehearsal.
@@ -29,25 +29,25 @@ pub struct Outcome {
 
 impl Outcome {
     pub(super) fn new(result: &RunResult) -> Self {
-        let of_scenarios = result
+        let scenario_evidence = result
             .scenarios
             .iter()
             .flat_map(|(_, outcome)| &outcome.evidence);
-        let evidence = result.evidence.iter().chain(of_scenarios);
+        let evidence = result.evidence.iter().chain(scenario_evidence);
         let violated = |rule: &Rule| {
             evidence
                 .clone()
                 .any(|one| one.rule.as_deref() == Some(rule.id()))
         };
         // A failed cleanup is an error even if the test expects a failure.
-        let of_run = result.evidence.iter().map(|one| one.verdict).max();
+        let run_verdict = result.evidence.iter().map(|one| one.verdict).max();
         Self {
-            verdict: match of_run.unwrap_or(result.exit) {
+            verdict: match run_verdict.unwrap_or(result.exit) {
                 Exit::Passed => Verdict::Passed,
                 Exit::Failed => Verdict::Failed,
                 Exit::Invalid => Verdict::Invalid,
-                Exit::Broken | Exit::Interrupted => Verdict::Error,
-                Exit::Unproven => Verdict::Inconclusive,
+                Exit::HarnessError | Exit::Interrupted => Verdict::Error,
+                Exit::Inconclusive => Verdict::Inconclusive,
             },
             rules: Rule::ALL.iter().copied().filter(violated).collect(),
             reasons: evidence.map(|one| one.message.clone()).collect(),

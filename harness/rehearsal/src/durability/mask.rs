@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::redact::{ANY, Redactor};
-use rehearsal_core::timeless::timeless;
+use rehearsal_core::timestamps::mask_timestamps;
 use serde_json::Value;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,48 +13,48 @@ pub enum Mask {
     /// Compares only whether the value is null.
     Present,
     /// Compares only these fields of an object.
-    Members(BTreeMap<String, Self>),
+    Fields(BTreeMap<String, Self>),
 }
 
 impl Mask {
     /// Returns the mask under which the rows of two runs are equal, for the selected columns.
-    pub fn agreed(one: &[Value], other: &[Value], wanted: &dyn Fn(&str) -> bool) -> Self {
+    pub fn common(one: &[Value], other: &[Value], is_selected: &dyn Fn(&str) -> bool) -> Self {
         let names = names(one.iter().chain(other)).into_iter();
-        let members = names.filter(|name| wanted(name)).filter_map(|name| {
+        let members = names.filter(|name| is_selected(name)).filter_map(|name| {
             let (one, other) = (members(one, name), members(other, name));
             let same = |mask: &Self| mask.lines(&one) == mask.lines(&other);
             // Parallel runs can produce the same timestamp by chance.
             let has_time = Self::Exact
                 .lines(&one)
                 .iter()
-                .any(|text| timeless(text) != text.as_str());
+                .any(|text| mask_timestamps(text) != text.as_str());
             let mask = if same(&Self::Exact) && !has_time {
                 Self::Exact
             } else if one.iter().chain(&other).all(Value::is_object) {
-                Self::agreed(&one, &other, &|_| true)
+                Self::common(&one, &other, &|_| true)
             } else {
                 Self::Present
             };
             same(&mask).then(|| (name.clone(), mask))
         });
-        Self::Members(members.collect())
+        Self::Fields(members.collect())
     }
 
     /// Returns the mask implied by the expected rows in a feature file.
-    pub(crate) fn written(rows: &[Value]) -> Self {
+    pub(crate) fn from_expected(rows: &[Value]) -> Self {
         let members = names(rows.iter()).into_iter().map(|name| {
             let values = members(rows, name);
-            let is_open = |value: &Value| value.is_object() && value.to_string().contains(ANY);
+            let has_wildcard = |value: &Value| value.is_object() && value.to_string().contains(ANY);
             let mask = if values.iter().any(|value| value == ANY) {
                 Self::Present
-            } else if values.iter().any(is_open) {
-                Self::written(&values)
+            } else if values.iter().any(has_wildcard) {
+                Self::from_expected(&values)
             } else {
                 Self::Exact
             };
             (name.clone(), mask)
         });
-        Self::Members(members.collect())
+        Self::Fields(members.collect())
     }
 
     /// Applies the mask to each value and returns the results as sorted JSON lines.
@@ -70,7 +70,7 @@ impl Mask {
     fn apply(&self, value: &Value) -> Value {
         match self {
             Self::Present if !value.is_null() => ANY.into(),
-            Self::Members(members) if value.is_object() => members
+            Self::Fields(members) if value.is_object() => members
                 .iter()
                 .map(|(name, mask)| (name.clone(), mask.apply(&value[name])))
                 .collect(),
@@ -98,7 +98,7 @@ pub fn without_secrets(lines: &[String], redactor: &Redactor) -> Vec<String> {
             },
         )
     });
-    Mask::Members(masks.collect()).lines(&rows)
+    Mask::Fields(masks.collect()).lines(&rows)
 }
 
 fn names<'v>(values: impl Iterator<Item = &'v Value>) -> BTreeSet<&'v String> {
@@ -135,17 +135,17 @@ mod tests {
         let lines = without_secrets(&Mask::Exact.lines(&rows), &redactor);
         assert_eq!(lines[0], r#"{"id":1,"note":"<any>","pin":"<any>"}"#);
         let parse = |line: &String| serde_json::from_str(&redactor.text(line)).unwrap();
-        let written: Vec<Value> = lines.iter().map(parse).collect();
+        let expected: Vec<Value> = lines.iter().map(parse).collect();
         assert_eq!(
-            Mask::written(&written).lines(&rows),
-            Mask::Exact.lines(&written)
+            Mask::from_expected(&expected).lines(&rows),
+            Mask::Exact.lines(&expected)
         );
     }
 
     #[test]
-    fn what_varies_must_be_there_and_what_stands_beside_it_must_agree() {
+    fn varying_fields_only_need_to_be_present() {
         let one = row(&json!(1), "paid", 0);
-        let mask = Mask::agreed(&one, &row(&json!(2), "paid", 0), &|_| true);
+        let mask = Mask::common(&one, &row(&json!(2), "paid", 0), &|_| true);
         let expected = mask.lines(&one);
         assert_eq!(
             expected,
@@ -154,13 +154,13 @@ mod tests {
         assert_eq!(mask.lines(&row(&json!(3), "paid", 7)), expected);
         assert_ne!(mask.lines(&row(&Value::Null, "paid", 0)), expected);
         assert_ne!(mask.lines(&row(&json!(1), "new", 0)), expected);
-        let written: Value = serde_json::from_str(&expected[0]).unwrap();
-        assert_eq!(Mask::written(&[written]), mask);
+        let parsed: Value = serde_json::from_str(&expected[0]).unwrap();
+        assert_eq!(Mask::from_expected(&[parsed]), mask);
     }
 
     #[test]
-    fn what_is_not_even_there_each_time_is_left_out() {
-        let mask = Mask::agreed(&[json!({"a": 1})], &[json!({"a": null})], &|_| true);
-        assert_eq!(mask, Mask::Members(BTreeMap::new()));
+    fn omits_fields_that_are_sometimes_null() {
+        let mask = Mask::common(&[json!({"a": 1})], &[json!({"a": null})], &|_| true);
+        assert_eq!(mask, Mask::Fields(BTreeMap::new()));
     }
 }

@@ -2,25 +2,25 @@
 
 use std::sync::Arc;
 
+use rehearsal_checker::check::{Evidence, InFlightHistory};
 use rehearsal_checker::history::{Entry, Event};
-use rehearsal_checker::judge::{Evidence, Hands};
 use rehearsal_core::ids::{MessageName, RoleName, StageName};
-use rehearsal_core::whose::Whose;
-use rehearsal_engine::fault::{Effect, Point, Until};
-use rehearsal_gherkin::{Phrase, StepError, StepKind};
+use rehearsal_core::message_filter::MessageFilter;
+use rehearsal_engine::fault::{Effect, HoldCondition, Point};
+use rehearsal_gherkin::{StepDefinition, StepError, StepKind};
 use rehearsal_manifest::Manifest;
 
-use super::figure::Figure;
-use super::parameters::HowOften;
-use super::{Messages, ScenarioWorld, Step, StepResult, demand};
+use super::count::Count;
+use super::parameters::Frequency;
+use super::{Messages, ScenarioWorld, Step, StepResult, ensure};
 
 /// The most messages in one barrier. A barrier needs a fault for each pair of messages.
-const TOGETHER: usize = 100;
+const MAX_BARRIER_SIZE: usize = 100;
 
 /// Returns the steps for consumption modes and barriers.
 pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        Phrase::given("consumption is expected to stop")
+        StepDefinition::given("consumption is expected to stop")
             .doc("Allows the system to stop consuming. Without this step, the scenario fails as soon \
              as consumption stops.")
             .example("Given consumption is expected to stop")
@@ -28,17 +28,17 @@ pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
                 world.plan("whether consumption may stop")?.expect_stop();
                 Ok(())
             }),
-        Phrase::given("{message} waits at {stage} until {messages} has/have reached {stage}")
-            .a_fault()
+        StepDefinition::given("{message} waits at {stage} until {messages} has/have reached {stage}")
+            .fault()
             .also(StepKind::When)
             .doc("Holds the process that reaches the stage with this message until all the other \
              messages have reached the second stage.")
             .example("Given M3 waits at processing until M1 and M2 have reached processing")
-            .run(async |world: &mut ScenarioWorld, message: MessageName, at: StageName, others: Messages, passed: StageName| {
-                others.iter().try_for_each(|other| wait(world, &message, &at, other, &passed))
+            .run(async |world: &mut ScenarioWorld, message: MessageName, at: StageName, others: Messages, until: StageName| {
+                others.iter().try_for_each(|other| hold_until(world, &message, &at, other, &until))
             }),
-        Phrase::given("{messages} wait for each other at {stage}")
-            .a_fault()
+        StepDefinition::given("{messages} wait for each other at {stage}")
+            .fault()
             .also(StepKind::When)
             .doc("Holds each message at the stage until all of them have reached it, so that they \
              are in flight together. Supports up to 100 messages.")
@@ -46,74 +46,74 @@ pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld, messages: Messages, at: StageName| {
                 for message in &messages {
                     for other in messages.iter().filter(|other| *other != message) {
-                        wait(world, message, &at, other, &at)?;
+                        hold_until(world, message, &at, other, &at)?;
                     }
                 }
                 Ok(())
             })
-            .checked(manifest, |_: &Manifest, messages: Messages, _: StageName| check_together(messages.len())),
-        Phrase::when("consumption becomes {string}")
+            .with_check(manifest, |_: &Manifest, messages: Messages, _: StageName| check_barrier_size(messages.len())),
+        StepDefinition::when("consumption becomes {string}")
             .doc("Waits until the system reports this consumption mode.")
             .example("When consumption becomes \"paused\"")
             .run(async |world: &mut ScenarioWorld, mode: String| {
-                world.say(&format!("waiting until consumption is {mode}"));
-                world.running().await?.mode_becomes(&mode).await.map_err(StepError::broken)
+                world.report_progress(&format!("waiting until consumption is {mode}"));
+                world.running().await?.wait_for_mode(&mode).await.map_err(StepError::harness_error)
             }),
-        Phrase::then("consumption is {string}")
+        StepDefinition::then("consumption is {string}")
             .doc("Waits until the system is idle, then checks the consumption mode that it reports.")
             .example("Then consumption is \"stopped\"")
             .run(async |world: &mut ScenarioWorld, expected: String| {
-                let seen = world.at_rest().await?.mode().await.map_err(StepError::broken)?;
-                let seen = seen.unwrap_or_else(|| "unknown".to_owned());
-                demand(seen == expected, || format!("expected consumption to be {expected:?}, got {seen:?}"))
+                let actual = world.wait_until_idle().await?.mode().await.map_err(StepError::harness_error)?;
+                let actual = actual.unwrap_or_else(|| "unknown".to_owned());
+                ensure(actual == expected, || format!("expected consumption to be {expected:?}, got {actual:?}"))
             }),
     ]
 }
 
 pub(super) fn counts() -> Vec<Step> {
     vec![
-        Phrase::then("{stage} was reached {count} time(s)")
+        StepDefinition::then("{stage} was reached {count} time(s)")
             .doc("Counts how often any message reached the stage. Accepts a number or a range such \
              as `100 to 110`, `at least 4` or `at most 20`.")
             .example("Then received was reached at least 4 times")
-            .run(async |world: &mut ScenarioWorld, stage: StageName, expected: Figure| {
-                world.at_rest().await?;
-                let passed = world.passages(&stage, None);
-                expected.judge(format!("hits of {stage}"), passed.len()).map_err(|error| error.shown_by(passed))
+            .run(async |world: &mut ScenarioWorld, stage: StageName, expected: Count| {
+                world.wait_until_idle().await?;
+                let hits = world.stage_hits(&stage, None);
+                expected.check(format!("hits of {stage}"), hits.len()).map_err(|error| error.with_entries(hits))
             }),
-        Phrase::then("{stage} was reached with {string}")
+        StepDefinition::then("{stage} was reached with {string}")
             .doc("Checks that the stage captured this value at least once.")
             .example("Then quarantined was reached with \"attempt limit\"")
-            .run(async |world: &mut ScenarioWorld, wanted: StageName, value: String| {
-                world.at_rest().await?;
-                let passed = world.cite(|event| {
+            .run(async |world: &mut ScenarioWorld, expected_stage: StageName, value: String| {
+                world.wait_until_idle().await?;
+                let hits = world.find_entries(|event| {
                     matches!(event, Event::Stage { stage, captured, .. }
-                        if *stage == wanted && captured.values().any(|seen| *seen == value))
+                        if *stage == expected_stage && captured.values().any(|actual| *actual == value))
                 });
-                demand(!passed.is_empty(), || format!("{wanted} was never reached with {value:?}"))
+                ensure(!hits.is_empty(), || format!("{expected_stage} was never reached with {value:?}"))
             }),
-        Phrase::then("nothing happens during the next {int} calls of the {process}")
+        StepDefinition::then("nothing happens during the next {int} calls of the {process}")
             .doc("Waits for N more calls by the process. Checks that in the meantime no stage is \
              reached, no message is delivered or deleted, and no external request is made.")
             .example("Then nothing happens during the next 20 calls of the worker")
             .run(async |world: &mut ScenarioWorld, calls: usize, role: RoleName| {
-                let happened = world.at_rest().await?.over_calls(&role, calls).await;
-                demand(happened.is_empty(), || format!("expected no activity, but observed: {}", happened.join(", ")))
+                let activity = world.wait_until_idle().await?.events_during_calls(&role, calls).await;
+                ensure(activity.is_empty(), || format!("expected no activity, but observed: {}", activity.join(", ")))
             }),
-        Phrase::then("at most {int}% of the last {int} finished messages are {state}")
+        StepDefinition::then("at most {int}% of the last {int} finished messages are {state}")
             .doc("Checks how many of the most recently finished messages are in this terminal state. \
              If no message finished, the scenario is inconclusive.")
             .example("Then at most 20% of the last 50 finished messages are quarantined")
-            .run(share),
+            .run(check_percentage),
     ]
 }
 
-pub(super) fn in_hand() -> Vec<Step> {
+pub(super) fn in_flight() -> Vec<Step> {
     const BEFORE: &str = " before {stage}";
     const BETWEEN: &str = " between {stage} and {stage}";
     const AFTER: &str = " after {stage}";
-    let phrase = |when: &str, example: &str, doc: &str| {
-        Phrase::then(format!(
+    let definition = |when: &str, example: &str, doc: &str| {
+        StepDefinition::then(format!(
             "the {{process}} had a peak of {{int}} message(s) in flight{when}"
         ))
         .doc(format!(
@@ -124,25 +124,25 @@ pub(super) fn in_hand() -> Vec<Step> {
         ))
     };
     vec![
-        phrase("", "", "over the whole scenario").run(
-            async |world: &mut ScenarioWorld, role: RoleName, most: i64| {
-                world.at_rest().await?;
-                most_in_hand(world, &role, "", (0, u64::MAX), most).await
+        definition("", "", "over the whole scenario").run(
+            async |world: &mut ScenarioWorld, role: RoleName, peak: i64| {
+                world.wait_until_idle().await?;
+                check_peak_in_flight(world, &role, "", (0, u64::MAX), peak).await
             },
         ),
-        phrase(
+        definition(
             BEFORE,
             " before trial-started",
             "before the stage was first reached",
         )
         .run(
-            async |world: &mut ScenarioWorld, role: RoleName, most: i64, stage: StageName| {
-                world.at_rest().await?;
+            async |world: &mut ScenarioWorld, role: RoleName, peak: i64, stage: StageName| {
+                world.wait_until_idle().await?;
                 let (first, _) = first_and_last(world, &stage)?;
-                most_in_hand(world, &role, BEFORE, (0, first), most).await
+                check_peak_in_flight(world, &role, BEFORE, (0, first), peak).await
             },
         ),
-        phrase(
+        definition(
             BETWEEN,
             " between trial-started and trial-ended",
             "between the first hits of the two stages",
@@ -150,84 +150,92 @@ pub(super) fn in_hand() -> Vec<Step> {
         .run(
             async |world: &mut ScenarioWorld,
                    role: RoleName,
-                   most: i64,
+                   peak: i64,
                    from: StageName,
                    to: StageName| {
-                world.at_rest().await?;
+                world.wait_until_idle().await?;
                 let (from, _) = first_and_last(world, &from)?;
                 let (to, _) = first_and_last(world, &to)?;
-                most_in_hand(world, &role, BETWEEN, (from, to), most).await
+                check_peak_in_flight(world, &role, BETWEEN, (from, to), peak).await
             },
         ),
-        phrase(
+        definition(
             AFTER,
             " after trial-ended",
             "after the stage was last reached",
         )
         .run(
-            async |world: &mut ScenarioWorld, role: RoleName, most: i64, stage: StageName| {
-                world.at_rest().await?;
+            async |world: &mut ScenarioWorld, role: RoleName, peak: i64, stage: StageName| {
+                world.wait_until_idle().await?;
                 let (_, last) = first_and_last(world, &stage)?;
-                most_in_hand(world, &role, AFTER, (last, u64::MAX), most).await
+                check_peak_in_flight(world, &role, AFTER, (last, u64::MAX), peak).await
             },
         ),
     ]
 }
 
-fn check_together(messages: usize) -> StepResult {
-    if messages <= TOGETHER {
+fn check_barrier_size(messages: usize) -> StepResult {
+    if messages <= MAX_BARRIER_SIZE {
         return Ok(());
     }
-    let refusal =
-        format!("too many messages in one barrier: got {messages}, the maximum is {TOGETHER}");
-    Err(StepError::invalid(refusal).with_help("use fewer messages"))
+    let message = format!(
+        "too many messages in one barrier: got {messages}, the maximum is {MAX_BARRIER_SIZE}"
+    );
+    Err(StepError::invalid(message).with_help("use fewer messages"))
 }
 
 /// Holds `message` the first time it reaches `at`, until `other` has reached a given stage.
-fn wait(
+fn hold_until(
     world: &mut ScenarioWorld,
     message: &MessageName,
     at: &StageName,
     other: &MessageName,
-    passed: &StageName,
+    until: &StageName,
 ) -> StepResult {
     world.check_declared([message, other])?;
-    let effect = Effect::Hold(Some(Until {
+    let effect = Effect::Hold(Some(HoldCondition {
         message: other.clone(),
-        stage: passed.clone(),
-        ever: true,
+        stage: until.clone(),
+        include_past: true,
     }));
-    let whose = Whose::These(vec![message.clone()]);
-    world.arm(HowOften::ONCE.fault(effect, Point::stage(at.clone()), whose))
+    let target = MessageFilter::Only(vec![message.clone()]);
+    world.arm(Frequency::ONCE.fault(effect, Point::stage(at.clone()), target))
 }
 
-async fn share(world: &mut ScenarioWorld, percent: u64, window: usize, end: String) -> StepResult {
-    let mut ends: Vec<(u64, String)> = world.at_rest().await?.ledger(|ledger| {
+async fn check_percentage(
+    world: &mut ScenarioWorld,
+    percent: u64,
+    window: usize,
+    state: String,
+) -> StepResult {
+    let mut states: Vec<(u64, String)> = world.wait_until_idle().await?.ledger(|ledger| {
         let accounts = ledger.accounts.values();
-        accounts.flat_map(|account| account.ends.clone()).collect()
+        accounts
+            .flat_map(|account| account.terminals.clone())
+            .collect()
     });
-    ends.sort();
-    let latest = &ends[ends.len().saturating_sub(window)..];
+    states.sort();
+    let latest = &states[states.len().saturating_sub(window)..];
     if latest.is_empty() {
-        return Err(StepError::unproven(
+        return Err(StepError::inconclusive(
             "no message finished, so there is no percentage to check",
         ));
     }
     let all = latest.len();
-    let of_it = latest.iter().filter(|(_, ended)| *ended == end).count();
-    demand(of_it as u64 * 100 <= percent * all as u64, || {
-        format!("{of_it} of the last {all} finished messages are {end}")
+    let matching = latest.iter().filter(|(_, actual)| *actual == state).count();
+    ensure(matching as u64 * 100 <= percent * all as u64, || {
+        format!("{matching} of the last {all} finished messages are {state}")
     })
 }
 
 /// Returns the sequence numbers of the first and last hit of a stage.
 fn first_and_last(world: &ScenarioWorld, stage: &StageName) -> Result<(u64, u64), StepError> {
-    let at = world.passages(stage, None);
+    let at = world.stage_hits(stage, None);
     let both = at.first().copied().zip(at.last().copied());
     both.ok_or_else(|| StepError::failed(format!("{stage} was never reached")))
 }
 
-async fn most_in_hand(
+async fn check_peak_in_flight(
     world: &mut ScenarioWorld,
     role: &RoleName,
     when: &str,
@@ -236,9 +244,11 @@ async fn most_in_hand(
 ) -> StepResult {
     let rehearsal = world.running().await?;
     let manifest = rehearsal.manifest();
-    let most = |entries: &[Entry]| Hands::of(Evidence { manifest, entries }).most(role, from, to);
+    let peak = |entries: &[Entry]| {
+        InFlightHistory::new(Evidence { manifest, entries }).peak(role, from, to)
+    };
     let name = format!("peak of messages in flight in the {role}{when}");
-    Figure::exactly(expected).judge(name, rehearsal.history().read(most))
+    Count::exactly(expected).check(name, rehearsal.history().read(peak))
 }
 
 #[cfg(test)]
@@ -246,9 +256,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn too_many_cannot_wait_for_each_other() {
-        assert!(check_together(100).is_ok());
-        let refusal = check_together(101).unwrap_err().to_string();
-        assert!(refusal.contains("the maximum is 100"), "{refusal}");
+    fn rejects_oversized_barrier() {
+        assert!(check_barrier_size(100).is_ok());
+        let message = check_barrier_size(101).unwrap_err().to_string();
+        assert!(message.contains("the maximum is 100"), "{message}");
     }
 }

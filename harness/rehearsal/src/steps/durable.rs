@@ -2,28 +2,30 @@
 
 use std::sync::Arc;
 
-use rehearsal_gherkin::{Objection, Phrase, Row, StepError, Table};
+use rehearsal_gherkin::{Row, StepDefinition, StepError, StepIssue, Table};
 use rehearsal_manifest::Manifest;
 
 use super::{ScenarioWorld, Step, StepResult};
-use crate::durability::{Durability, NOTHING};
+use crate::durability::{ExpectedState, NOTHING};
 
 /// The first value of database sequences, the same as in `rehearse explore`.
-const LARGE: i64 = 700_000;
+const SEQUENCE_START: i64 = 700_000;
 
-pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
+pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        Phrase::given("database sequences start at a high offset")
+        StepDefinition::given("database sequences start at a high offset")
             .doc(
                 "Starts all database sequences at 700,000, so that a small number in a row is not \
              mistaken for an ID.",
             )
             .example("Given database sequences start at a high offset")
             .run(async |world: &mut ScenarioWorld| {
-                world.plan("the start of database sequences")?.survey(LARGE);
+                world
+                    .plan("the start of database sequences")?
+                    .enable_survey(SEQUENCE_START);
                 Ok(())
             }),
-        Phrase::then("the durable state is")
+        StepDefinition::then("the durable state is")
             .doc(
                 "Compares the durable state after the system is idle and `limits.observe` has \
              passed. `| table parcels | {\"id\":\"<M1>\"} |` compares the listed columns of all \
@@ -36,53 +38,64 @@ pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
             .example("Then the durable state is")
             .read_and_run(
                 manifest,
-                |manifest: &Manifest, table: Option<Table>| read(manifest, table.as_ref()),
+                |manifest: &Manifest, table: Option<Table>| parse_table(manifest, table.as_ref()),
                 compare,
             ),
     ]
 }
 
-async fn compare(world: &mut ScenarioWorld, expected: Vec<Durability>) -> StepResult {
-    world.at_rest().await?.linger().await;
-    let durable = world.at_rest().await?.durable().await;
-    let durable = durable.map_err(StepError::broken)?;
+async fn compare(world: &mut ScenarioWorld, expected: Vec<ExpectedState>) -> StepResult {
+    world
+        .wait_until_idle()
+        .await?
+        .wait_observation_period()
+        .await;
+    let durable = world.wait_until_idle().await?.durable().await;
+    let durable = durable.map_err(StepError::harness_error)?;
     let mut rows = Vec::new();
-    for durability in &expected {
-        let seen = durability.seen(&durable).map_err(StepError::invalid)?;
-        rows.push(Row::new(durability.place(), durability.expected(), seen));
+    for expectation in &expected {
+        let actual = expectation.actual(&durable).map_err(StepError::invalid)?;
+        rows.push(Row::new(
+            expectation.store(),
+            expectation.expected(),
+            actual,
+        ));
     }
-    if rows.iter().all(Row::agrees) {
+    if rows.iter().all(Row::is_match) {
         return Ok(());
     }
-    Err(StepError::differs("the durable state differs", rows))
+    Err(StepError::mismatch("the durable state differs", rows))
 }
 
 /// Parses the step's table into one expectation for each store.
-fn read(manifest: &Manifest, table: Option<&Table>) -> Result<Vec<Durability>, Vec<Objection>> {
+fn parse_table(
+    manifest: &Manifest,
+    table: Option<&Table>,
+) -> Result<Vec<ExpectedState>, Vec<StepIssue>> {
     let pairs = table.and_then(Table::pairs);
     let Some(pairs) = pairs.filter(|pairs| !pairs.is_empty()) else {
         let missing = StepError::invalid("this step requires a table with two columns")
             .with_help("add a row for each expectation, such as `| queue queue/jobs | 0 |`");
         return Err(missing.into());
     };
-    let mut places: Vec<Durability> = Vec::new();
-    let mut wrong = Vec::new();
-    for (row, (place, line)) in pairs.into_iter().enumerate() {
+    let mut expectations: Vec<ExpectedState> = Vec::new();
+    let mut errors = Vec::new();
+    for (row, (store, line)) in pairs.into_iter().enumerate() {
         let line = (line != NOTHING).then_some(line);
-        let read = match places.iter_mut().find(|known| known.is_at(place)) {
+        let result = match expectations.iter_mut().find(|known| known.is_for(store)) {
             Some(known) => known.add(line),
-            None => Durability::new(place, line).and_then(|new| {
+            None => ExpectedState::new(store, line).and_then(|new| {
                 new.check(manifest)?;
-                places.push(new);
+                expectations.push(new);
                 Ok(())
             }),
         };
-        let objection = |error| Objection::from(StepError::invalid(error)).at(row);
-        wrong.extend(read.err().map(objection));
+        let row_error = |error| StepIssue::from(StepError::invalid(error)).at_row(row);
+        errors.extend(result.err().map(row_error));
     }
-    if wrong.is_empty() {
-        Ok(places)
+    if errors.is_empty() {
+        Ok(expectations)
     } else {
-        Err(wrong)
+        Err(errors)
     }
 }

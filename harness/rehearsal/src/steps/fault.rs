@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use rehearsal_core::boundary::Side;
+use rehearsal_core::call::Side;
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
-use rehearsal_core::whose::Whose;
-use rehearsal_engine::fault::{Effect, Fault, Point, Times, Until};
-use rehearsal_gherkin::{Phrase, ProcessRef, StepError, StepKind};
-use rehearsal_manifest::protocol::{Ability, Objection, Protocol};
+use rehearsal_core::message_filter::MessageFilter;
+use rehearsal_engine::fault::{Effect, Fault, HoldCondition, Point, Times};
+use rehearsal_gherkin::{ProcessRef, StepDefinition, StepError, StepKind};
+use rehearsal_manifest::protocol::{Capability, Protocol, Unsupported};
 use rehearsal_manifest::{Binding, Manifest, Pattern, nearest};
 
-use super::parameters::HowOften;
+use super::parameters::Frequency;
 use super::{ScenarioWorld, Step, StepResult};
 
 /// The subjects that a fault step can start with.
@@ -20,7 +20,7 @@ pub(super) const PROCESS: &str = "the {process}";
 pub(super) const CHILD: &str = "a child of the {process}";
 
 /// The location in a step that injects a fault at a stage.
-const WHERE: &str = "at {stage} of {target}";
+const AT_STAGE: &str = "at {stage} of {target}";
 
 const KILLED: &str = "is killed";
 
@@ -29,60 +29,60 @@ pub(super) const KILL: Effect = Effect::Signal(Signal::SIGKILL);
 /// Returns one step for each effect that can be injected at a stage.
 pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        phrase(PROCESS, KILLED)
+        definition(PROCESS, KILLED)
             .alias("the {process} is killed while {stage} {target}")
             .alias("the {process} crashes while {stage} {target}")
-            .known_as("crashes crash dies die sigkill kill oom after before while during when")
+            .with_synonyms("crashes crash dies die sigkill kill oom after before while during when")
             .doc("Sends SIGKILL to the process when it reaches the stage with the message. The \
              harness restarts it.")
             .example("Given the worker is killed at processing of M3 every time")
             .read_and_run(manifest, at_stage(|()| KILL), arm),
-        phrase(PROCESS, "gets/receives {signal}")
-            .known_as("receives receive sent while during when after before")
+        definition(PROCESS, "gets/receives {signal}")
+            .with_synonyms("receives receive sent while during when after before")
             .doc("Sends the signal to the process when it reaches the stage. After SIGSTOP, it stays \
              suspended until a step resumes it.")
             .example("Given the worker gets SIGTERM at processing of M3 once")
             .read_and_run(manifest, at_stage(Effect::Signal), arm),
-        phrase(PROCESS, "is held")
-            .known_as("pauses waits blocked stuck")
+        definition(PROCESS, "is held")
+            .with_synonyms("pauses waits blocked stuck")
             .doc("Blocks the process at the stage until a step releases it.")
             .example("Given the worker is held at processing of M1 once")
             .read_and_run(manifest, at_stage(|()| Effect::Hold(None)), arm),
-        phrase(PROCESS, "loses its request")
-            .known_as("dropped drop lost")
+        definition(PROCESS, "loses its request")
+            .with_synonyms("dropped drop lost")
             .doc("Drops the stage's call before it reaches the dependency and closes the connection.")
             .example("Given the worker loses its request at deleted of M1 the first 3 times")
             .read_and_run(manifest, at_stage(|()| Effect::LoseRequest), arm),
-        phrase(PROCESS, "loses the reply")
-            .known_as("dropped drop lost response answer")
+        definition(PROCESS, "loses the reply")
+            .with_synonyms("dropped drop lost response answer")
             .doc("Lets the stage's call take effect, then closes the connection without a reply.")
             .example("Given the worker loses the reply at committed of M1 once")
             .read_and_run(manifest, at_stage(|()| Effect::LoseReply), arm),
-        phrase(PROCESS, "gets error {word}")
+        definition(PROCESS, "gets error {word}")
             .doc("Replies with an error instead of forwarding the stage's call. The error is an HTTP \
              status, an SQS error name or an SQLSTATE.")
             .example("Given the worker gets error InternalError at deleted of any message every time")
-            .read_and_run(manifest, at_stage(Effect::Answer), arm),
-        phrase(PROCESS, "is delayed by {duration}")
-            .known_as("slow slower late latency")
+            .read_and_run(manifest, at_stage(Effect::ErrorReply), arm),
+        definition(PROCESS, "is delayed by {duration}")
+            .with_synonyms("slow slower late latency")
             .doc("Delays the stage's call by the duration.")
             .example("Given the api is delayed by 2s at submitted of M1 once")
             .read_and_run(manifest, at_stage(Effect::Delay), arm),
-        phrase(PROCESS, "sends a duplicate request")
+        definition(PROCESS, "sends a duplicate request")
             .doc("Delivers the stage's call to the dependency twice. Not supported for databases.")
             .example("Given the publisher sends a duplicate request at accepted of each message once")
             .read_and_run(manifest, at_stage(|()| Effect::Duplicate), arm),
-        phrase(PROCESS, "has its batch entry rejected with {word}")
+        definition(PROCESS, "has its batch entry rejected with {word}")
             .doc("Removes the message's entry from a batch and reports it as failed. The other \
              entries reach the queue.")
             .example("Given the publisher has its batch entry rejected with InternalError at accepted of M3 once")
-            .read_and_run(manifest, at_stage(Effect::RefuseEntry), arm),
+            .read_and_run(manifest, at_stage(Effect::RejectEntry), arm),
     ]
 }
 
-pub(super) fn others(manifest: &Arc<Manifest>) -> Vec<Step> {
+pub(super) fn other_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        Phrase::given(
+        StepDefinition::given(
             "the {process} is held at {stage} of {message} until {message} has reached {stage}",
         )
         .also(StepKind::When)
@@ -94,13 +94,13 @@ pub(super) fn others(manifest: &Arc<Manifest>) -> Vec<Step> {
         .example("Given the worker-1 is held at processing of M1 until M2 has reached committed")
         .read_and_run(
             manifest,
-            held,
+            parse_hold,
             async |world: &mut ScenarioWorld, (fault, awaited)| {
                 world.check_declared([&awaited])?;
                 world.arm(fault)
             },
         ),
-        Phrase::given("the visibility timeout of {target} expires at {stage} {times}")
+        StepDefinition::given("the visibility timeout of {target} expires at {stage} {times}")
             .alias("the visibility timeout of {target} expires {times} at {stage}")
             .alias("the visibility timeout of {target} expires at {stage}")
             .also(StepKind::When)
@@ -109,8 +109,8 @@ pub(super) fn others(manifest: &Arc<Manifest>) -> Vec<Step> {
              queue may.",
             )
             .example("Given the visibility timeout of M1 expires at processing once")
-            .read_and_run(manifest, reappears, arm),
-        Phrase::given("the {process} is killed at {int} of its first {int} stages")
+            .read_and_run(manifest, parse_redelivery, arm),
+        StepDefinition::given("the {process} is killed at {int} of its first {int} stages")
             .doc(
                 "Sends SIGKILL at N of the process's first M stage hits, chosen using the \
              scenario's seed.",
@@ -119,51 +119,53 @@ pub(super) fn others(manifest: &Arc<Manifest>) -> Vec<Step> {
             .run(
                 async |world: &mut ScenarioWorld, role: RoleName, count: u64, among: u64| {
                     let numbers = world.choose(count, among)?;
-                    check_passes(world.manifest(), &role)?;
+                    check_has_stages(world.manifest(), &role)?;
                     world.arm(Fault::new(
                         KILL,
                         Point::AnyStage { role },
-                        Whose::Any,
+                        MessageFilter::Any,
                         Times::Among(numbers),
                     ))
                 },
             )
-            .checked(
+            .with_check(
                 manifest,
-                |manifest: &Manifest, role: RoleName, _: u64, _: u64| check_passes(manifest, &role),
+                |manifest: &Manifest, role: RoleName, _: u64, _: u64| {
+                    check_has_stages(manifest, &role)
+                },
             ),
-        Phrase::when("the held {process} resumes")
+        StepDefinition::when("the held {process} resumes")
             .alias("the held {process} is released")
-            .of_a_fault()
+            .fault_follow_up()
             .doc(
                 "Waits until an instance of the process is held at a stage, then releases all held \
              instances. If none is ever held, the scenario is inconclusive.",
             )
             .example("When the held worker resumes")
             .run(async |world: &mut ScenarioWorld, role: RoleName| {
-                let within = world.patience();
+                let timeout = world.wait_timeout();
                 let rehearsal = world.running().await?;
-                if tokio::time::timeout(within, rehearsal.somebody_held(&role))
+                if tokio::time::timeout(timeout, rehearsal.wait_until_held(&role))
                     .await
                     .is_err()
                 {
-                    return Err(StepError::unproven(format!(
-                        "no {role} was held at a stage within {within:?}"
+                    return Err(StepError::inconclusive(format!(
+                        "no {role} was held at a stage within {timeout:?}"
                     )));
                 }
-                rehearsal.let_go(&role);
+                rehearsal.release(&role);
                 Ok(())
             }),
-        Phrase::when("all faults are cleared")
-            .of_a_fault()
+        StepDefinition::when("all faults are cleared")
+            .fault_follow_up()
             .doc("Disarms all faults.")
             .example("When all faults are cleared")
             .run(async |world: &mut ScenarioWorld| {
                 world.running().await?.disarm_all();
                 Ok(())
             }),
-        phrase(CHILD, KILLED)
-            .known_as("prefork fork subprocess")
+        definition(CHILD, KILLED)
+            .with_synonyms("prefork fork subprocess")
             .doc(
                 "Sends SIGKILL only to the child process that reaches the stage, like an \
              out-of-memory kill in a prefork pool. If the main process reaches the stage \
@@ -175,13 +177,13 @@ pub(super) fn others(manifest: &Arc<Manifest>) -> Vec<Step> {
 }
 
 #[track_caller]
-fn phrase(who: &str, effect: &str) -> Phrase {
-    fault_step(who, effect, WHERE)
+fn definition(subject: &str, effect: &str) -> StepDefinition {
+    fault_step(subject, effect, AT_STAGE)
 }
 
 /// Starts the definition of a fault. `{times}` can follow the location, precede it or be omitted.
 #[track_caller]
-pub(super) fn fault_step(subject: &str, effect: &str, location: &str) -> Phrase {
+pub(super) fn fault_step(subject: &str, effect: &str, location: &str) -> StepDefinition {
     let spellings = |effect: &str| {
         [
             format!("{subject} {effect} {location} {{times}}"),
@@ -192,7 +194,10 @@ pub(super) fn fault_step(subject: &str, effect: &str, location: &str) -> Phrase 
     let [main, aliases @ ..] = spellings(effect);
     let synonyms = (effect == KILLED).then(|| spellings("crashes/dies"));
     let aliases = aliases.into_iter().chain(synonyms.into_iter().flatten());
-    aliases.fold(Phrase::given(main).also(StepKind::When), Phrase::alias)
+    aliases.fold(
+        StepDefinition::given(main).also(StepKind::When),
+        StepDefinition::alias,
+    )
 }
 
 pub(super) async fn arm(world: &mut ScenarioWorld, fault: Fault) -> StepResult {
@@ -200,51 +205,59 @@ pub(super) async fn arm(world: &mut ScenarioWorld, fault: Fault) -> StepResult {
 }
 
 /// Returns the parser for a [`phrase`]. `effect` builds the effect from the step's own parameter.
-fn at_stage<Own>(
-    effect: fn(Own) -> Effect,
-) -> impl Fn(&Manifest, ProcessRef, Own, StageName, Whose, HowOften) -> Result<Fault, StepError> + Clone
-{
-    move |manifest, process, own, stage, whose, often| {
-        let effect = effect(own);
+fn at_stage<Param>(
+    effect: fn(Param) -> Effect,
+) -> impl Fn(
+    &Manifest,
+    ProcessRef,
+    Param,
+    StageName,
+    MessageFilter,
+    Frequency,
+) -> Result<Fault, StepError>
++ Clone {
+    move |manifest, process, param, stage, target, frequency| {
+        let effect = effect(param);
         if effect == Effect::Delay(Duration::ZERO) {
             return Err(StepError::invalid("the delay must be greater than zero"));
         }
         let point = point(manifest, process, stage)?;
-        suitable(manifest, often.fault(effect, point, whose))
+        validate(manifest, frequency.fault(effect, point, target))
     }
 }
 
 /// Returns the fault that holds the process, and the message that it waits for.
-fn held(
+fn parse_hold(
     manifest: &Manifest,
     process: ProcessRef,
     at: StageName,
-    of: MessageName,
+    held_message: MessageName,
     awaited: MessageName,
     stage: StageName,
 ) -> Result<(Fault, MessageName), StepError> {
     // The held process may already have reached the awaited stage with this message. In that case,
     // only a later hit by another instance counts.
-    let own = awaited == of && manifest.stages[&stage].roles.contains(&process.role);
-    let effect = Effect::Hold(Some(Until {
+    let is_same_process =
+        awaited == held_message && manifest.stages[&stage].roles.contains(&process.role);
+    let effect = Effect::Hold(Some(HoldCondition {
         message: awaited.clone(),
         stage,
-        ever: !own,
+        include_past: !is_same_process,
     }));
     let point = point(manifest, process, at)?;
-    let fault = HowOften::ONCE.fault(effect, point, Whose::These(vec![of]));
-    Ok((suitable(manifest, fault)?, awaited))
+    let fault = Frequency::ONCE.fault(effect, point, MessageFilter::Only(vec![held_message]));
+    Ok((validate(manifest, fault)?, awaited))
 }
 
-fn reappears(
+fn parse_redelivery(
     manifest: &Manifest,
-    whose: Whose,
+    target: MessageFilter,
     stage: StageName,
-    often: HowOften,
+    frequency: Frequency,
 ) -> Result<Fault, StepError> {
-    suitable(
+    validate(
         manifest,
-        often.fault(Effect::Reappear, Point::stage(stage), whose),
+        frequency.fault(Effect::Redeliver, Point::stage(stage), target),
     )
 }
 
@@ -258,12 +271,12 @@ pub(crate) fn point(
     let owners = &manifest.stages[&stage].roles;
     if !owners.contains(&role) {
         let owners: Vec<&str> = owners.iter().map(RoleName::as_str).collect();
-        let own = manifest
+        let own_stages = manifest
             .stages
             .iter()
             .filter(|(_, stage)| stage.roles.contains(&role))
             .map(|(name, _)| name.as_str());
-        let help = match nearest(stage.as_str(), own) {
+        let help = match nearest(stage.as_str(), own_stages) {
             Some(nearest) => format!(
                 "did you mean `{nearest}`, or the {}?",
                 owners.join(" or the ")
@@ -280,22 +293,22 @@ pub(crate) fn point(
     Ok(Point::Stage { stage, instance })
 }
 
-fn check_passes(manifest: &Manifest, role: &RoleName) -> StepResult {
-    let passes = manifest
+fn check_has_stages(manifest: &Manifest, role: &RoleName) -> StepResult {
+    let has_stages = manifest
         .stages
         .values()
         .any(|stage| stage.roles.contains(role));
-    if passes {
+    if has_stages {
         return Ok(());
     }
     Err(StepError::invalid(format!("the {role} has no stages")))
 }
 
 /// Returns the fault if its stage supports it.
-pub(crate) fn suitable(manifest: &Manifest, fault: Fault) -> Result<Fault, StepError> {
+pub(crate) fn validate(manifest: &Manifest, fault: Fault) -> Result<Fault, StepError> {
     if let Point::Stage { stage, .. } = &fault.scope.point {
         check_effect(manifest, stage, &fault.effect)?;
-        check_reach(manifest, stage, &fault)?;
+        check_reachable(manifest, stage, &fault)?;
     }
     if let Effect::Delay(delay) = fault.effect {
         let step = manifest.limits.step;
@@ -312,14 +325,14 @@ pub(crate) fn suitable(manifest: &Manifest, fault: Fault) -> Result<Fault, StepE
 }
 
 /// Rejects a fault that could never trigger at its stage.
-fn check_reach(manifest: &Manifest, name: &StageName, fault: &Fault) -> StepResult {
+fn check_reachable(manifest: &Manifest, name: &StageName, fault: &Fault) -> StepResult {
     let stage = &manifest.stages[name];
-    if stage.is_nobodys() && fault.scope.whose != Whose::Any {
-        return Err(of_nobody(name));
+    if stage.is_global() && fault.scope.messages != MessageFilter::Any {
+        return Err(global_stage_error(name));
     }
     let too_early = matches!(
         fault.effect,
-        Effect::LoseRequest | Effect::Answer(_) | Effect::Duplicate | Effect::RefuseEntry(_)
+        Effect::LoseRequest | Effect::ErrorReply(_) | Effect::Duplicate | Effect::RejectEntry(_)
     );
     if too_early && stage.is_at_receive(Side::After) {
         return Err(StepError::invalid(format!(
@@ -335,7 +348,7 @@ fn check_reach(manifest: &Manifest, name: &StageName, fault: &Fault) -> StepResu
 }
 
 /// Returns the error for a step that names a message at a global stage.
-pub(super) fn of_nobody(stage: &StageName) -> StepError {
+pub(super) fn global_stage_error(stage: &StageName) -> StepError {
     StepError::invalid(format!("stage `{stage}` is not associated with a message"))
         .with_help("use `of any message`, or choose a stage that messages reach")
 }
@@ -345,7 +358,7 @@ fn check_effect(manifest: &Manifest, stage: &StageName, effect: &Effect) -> Step
     if effect.side().is_none() {
         return Ok(());
     }
-    let Binding::Boundary {
+    let Binding::Call {
         dependency,
         pattern,
         ..
@@ -361,14 +374,14 @@ fn check_effect(manifest: &Manifest, stage: &StageName, effect: &Effect) -> Step
             _ => None,
         };
         let protocol = manifest.protocol_of(dependency);
-        return protocol.check_repetition(action).map_err(objected);
+        return protocol.check_duplication(action).map_err(to_step_error);
     }
     check_call(manifest, dependency, effect)
 }
 
-pub(super) fn objected(objection: Objection) -> StepError {
-    let error = StepError::invalid(objection.reason);
-    match objection.help {
+pub(super) fn to_step_error(error_detail: Unsupported) -> StepError {
+    let error = StepError::invalid(error_detail.reason);
+    match error_detail.help {
         Some(help) => error.with_help(help),
         None => error,
     }
@@ -377,16 +390,16 @@ pub(super) fn objected(objection: Objection) -> StepError {
 fn check_call(manifest: &Manifest, dependency: &DependencyName, effect: &Effect) -> StepResult {
     let protocol = manifest.protocol_of(dependency);
     match effect {
-        Effect::RefuseEntry(_) if !protocol.can(Ability::RefuseEntry) => Err(StepError::invalid(
-            "only calls to a queue have batch entries",
-        )),
-        Effect::Answer(code) | Effect::RefuseEntry(code) => check_code(protocol, code),
+        Effect::RejectEntry(_) if !protocol.supports(Capability::RejectEntry) => Err(
+            StepError::invalid("only calls to a queue have batch entries"),
+        ),
+        Effect::ErrorReply(code) | Effect::RejectEntry(code) => check_code(protocol, code),
         _ => Ok(()),
     }
 }
 
 /// Checks that `code` is a valid error in the protocol.
 pub(super) fn check_code(protocol: &'static dyn Protocol, code: &str) -> StepResult {
-    let checked = protocol.check_error(code);
-    checked.map_err(|what| StepError::invalid(format!("`{code}` is {what}")))
+    let result = protocol.check_error(code);
+    result.map_err(|reason| StepError::invalid(format!("`{code}` is {reason}")))
 }

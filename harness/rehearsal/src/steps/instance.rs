@@ -3,55 +3,55 @@
 
 use nix::sys::signal::Signal;
 use rehearsal_core::ids::{Incarnation, MessageName};
-use rehearsal_gherkin::{Phrase, ProcessRef, StepError};
+use rehearsal_gherkin::{ProcessRef, StepDefinition, StepError};
 
 use super::{ScenarioWorld, Step, StepResult};
 
-pub(super) fn pack() -> Vec<Step> {
+pub(super) fn definitions() -> Vec<Step> {
     vec![
-        Phrase::when("the {process} gets/receives {signal}")
-            .known_as("receives sent kill signal")
+        StepDefinition::when("the {process} gets/receives {signal}")
+            .with_synonyms("receives sent kill signal")
             .doc("Sends the signal to one instance (`worker-2`), or to all instances of the process.")
             .example("When the worker-2 gets SIGSTOP")
             .run(send),
-        Phrase::when("the {process} is suspended permanently")
-            .known_as("stopped forever hangs freezes frozen paused never continues sigstop stuck ever")
+        StepDefinition::when("the {process} is suspended permanently")
+            .with_synonyms("stopped forever hangs freezes frozen paused never continues sigstop stuck ever")
             .doc("Sends SIGSTOP to one instance, or to all instances of the process, and never \
              resumes them. Their in-flight messages become visible immediately, and the system \
              can be idle while they are suspended.")
             .example("When the worker-1 is suspended permanently")
             .run(async |world: &mut ScenarioWorld, process: ProcessRef| {
-                let standing = world.running().await?.leave_standing(&process.role, process.instance);
-                standing.await.map_err(StepError::broken)
+                let suspension = world.running().await?.suspend_permanently(&process.role, process.instance);
+                suspension.await.map_err(StepError::harness_error)
             }),
-        Phrase::when("the {process} is suspended")
+        StepDefinition::when("the {process} is suspended")
             .alias("the {process} is paused")
             .alias("the {process} hangs/freezes")
             .alias("the {process} stops responding")
             .doc("Sends SIGSTOP to one instance, or to all instances of the process. Undo it with `the worker resumes`.")
             .example("When the worker is suspended")
             .run(async |world: &mut ScenarioWorld, process: ProcessRef| send(world, process, Signal::SIGSTOP).await),
-        Phrase::when("the {process} resumes")
+        StepDefinition::when("the {process} resumes")
             .alias("the {process} is resumed")
-            .of_a_fault()
+            .fault_follow_up()
             .doc("Sends SIGCONT to a suspended process.")
             .example("When the worker-1 resumes")
             .run(async |world: &mut ScenarioWorld, process: ProcessRef| send(world, process, Signal::SIGCONT).await),
-        Phrase::when("the {process} holding {message} gets/receives {signal}")
+        StepDefinition::when("the {process} holding {message} gets/receives {signal}")
             .doc("Sends the signal to the instance that has the message in flight.")
             .example("When the worker holding M3 gets SIGTERM")
             .run(send_to_holder),
-        Phrase::when("the {process} holding {message} is suspended permanently")
-            .known_as("stopped forever hangs freezes frozen paused never continues sigstop stuck")
+        StepDefinition::when("the {process} holding {message} is suspended permanently")
+            .with_synonyms("stopped forever hangs freezes frozen paused never continues sigstop stuck")
             .doc("Permanently suspends the instance that has the message in flight. See `the \
              worker-1 is suspended permanently`.")
             .example("When the worker holding M1 is suspended permanently")
             .run(async |world: &mut ScenarioWorld, process: ProcessRef, message: MessageName| {
                 let holder = holder(world, &process, &message).await?;
-                let standing = world.running().await?.leave_standing(&holder.role, Some(holder.instance));
-                standing.await.map_err(StepError::broken)
+                let suspension = world.running().await?.suspend_permanently(&holder.role, Some(holder.instance));
+                suspension.await.map_err(StepError::harness_error)
             }),
-        Phrase::when("the {process} holding {message} is killed")
+        StepDefinition::when("the {process} holding {message} is killed")
             .alias("the {process} holding {message} crashes")
             .doc("Sends SIGKILL to the instance that has the message in flight. The harness restarts it.")
             .example("When the worker holding M3 is killed")
@@ -69,7 +69,7 @@ async fn send_to_holder(
 ) -> StepResult {
     let holder = holder(world, &process, &message).await?;
     let sent = world.running().await?.signal_one(holder, signal);
-    sent.await.map_err(StepError::broken)
+    sent.await.map_err(StepError::harness_error)
 }
 
 pub(super) async fn send(
@@ -81,7 +81,7 @@ pub(super) async fn send(
     rehearsal
         .signal(&process.role, process.instance, signal)
         .await
-        .map_err(StepError::broken)
+        .map_err(StepError::harness_error)
 }
 
 async fn holder(

@@ -1,17 +1,17 @@
 //! The built-in step definitions. Each one parses its arguments and calls into
 //! [`rehearsal_engine::rehearsal`].
 
-mod ahead;
-mod call;
-mod calls;
+mod call_count;
+mod call_fault;
 mod checks;
 mod client;
 mod consumption;
+mod count;
 mod durable;
+mod enqueue;
+mod expiry;
 mod fault;
-mod figure;
 mod findings;
-mod foreign;
 mod instance;
 mod message;
 mod observation;
@@ -19,10 +19,10 @@ mod operator;
 mod outage;
 mod parameters;
 mod partition;
-mod passage;
 mod process;
 mod receipt;
 mod setting;
+mod stage_hit;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -33,19 +33,19 @@ mod world;
 
 use std::sync::Arc;
 
-pub(crate) use fault::{point, suitable};
+pub(crate) use fault::{point, validate};
 pub(crate) use message::{declare, submit_in_order};
-pub(crate) use outage::{heal, unconditional_outage};
+pub(crate) use outage::{end_outage, unconditional_outage};
 pub(crate) use total::total_when_idle;
-pub(crate) use waiting::wait;
+pub(crate) use waiting::wait_for_stage;
 pub use world::ScenarioWorld;
 
 use self::checks::{declared, instances, submitted, tags};
-use self::foreign::PUTS;
-use self::message::DECLARES;
+use self::enqueue::ENQUEUE_PREFIX;
+use self::message::DECLARE_MESSAGES;
 use rehearsal_core::ids::MessageName;
 use rehearsal_gherkin as gherkin;
-use rehearsal_gherkin::{Deed, StepError, Vocabulary};
+use rehearsal_gherkin::{StepCategory, StepError, StepLibrary};
 use rehearsal_manifest::Manifest;
 
 pub(crate) type Step = gherkin::Step<ScenarioWorld>;
@@ -53,23 +53,26 @@ type StepResult = Result<(), StepError>;
 type Messages = Vec<MessageName>;
 
 /// Returns the built-in steps for this manifest, followed by the `custom` steps.
-pub(crate) fn vocabulary(manifest: &Arc<Manifest>, custom: Vec<Step>) -> Vocabulary<ScenarioWorld> {
+pub(crate) fn step_library(
+    manifest: &Arc<Manifest>,
+    custom: Vec<Step>,
+) -> StepLibrary<ScenarioWorld> {
     let built_in = if custom.is_empty() {
-        let names = parameters::of(manifest);
-        Vocabulary::new(names).with(steps(manifest))
+        let names = parameters::from_manifest(manifest);
+        StepLibrary::new(names).with(steps(manifest))
     } else {
         checked_at_run_time(manifest)
     };
     let submissions: Vec<String> = steps(manifest)
-        .filter(|step| step.deed == Deed::Submission)
-        .map(|step| step.phrase.expression)
+        .filter(|step| step.category == StepCategory::Submission)
+        .map(|step| step.definition.expression)
         .collect();
     built_in
         .with(custom)
-        .checked_by(declared::check)
-        .checked_by(move |_, steps| submitted::check(&submissions, steps))
-        .checked_by(|scenario, _| tags::check(scenario))
-        .checked_by({
+        .with_check(declared::check)
+        .with_check(move |_, steps| submitted::check(&submissions, steps))
+        .with_check(|scenario, _| tags::check(scenario))
+        .with_check({
             let manifest = Arc::clone(manifest);
             move |scenario, steps| instances::check(&manifest, scenario, steps)
         })
@@ -77,69 +80,69 @@ pub(crate) fn vocabulary(manifest: &Arc<Manifest>, custom: Vec<Step>) -> Vocabul
 
 /// Returns the built-in steps for use with custom Rust code. Static checks cannot see what that
 /// code does, so each step is checked just before it runs.
-pub(crate) fn checked_at_run_time(manifest: &Arc<Manifest>) -> Vocabulary<ScenarioWorld> {
+pub(crate) fn checked_at_run_time(manifest: &Arc<Manifest>) -> StepLibrary<ScenarioWorld> {
     let steps = steps(manifest).map(|step| {
-        step.preceded_by(|world, phrase, arguments, table| {
-            declared::check_now(world, phrase, arguments, table)?;
+        step.with_precondition(|world, expression, arguments, table| {
+            declared::check_now(world, expression, arguments, table)?;
             instances::check_now(world, arguments, table)?;
-            world.check_attempts_seen(&calls::counted_at(
+            world.check_attempts_recorded(&call_count::counted_dependencies(
                 world.manifest(),
-                phrase,
+                expression,
                 arguments,
                 table,
             ))
         })
     });
-    Vocabulary::new(parameters::of(manifest)).with(steps)
+    StepLibrary::new(parameters::from_manifest(manifest)).with(steps)
 }
 
 /// Returns the steps with their group headings, in display order.
 fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
     const ORDER: &str = "order of events";
-    let packs = [
+    let groups = [
         ("settings", setting::values(manifest)),
-        ("messages", message::pack()),
+        ("messages", message::definitions()),
         ("faults", faults(fault::effects(manifest))),
-        ("faults", faults(fault::others(manifest))),
-        ("faults", faults(call::at_a_side(manifest))),
-        ("faults", faults(call::at_the_call(manifest))),
-        ("faults", faults(call::of_a_child(manifest))),
-        ("outages", faults(outage::at_the_tap(manifest))),
-        ("outages", faults(outage::of_the_server(manifest))),
+        ("faults", faults(fault::other_faults(manifest))),
+        ("faults", faults(call_fault::process_faults(manifest))),
+        ("faults", faults(call_fault::network_faults(manifest))),
+        ("faults", faults(call_fault::child_faults(manifest))),
+        ("outages", faults(outage::proxy_outages(manifest))),
+        ("outages", faults(outage::server_outages(manifest))),
         ("consumption", consumption::modes(manifest)),
         ("consumption", consumption::counts()),
-        ("consumption", consumption::in_hand()),
+        ("consumption", consumption::in_flight()),
         ("client", client::faults(manifest)),
         ("client", client::submissions()),
-        ("client", client::answers()),
-        ("direct queue access", foreign::pack()),
+        ("client", client::responses()),
+        ("direct queue access", enqueue::definitions()),
         ("processes", process::control()),
-        ("processes", process::deaths()),
-        ("processes", faults(partition::pack())),
-        ("processes", faults(instance::pack())),
-        (ORDER, waiting::pack()),
-        (ORDER, observation::in_passing()),
-        (ORDER, waiting::in_passing()),
-        (ORDER, visibility::pack(manifest)),
-        (ORDER, ahead::pack()),
-        (ORDER, passage::counts()),
-        (ORDER, receipt::pack()),
-        (ORDER, passage::captures(manifest)),
+        ("processes", process::crashes()),
+        ("processes", faults(partition::definitions())),
+        ("processes", faults(instance::definitions())),
+        (ORDER, waiting::definitions()),
+        (ORDER, observation::live_steps()),
+        (ORDER, waiting::live_steps()),
+        (ORDER, visibility::definitions(manifest)),
+        (ORDER, expiry::definitions()),
+        (ORDER, stage_hit::counts()),
+        (ORDER, receipt::definitions()),
+        (ORDER, stage_hit::captures(manifest)),
         ("settings", setting::preflight()),
         (ORDER, process::lifecycle()),
-        (ORDER, time::pack()),
-        ("totals", total::pack(manifest)),
-        ("calls", calls::pack(manifest)),
-        ("operator", operator::pack()),
-        ("operator", observation::at_rest()),
-        ("durability", durable::pack(manifest)),
+        (ORDER, time::definitions()),
+        ("totals", total::definitions(manifest)),
+        ("calls", call_count::definitions(manifest)),
+        ("operator", operator::definitions()),
+        ("operator", observation::idle_steps()),
+        ("durability", durable::definitions(manifest)),
     ];
-    packs.into_iter().flat_map(|(heading, pack)| {
-        pack.into_iter().map(move |mut step| {
-            heading.clone_into(&mut step.phrase.group);
+    groups.into_iter().flat_map(|(heading, definitions)| {
+        definitions.into_iter().map(move |mut step| {
+            heading.clone_into(&mut step.definition.group);
             if let Some(start) = step.expression.strip_suffix("{count} time(s)") {
                 let alias = format!("{start}{{once_or_twice}}");
-                step.phrase.aliases.push(alias);
+                step.definition.aliases.push(alias);
             }
             step
         })
@@ -147,18 +150,18 @@ fn steps(manifest: &Arc<Manifest>) -> impl Iterator<Item = Step> {
 }
 
 /// Marks the steps as faults, except those that already have a category.
-fn faults(mut pack: Vec<Step>) -> Vec<Step> {
-    for step in &mut pack {
-        if step.deed == Deed::Plain {
-            step.phrase.deed = Deed::Fault;
+fn faults(mut definitions: Vec<Step>) -> Vec<Step> {
+    for step in &mut definitions {
+        if step.category == StepCategory::Plain {
+            step.definition.category = StepCategory::Fault;
         }
     }
-    pack
+    definitions
 }
 
 /// Fails the step with the given message if the condition is false.
-fn demand(holds: bool, failure: impl FnOnce() -> String) -> StepResult {
-    if holds {
+fn ensure(condition: bool, failure: impl FnOnce() -> String) -> StepResult {
+    if condition {
         return Ok(());
     }
     Err(StepError::failed(failure()))

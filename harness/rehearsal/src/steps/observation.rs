@@ -4,72 +4,72 @@ use std::time::Duration;
 
 use rehearsal_checker::history::Blob;
 use rehearsal_core::ids::MessageName;
-use rehearsal_gherkin::{Phrase, Row, StepError, StepKind};
+use rehearsal_gherkin::{Row, StepDefinition, StepError, StepKind};
 
-use super::waiting::TICK;
+use super::waiting::POLL_INTERVAL;
 use super::{ScenarioWorld, Step, StepResult};
 
 /// Returns the steps that read a value while the system is working.
-pub(super) fn in_passing() -> Vec<Step> {
+pub(super) fn live_steps() -> Vec<Step> {
     vec![
-        Phrase::then("the {observation} of {message} becomes {string} within {duration}")
+        StepDefinition::then("the {observation} of {message} becomes {string} within {duration}")
             .also(StepKind::When)
             .doc("Polls the observation until it has this value. Fails if that takes longer than the \
              duration.")
             .example("Then the client state of M1 becomes \"succeeded\" within 10s")
-            .run(async |world: &mut ScenarioWorld, name: String, of: MessageName, expected: String, within: Duration| {
-                let seen = poll(world, &name, &of, &expected, within).await?;
-                agree(&name, &of, &expected, &seen, &format!(" within {within:?}"))
+            .run(async |world: &mut ScenarioWorld, name: String, subject: MessageName, expected: String, timeout: Duration| {
+                let actual = poll(world, &name, &subject, &expected, timeout).await?;
+                check_equal(&name, &subject, &expected, &actual, &format!(" within {timeout:?}"))
             }),
-        Phrase::when("the {observation} of {message} becomes {string}")
+        StepDefinition::when("the {observation} of {message} becomes {string}")
             .also(StepKind::Then)
             .doc("Polls the observation until it has this value.")
             .example("When the client state of M1 becomes \"succeeded\"")
-            .run(async |world: &mut ScenarioWorld, name: String, of: MessageName, expected: String| {
-                let within = world.patience();
-                match poll(world, &name, &of, &expected, within).await? {
-                    seen if seen == expected => Ok(()),
-                    seen => Err(StepError::late(format!("the {name} of {of} is still {seen:?} after {within:?}"))),
+            .run(async |world: &mut ScenarioWorld, name: String, subject: MessageName, expected: String| {
+                let timeout = world.wait_timeout();
+                match poll(world, &name, &subject, &expected, timeout).await? {
+                    actual if actual == expected => Ok(()),
+                    actual => Err(StepError::timed_out(format!("the {name} of {subject} is still {actual:?} after {timeout:?}"))),
                 }
             }),
-        Phrase::then("the {observation} of {message} is still {string}")
+        StepDefinition::then("the {observation} of {message} is still {string}")
             .also(StepKind::When)
             .doc("Checks the observation immediately, without waiting for the system to be idle.")
             .example("Then the client state of M1 is still \"pending\"")
-            .run(async |world: &mut ScenarioWorld, name: String, of: MessageName, expected: String| {
-                agree(&name, &of, &expected, &look(world, &name, &of).await?, "")
+            .run(async |world: &mut ScenarioWorld, name: String, subject: MessageName, expected: String| {
+                check_equal(&name, &subject, &expected, &read_now(world, &name, &subject).await?, "")
             }),
     ]
 }
 
 /// Returns the steps that read a value after the system is idle.
-pub(super) fn at_rest() -> Vec<Step> {
+pub(super) fn idle_steps() -> Vec<Step> {
     vec![
-        Phrase::then("the {observation} of {message} is {string}")
+        StepDefinition::then("the {observation} of {message} is {string}")
             .doc("Waits until the system is idle, then compares the observation with a string.")
             .example("Then the last stage of M3 is \"processing\"")
             .run(compare),
-        Phrase::then("the {observation} of {message} is {int}")
+        StepDefinition::then("the {observation} of {message} is {int}")
             .doc("Waits until the system is idle, then compares the observation with a number.")
             .example("Then the stored failure count of M3 is 3")
-            .run(async |world: &mut ScenarioWorld, name: String, of: MessageName, expected: i64| {
-                compare(world, name, of, expected.to_string()).await
+            .run(async |world: &mut ScenarioWorld, name: String, subject: MessageName, expected: i64| {
+                compare(world, name, subject, expected.to_string()).await
             }),
-        Phrase::then("the {observation} of {message} equals the submitted content")
+        StepDefinition::then("the {observation} of {message} equals the submitted content")
             .doc("Checks that the observation is byte-for-byte equal to the content that was submitted.")
             .example("Then the stored content of M3 equals the submitted content")
-            .run(async |world: &mut ScenarioWorld, name: String, of: MessageName| {
-                let carried = world.at_rest().await?.content_of(&of);
-                exactly(world, &name, &of, carried.unwrap_or_default()).await
+            .run(async |world: &mut ScenarioWorld, name: String, subject: MessageName| {
+                let submitted = world.wait_until_idle().await?.content_of(&subject);
+                check_bytes(world, &name, &subject, submitted.unwrap_or_default()).await
             }),
-        Phrase::then("the {observation} of {message} equals the delivered body")
+        StepDefinition::then("the {observation} of {message} equals the delivered body")
             .doc("Checks that the observation is byte-for-byte equal to the body that the queue delivered.")
             .example("Then the stored body of M3 equals the delivered body")
-            .run(async |world: &mut ScenarioWorld, name: String, of: MessageName| {
-                let Some(delivered) = world.at_rest().await?.delivered_body(&of) else {
-                    return Err(StepError::failed(format!("{of} was never delivered by a queue")));
+            .run(async |world: &mut ScenarioWorld, name: String, subject: MessageName| {
+                let Some(delivered) = world.wait_until_idle().await?.delivered_body(&subject) else {
+                    return Err(StepError::failed(format!("{subject} was never delivered by a queue")));
                 };
-                exactly(world, &name, &of, delivered.into_bytes()).await
+                check_bytes(world, &name, &subject, delivered.into_bytes()).await
             }),
     ]
 }
@@ -78,79 +78,87 @@ pub(super) fn at_rest() -> Vec<Step> {
 async fn poll(
     world: &mut ScenarioWorld,
     name: &str,
-    of: &MessageName,
+    message: &MessageName,
     expected: &str,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<String, StepError> {
-    world.say(&format!("waiting until the {name} of {of} is {expected:?}"));
-    let deadline = tokio::time::Instant::now() + within;
+    world.report_progress(&format!(
+        "waiting until the {name} of {message} is {expected:?}"
+    ));
+    let deadline = tokio::time::Instant::now() + timeout;
     loop {
-        let seen = look(world, name, of).await?;
-        if seen == expected || tokio::time::Instant::now() > deadline {
-            return Ok(seen);
+        let actual = read_now(world, name, message).await?;
+        if actual == expected || tokio::time::Instant::now() > deadline {
+            return Ok(actual);
         }
-        tokio::time::sleep(TICK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Reads the current value. If the system returns an error, returns its text instead of failing,
 /// because errors are expected while faults are active.
-async fn look(
+async fn read_now(
     world: &mut ScenarioWorld,
     name: &str,
-    of: &MessageName,
+    message: &MessageName,
 ) -> Result<String, StepError> {
-    world.check_declared([of])?;
-    let observed = world.running().await?.observe(name, of).await;
-    let observed = observed.map_err(StepError::broken)?;
-    Ok(observed.map_or_else(|error| error.to_string(), shown))
+    world.check_declared([message])?;
+    let observed = world.running().await?.observe(name, message).await;
+    let observed = observed.map_err(StepError::harness_error)?;
+    Ok(observed.map_or_else(|error| error.to_string(), display_value))
 }
 
 async fn compare(
     world: &mut ScenarioWorld,
     name: String,
-    of: MessageName,
+    message: MessageName,
     expected: String,
 ) -> StepResult {
     world.snapshot().await?;
-    let seen = shown(observe(world, &name, &of).await?);
-    agree(&name, &of, &expected, &seen, "")
+    let actual = display_value(observe(world, &name, &message).await?);
+    check_equal(&name, &message, &expected, &actual, "")
 }
 
-fn shown(value: Option<Vec<u8>>) -> String {
+fn display_value(value: Option<Vec<u8>>) -> String {
     let text = |value: Vec<u8>| String::from_utf8_lossy(&value).into_owned();
     value.map_or_else(|| "nothing".to_owned(), text)
 }
 
-fn agree(name: &str, of: &MessageName, expected: &str, seen: &str, when: &str) -> StepResult {
-    if seen == expected {
+fn check_equal(
+    name: &str,
+    message: &MessageName,
+    expected: &str,
+    actual: &str,
+    when: &str,
+) -> StepResult {
+    if actual == expected {
         return Ok(());
     }
-    let name = format!("{name} of {of}");
-    let text = format!("the {name}: expected {expected:?}{when}, got {seen:?}");
-    Err(StepError::differs(
+    let name = format!("{name} of {message}");
+    let text = format!("the {name}: expected {expected:?}{when}, got {actual:?}");
+    Err(StepError::mismatch(
         text,
-        vec![Row::new(name, expected, seen)],
+        vec![Row::new(name, expected, actual)],
     ))
 }
 
-async fn exactly(
+async fn check_bytes(
     world: &mut ScenarioWorld,
     observation: &str,
     message: &MessageName,
     expected: Vec<u8>,
 ) -> StepResult {
-    let seen = observe(world, observation, message).await?;
-    if seen.as_ref() == Some(&expected) {
+    let actual = observe(world, observation, message).await?;
+    if actual.as_ref() == Some(&expected) {
         return Ok(());
     }
-    let described =
-        |bytes: &[u8]| format!("{} bytes, SHA-256 {}", bytes.len(), Blob::of(bytes).sha256);
-    let shown = seen.map_or_else(|| "nothing".to_owned(), |seen| described(&seen));
+    let describe =
+        |bytes: &[u8]| format!("{} bytes, SHA-256 {}", bytes.len(), Blob::new(bytes).sha256);
+    let summary = actual.map_or_else(|| "nothing".to_owned(), |actual| describe(&actual));
     let text = format!("the {observation} of {message} does not match");
-    Err(StepError::differs(
+    Err(StepError::mismatch(
         text,
-        vec![Row::new(observation, described(&expected), shown)],
+        vec![Row::new(observation, describe(&expected), summary)],
     ))
 }
 
@@ -161,9 +169,9 @@ async fn observe(
 ) -> Result<Option<Vec<u8>>, StepError> {
     world.check_declared([message])?;
     let rehearsal = world.running().await?;
-    let seen = rehearsal
+    let actual = rehearsal
         .observe(observation, message)
         .await
-        .map_err(StepError::broken)?;
-    seen.map_err(|error| StepError::failed(error.to_string()))
+        .map_err(StepError::harness_error)?;
+    actual.map_err(|error| StepError::failed(error.to_string()))
 }

@@ -7,11 +7,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName};
-use rehearsal_core::whose::Whose;
-use rehearsal_engine::fault::{Calls, Effect, Fault, Point, Times, Trigger, TriggerNames};
-use rehearsal_gherkin::{Argument, Objection, Phrase, StepError, StepKind, Table, read_messages};
+use rehearsal_core::message_filter::MessageFilter;
+use rehearsal_engine::fault::{CallFilter, Effect, Fault, Point, Times, Trigger, TriggerNames};
+use rehearsal_gherkin::{
+    Argument, StepDefinition, StepError, StepIssue, StepKind, Table, parse_messages,
+};
 use rehearsal_manifest::Manifest;
-use rehearsal_manifest::protocol::Ability;
+use rehearsal_manifest::protocol::Capability;
 
 use super::total::check_total;
 use super::{ScenarioWorld, Step, StepResult};
@@ -25,9 +27,9 @@ pub(super) const STOPS_SERVER: [&str; 3] = [
 const RESTARTS: &str = "the {dependency} is restarted";
 
 /// Returns the outages that a proxy simulates.
-pub(super) fn at_the_tap(manifest: &Arc<Manifest>) -> Vec<Step> {
+pub(super) fn proxy_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        phrase(
+        definition(
             "refuses connections",
             "Refuses new connections. Open connections can complete at most one more call. If the \
          scenario counts calls to this dependency, connections are reset instead so that each \
@@ -36,159 +38,181 @@ pub(super) fn at_the_tap(manifest: &Arc<Manifest>) -> Vec<Step> {
         .alias("the {dependency} is down/unavailable/unreachable/offline/stopped")
         .alias("the {dependency} goes down/away/offline")
         .alias("the {dependency} becomes unavailable/unreachable")
-        .known_as(
+        .with_synonyms(
             "down unavailable unreachable offline outage away stopped fails lost disconnected",
         )
         .example("When the partner refuses connections")
-        .read_and_run(manifest, ill(|()| Effect::Refuse), strike),
-        phrase(
+        .read_and_run(manifest, outage_parser(|()| Effect::Refuse), start_outage),
+        definition(
             "resets connections",
             "Resets open connections immediately, and new ones at their first call.",
         )
-        .known_as("reset drops broken connection")
+        .with_synonyms("reset drops broken connection")
         .example("When the partner resets connections")
-        .read_and_run(manifest, ill(|()| Effect::Reset), strike),
-        phrase(
+        .read_and_run(manifest, outage_parser(|()| Effect::Reset), start_outage),
+        definition(
             "hangs",
             "Holds all requests and replies until the outage ends, then forwards them.",
         )
         .alias("the {dependency} stops responding")
         .alias("the {dependency} is/becomes unresponsive")
-        .known_as("slow stuck unresponsive")
+        .with_synonyms("slow stuck unresponsive")
         .example("When the partner hangs")
-        .read_and_run(manifest, ill(|()| Effect::Hang), strike),
-        phrase(
+        .read_and_run(manifest, outage_parser(|()| Effect::Hang), start_outage),
+        definition(
             "drops all traffic",
             "Drops all requests. They get no reply, even after the outage ends.",
         )
         .alias("the {dependency} times out")
-        .known_as("timeout times timed out silent drops blackhole hangs")
+        .with_synonyms("timeout times timed out silent drops blackhole hangs")
         .example("When the partner drops all traffic")
-        .read_and_run(manifest, ill(|()| Effect::Swallow), strike),
-        phrase(
+        .read_and_run(
+            manifest,
+            outage_parser(|()| Effect::BlackHole),
+            start_outage,
+        ),
+        definition(
             "is/becomes read-only",
             "Rejects writes with SQLSTATE 25006. Reads still succeed.",
         )
-        .known_as("readonly failover replica")
+        .with_synonyms("readonly failover replica")
         .example("When the database is read-only")
-        .read_and_run(manifest, ill(|()| Effect::ReadOnly), strike),
-        phrase(
+        .read_and_run(manifest, outage_parser(|()| Effect::ReadOnly), start_outage),
+        definition(
             "responds/replies/fails with {int}",
             "Responds to every call with this HTTP status instead of forwarding it.",
         )
         .alias("the {dependency} returns {int}")
-        .known_as("returns return responds responding replies error errors fails status throttles")
+        .with_synonyms(
+            "returns return responds responding replies error errors fails status throttles",
+        )
         .example("When the partner responds with 503")
-        .read_and_run(manifest, ill(|code| Effect::Answer(status(code))), strike),
-        phrase(
+        .read_and_run(
+            manifest,
+            outage_parser(|code| Effect::ErrorReply(status(code))),
+            start_outage,
+        ),
+        definition(
             "responds/replies/fails with {string}",
             "Responds to every call with this error, such as an SQLSTATE or an SQS error name, \
          instead of forwarding it.",
         )
-        .known_as("returns return responds responding replies error errors fails status throttles")
+        .with_synonyms(
+            "returns return responds responding replies error errors fails status throttles",
+        )
         .alias("the {dependency} returns {string}")
         .example("When the database responds with \"53300\"")
-        .read_and_run(manifest, ill(Effect::Answer), strike),
-        phrase(
+        .read_and_run(manifest, outage_parser(Effect::ErrorReply), start_outage),
+        definition(
             "applies requests but drops the connection",
             "Forwards each call, then closes the connection without a reply.",
         )
         .example("When the partner applies requests but drops the connection")
-        .read_and_run(manifest, ill(|()| Effect::LoseReply), strike),
-        phrase(
+        .read_and_run(
+            manifest,
+            outage_parser(|()| Effect::LoseReply),
+            start_outage,
+        ),
+        definition(
             "applies requests but does not respond",
             "Forwards each call, but holds the reply until the outage ends.",
         )
         .example("When the partner applies requests but does not respond")
-        .read_and_run(manifest, ill(|()| Effect::HoldReply), strike),
-        phrase(
+        .read_and_run(
+            manifest,
+            outage_parser(|()| Effect::HoldReply),
+            start_outage,
+        ),
+        definition(
             "applies requests but responds with {int}",
             "Forwards each call, but replaces the reply with this HTTP status.",
         )
         .example("When the partner applies requests but responds with 502")
         .read_and_run(
             manifest,
-            ill(|code| Effect::ReplaceReply(status(code))),
-            strike,
+            outage_parser(|code| Effect::ReplaceReply(status(code))),
+            start_outage,
         ),
-        phrase(
+        definition(
             "applies requests but responds with {string}",
             "Forwards each call, but replaces the reply with this error.",
         )
         .example("When the queue applies requests but responds with \"InternalFailure\"")
-        .read_and_run(manifest, ill(Effect::ReplaceReply), strike),
+        .read_and_run(manifest, outage_parser(Effect::ReplaceReply), start_outage),
     ]
 }
 
 /// Returns the outages that affect the real server, and the step that ends an outage.
-pub(super) fn of_the_server(manifest: &Arc<Manifest>) -> Vec<Step> {
+pub(super) fn server_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        phrase("freezes", "Suspends the dependency's server with SIGSTOP. The scenario gets a dedicated server.")
+        definition("freezes", "Suspends the dependency's server with SIGSTOP. The scenario gets a dedicated server.")
             .alias("the {dependency} is frozen/paused/suspended")
-            .known_as("frozen paused pause")
+            .with_synonyms("frozen paused pause")
             .example("When the database freezes")
-            .read_and_run(manifest, ill(|()| Effect::Freeze), strike),
-        phrase("crashes", "Kills the dependency's server. When the outage ends, the server restarts with the data \
+            .read_and_run(manifest, outage_parser(|()| Effect::Freeze), start_outage),
+        definition("crashes", "Kills the dependency's server. When the outage ends, the server restarts with the data \
          that it had acknowledged. The scenario gets a dedicated server.")
             .alias("the {dependency} is killed")
             .alias("the {dependency} dies")
-            .known_as("crash kill sigkill")
+            .with_synonyms("crash kill sigkill")
             .example("When the database crashes")
-            .read_and_run(manifest, ill(|()| Effect::Die), strike),
-        Phrase::when(RESTARTS)
+            .read_and_run(manifest, outage_parser(|()| Effect::Crash), start_outage),
+        StepDefinition::when(RESTARTS)
             .alias("the {dependency} restarts")
             .doc("Kills the dependency's server, starts it again and waits until it is reachable. Acknowledged writes survive. Any other outage of the dependency ends too.")
             .example("When the database is restarted")
             .read_and_run(manifest, |manifest: &Manifest, dependency: DependencyName| {
-                let crash = unconditional_outage(manifest, dependency.clone(), Effect::Die, false);
+                let crash = unconditional_outage(manifest, dependency.clone(), Effect::Crash, false);
                 // The restart happens even if no call arrives while the server is down.
-                crash.map(|crash| (dependency, crash.optional(true)))
+                crash.map(|crash| (dependency, crash.with_optional(true)))
             }, restart),
-        Phrase::given("the {dependency} has a dedicated server")
-            .of_a_fault()
+        StepDefinition::given("the {dependency} has a dedicated server")
+            .fault_follow_up()
             .doc("Gives the dependency a server that no other scenario uses. This step is only \
              needed if Rust code stops the server through `run_steps`.")
             .example("Given the database has a dedicated server")
             .run(async |world: &mut ScenarioWorld, dependency: DependencyName| {
-                world.plan("which servers are dedicated")?.own(dependency);
+                world.plan("which servers are dedicated")?.dedicated(dependency);
                 Ok(())
             }),
-        Phrase::when("the {dependency} recovers")
+        StepDefinition::when("the {dependency} recovers")
             .alias("the {dependency} comes/is back( up)")
             .alias("the {dependency} is up/available( again)")
             .alias("the {dependency} is restored/started/resumed")
-            .of_a_fault()
+            .fault_follow_up()
             .doc("Ends all outages of the dependency and waits until it is reachable.")
             .example("When the partner recovers")
-            .run(heal),
+            .run(end_outage),
     ]
 }
 
 #[track_caller]
-fn phrase(way: &str, doc: &str) -> Phrase {
+fn definition(behavior: &str, doc: &str) -> StepDefinition {
     let table = "An optional table can set `only`, `of`, `for`, `one message in`, `from`, `until` and `optional`.";
-    let phrase = Phrase::given(format!("the {{dependency}} {way}"));
-    phrase.also(StepKind::When).doc(format!("{doc} {table}"))
+    let definition = StepDefinition::given(format!("the {{dependency}} {behavior}"));
+    definition
+        .also(StepKind::When)
+        .doc(format!("{doc} {table}"))
 }
 
 /// Returns the parser for a [`phrase`]. `effect` builds the effect from the step's own parameter.
-fn ill<Own: Argument>(
-    effect: fn(Own) -> Effect,
-) -> impl Fn(&Manifest, DependencyName, Own, Option<Table>) -> Result<Fault, Vec<Objection>> + Clone
+fn outage_parser<Param: Argument>(
+    effect: fn(Param) -> Effect,
+) -> impl Fn(&Manifest, DependencyName, Param, Option<Table>) -> Result<Fault, Vec<StepIssue>> + Clone
 {
-    let is_status = Own::KINDS.contains(&"int");
-    move |manifest, dependency, own, table| {
+    let is_status = Param::KINDS.contains(&"int");
+    move |manifest, dependency, param, table| {
         outage(
             manifest,
             dependency,
-            (effect(own), is_status),
+            (effect(param), is_status),
             table.as_ref(),
         )
     }
 }
 
-async fn strike(world: &mut ScenarioWorld, outage: Fault) -> StepResult {
-    world.strike(outage).await
+async fn start_outage(world: &mut ScenarioWorld, outage: Fault) -> StepResult {
+    world.start_outage(outage).await
 }
 
 async fn restart(
@@ -196,12 +220,15 @@ async fn restart(
     (dependency, crash): (DependencyName, Fault),
 ) -> StepResult {
     world.running().await?;
-    world.strike(crash).await?;
-    heal(world, dependency).await
+    world.start_outage(crash).await?;
+    end_outage(world, dependency).await
 }
 
-pub(crate) async fn heal(world: &mut ScenarioWorld, dependency: DependencyName) -> StepResult {
-    if world.running().await?.heal(&dependency).await == 0 {
+pub(crate) async fn end_outage(
+    world: &mut ScenarioWorld,
+    dependency: DependencyName,
+) -> StepResult {
+    if world.running().await?.end_outages(&dependency).await == 0 {
         return Err(StepError::invalid(format!(
             "the {dependency} has no outage to recover from"
         )));
@@ -217,7 +244,7 @@ pub(crate) fn unconditional_outage(
     is_status: bool,
 ) -> Result<Fault, StepError> {
     outage(manifest, dependency, (effect, is_status), None)
-        .map_err(|mut wrong| wrong.swap_remove(0).into())
+        .map_err(|mut errors| errors.swap_remove(0).into())
 }
 
 fn status(code: i64) -> String {
@@ -244,12 +271,12 @@ fn check_reply(
 }
 
 /// The options in an outage's table.
-struct Rows {
-    calls: Calls,
+struct Options {
+    calls: CallFilter,
     messages: BTreeSet<MessageName>,
     from: Option<Trigger>,
     until: Vec<Trigger>,
-    may: bool,
+    optional: bool,
 }
 
 /// Builds an outage from a step and its table, or returns all errors in them. `is_status` is true
@@ -259,71 +286,76 @@ fn outage(
     dependency: DependencyName,
     (effect, is_status): (Effect, bool),
     table: Option<&Table>,
-) -> Result<Fault, Vec<Objection>> {
-    let mut wrong = objections(check_effect(manifest, &dependency, &effect, is_status));
-    if let Effect::Answer(reply) | Effect::ReplaceReply(reply) = &effect {
-        wrong.extend(objections(check_reply(
+) -> Result<Fault, Vec<StepIssue>> {
+    let mut errors = into_errors(check_effect(manifest, &dependency, &effect, is_status));
+    if let Effect::ErrorReply(reply) | Effect::ReplaceReply(reply) = &effect {
+        errors.extend(into_errors(check_reply(
             manifest,
             &dependency,
             reply,
             is_status,
         )));
     }
-    let names = names(manifest);
-    let mut outage = Rows {
-        calls: Calls::to(dependency),
+    let names = trigger_names(manifest);
+    let mut outage = Options {
+        calls: CallFilter::to(dependency),
         messages: BTreeSet::new(),
         from: None,
         until: Vec::new(),
-        may: false,
+        optional: false,
     };
     let rows = table.map_or(Some(Vec::new()), Table::pairs);
     if rows.is_none() {
         let error = StepError::invalid("an outage table must have two columns");
-        wrong.push(error.with_help(ROWS).into());
+        errors.push(error.with_help(OPTIONS_HELP).into());
     }
     for (row, (key, value)) in rows.into_iter().flatten().enumerate() {
-        let read = read_row(manifest, &names, &mut outage, (key, value));
-        wrong.extend(read.err().map(|error| Objection::from(error).at(row)));
+        let result = read_row(manifest, &names, &mut outage, (key, value));
+        errors.extend(result.err().map(|error| StepIssue::from(error).at_row(row)));
     }
-    let nobody_passes =
-        outage.calls.of_passer && !matches!(outage.from, Some(Trigger::Passed { .. }));
+    let lacks_trigger_stage = outage.calls.triggering_instance_only
+        && !matches!(outage.from, Some(Trigger::StageReached { .. }));
     // Skip this error if `from` is already reported as invalid.
-    if nobody_passes && wrong.is_empty() {
+    if lacks_trigger_stage && errors.is_empty() {
         let error =
             StepError::invalid("`triggering process` requires a `from` row that names a stage");
-        wrong.push(
+        errors.push(
             error
                 .with_help("add a row such as `| from | processing of M1 |`")
                 .into(),
         );
     }
-    if !wrong.is_empty() {
-        return Err(wrong);
+    if !errors.is_empty() {
+        return Err(errors);
     }
-    let whose = if outage.messages.is_empty() {
-        Whose::Any
+    let target = if outage.messages.is_empty() {
+        MessageFilter::Any
     } else {
-        Whose::These(outage.messages.into_iter().collect())
+        MessageFilter::Only(outage.messages.into_iter().collect())
     };
     Ok(Fault {
         trigger: outage.from,
         until: outage.until,
-        may: outage.may,
-        ..Fault::new(effect, Point::Dependency(outage.calls), whose, Times::Every)
+        optional: outage.optional,
+        ..Fault::new(
+            effect,
+            Point::Dependency(outage.calls),
+            target,
+            Times::Every,
+        )
     })
 }
 
 fn read_row(
     manifest: &Manifest,
     names: &TriggerNames,
-    outage: &mut Rows,
+    outage: &mut Options,
     (key, value): (&str, &str),
 ) -> StepResult {
     match key {
         "only" => outage.calls.only = Some(value.to_owned()),
-        "of" if value == "triggering process" => outage.calls.of_passer = true,
-        "of" => outage.calls.of = Some(process(manifest, value)?),
+        "of" if value == "triggering process" => outage.calls.triggering_instance_only = true,
+        "of" => outage.calls.caller = Some(parse_process(manifest, value)?),
         "for" => outage.messages.extend(messages(value)?),
         "one message in" => {
             let count = value.parse().ok().filter(|count| *count > 0);
@@ -331,9 +363,9 @@ fn read_row(
                 StepError::invalid(format!("invalid count `{value}`: expected 1 or more"))
             })?);
         }
-        "from" => outage.from = Some(moment(manifest, value, names)?),
-        "until" => outage.until.push(moment(manifest, value, names)?),
-        "optional" if matches!(value, "true" | "false") => outage.may = value == "true",
+        "from" => outage.from = Some(parse_trigger(manifest, value, names)?),
+        "until" => outage.until.push(parse_trigger(manifest, value, names)?),
+        "optional" if matches!(value, "true" | "false") => outage.optional = value == "true",
         "optional" => {
             return Err(
                 StepError::invalid(format!("invalid value `{value}` for `optional`"))
@@ -341,15 +373,14 @@ fn read_row(
             );
         }
         _ => {
-            return Err(
-                StepError::invalid(format!("unknown outage option `{key}`")).with_help(ROWS)
-            );
+            return Err(StepError::invalid(format!("unknown outage option `{key}`"))
+                .with_help(OPTIONS_HELP));
         }
     }
     Ok(())
 }
 
-const ROWS: &str =
+const OPTIONS_HELP: &str =
     "the options are `only`, `of`, `for`, `one message in`, `from`, `until` and `optional`";
 
 fn check_effect(
@@ -359,53 +390,57 @@ fn check_effect(
     is_status: bool,
 ) -> StepResult {
     let protocol = manifest.protocol_of(dependency);
-    if let Effect::Answer(error) | Effect::ReplaceReply(error) = effect
-        && protocol.can(Ability::AnswerListedCode)
+    if let Effect::ErrorReply(error) | Effect::ReplaceReply(error) = effect
+        && protocol.supports(Capability::ListedErrorCode)
     {
         return super::fault::check_code(protocol, error);
     }
-    let fits = match effect {
-        Effect::ReadOnly => protocol.can(Ability::ReadOnly),
-        Effect::Freeze | Effect::Die => protocol.can(Ability::StopServer),
-        Effect::Answer(_) | Effect::ReplaceReply(_) if is_status => {
-            protocol.can(Ability::AnswerStatus)
+    let is_supported = match effect {
+        Effect::ReadOnly => protocol.supports(Capability::ReadOnly),
+        Effect::Freeze | Effect::Crash => protocol.supports(Capability::StopServer),
+        Effect::ErrorReply(_) | Effect::ReplaceReply(_) if is_status => {
+            protocol.supports(Capability::ErrorStatus)
         }
-        Effect::Answer(_) | Effect::ReplaceReply(_) => protocol.can(Ability::AnswerCode),
+        Effect::ErrorReply(_) | Effect::ReplaceReply(_) => protocol.supports(Capability::ErrorCode),
         _ => true,
     };
-    if fits {
+    if is_supported {
         return Ok(());
     }
     Err(StepError::invalid(format!(
         "the protocol of `{dependency}` does not support the outage `{}`",
-        effect.as_outage()
+        effect.describe_as_outage()
     ))
     .with_help("use a status code for HTTP, and a quoted error name for PostgreSQL, SQS or Redis"))
 }
 
 /// Returns the stage and total names that `from` and `until` can refer to.
-pub(super) fn names(manifest: &Manifest) -> TriggerNames {
+pub(super) fn trigger_names(manifest: &Manifest) -> TriggerNames {
     TriggerNames {
         stages: manifest.stages.keys().cloned().collect(),
         totals: manifest
             .totals
             .iter()
-            .filter(|(_, total)| total.witness.is_some())
+            .filter(|(_, total)| total.observed.is_some())
             .map(|(name, _)| name.clone())
             .collect(),
     }
 }
 
-fn moment(manifest: &Manifest, text: &str, names: &TriggerNames) -> Result<Trigger, StepError> {
-    let moment =
-        Trigger::parse(text, names).map_err(|fault| StepError::invalid(fault.to_string()))?;
-    match &moment {
+fn parse_trigger(
+    manifest: &Manifest,
+    text: &str,
+    names: &TriggerNames,
+) -> Result<Trigger, StepError> {
+    let trigger =
+        Trigger::parse(text, names).map_err(|error| StepError::invalid(error.to_string()))?;
+    match &trigger {
         Trigger::Total { total, label, .. } => check_total(manifest, total, label.as_deref())?,
-        Trigger::Passed {
+        Trigger::StageReached {
             stage,
             message: Some(_),
             ..
-        } if manifest.stages[stage].is_nobodys() => {
+        } if manifest.stages[stage].is_global() => {
             return Err(StepError::invalid(format!(
                 "stage `{stage}` is not associated with a message"
             ))
@@ -415,10 +450,10 @@ fn moment(manifest: &Manifest, text: &str, names: &TriggerNames) -> Result<Trigg
         }
         _ => {}
     }
-    Ok(moment)
+    Ok(trigger)
 }
 
-fn process(manifest: &Manifest, text: &str) -> Result<(RoleName, Option<u32>), StepError> {
+fn parse_process(manifest: &Manifest, text: &str) -> Result<(RoleName, Option<u32>), StepError> {
     let role = RoleName::new(text);
     if manifest.processes.contains_key(&role) {
         return Ok((role, None));
@@ -437,13 +472,13 @@ fn messages(text: &str) -> Result<Vec<MessageName>, StepError> {
     let words: Vec<&str> = words
         .filter(|word| !word.is_empty() && *word != "and")
         .collect();
-    read_messages(&words.join(", ").replace(", to, ", " to ")).ok_or_else(|| {
+    parse_messages(&words.join(", ").replace(", to, ", " to ")).ok_or_else(|| {
         StepError::invalid(format!(
             "invalid message list `{text}`: expected a list such as `M1, M2 and M3`"
         ))
     })
 }
 
-fn objections<T>(result: Result<T, StepError>) -> Vec<Objection> {
-    result.err().map(Objection::from).into_iter().collect()
+fn into_errors<T>(result: Result<T, StepError>) -> Vec<StepIssue> {
+    result.err().map(StepIssue::from).into_iter().collect()
 }

@@ -4,24 +4,26 @@
 use std::sync::LazyLock;
 
 use regex::Regex;
-use rehearsal_core::whose::Whose;
+use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_engine::fault::{Effect, Fault, Point, Times};
-use rehearsal_gherkin::{Argument, Form, Inputs, MESSAGES, Parameters, Value, read_messages};
+use rehearsal_gherkin::{
+    Argument, Inputs, MESSAGES, ParameterType, Parameters, Value, parse_messages,
+};
 use rehearsal_manifest::Manifest;
 
-use super::figure::Figure;
+use super::count::Count;
 
 const TIMES: &str = r"(?:every time|each time|once|twice|(?:the first )?\d+ times?|the (?:first|second|third|\d+(?:st|nd|rd|th)) time)(?:, if reached)?";
 /// Suffix of `{times}` for a fault that does not have to trigger.
-const MAY: &str = ", if reached";
+const OPTIONAL_SUFFIX: &str = ", if reached";
 const ONCE_OR_TWICE: &str = r"(?:at least |at most |exactly )?(?:once|twice)";
-const FIGURE: &str = r"(?:at least \d+|at most \d+|exactly \d+|\d+ to \d+|\d+)";
+const COUNT: &str = r"(?:at least \d+|at most \d+|exactly \d+|\d+ to \d+|\d+)";
 const CALL: &str = r#"(?:"[^"]*"|'[^']*'|[A-Z][A-Za-z]+(?: of [A-Za-z0-9_-]+)?)"#;
 
-static IS_FIGURE: LazyLock<Regex> = LazyLock::new(|| whole(FIGURE));
-static IS_CALL: LazyLock<Regex> = LazyLock::new(|| whole(CALL));
+static COUNT_REGEX: LazyLock<Regex> = LazyLock::new(|| anchored(COUNT));
+static CALL_REGEX: LazyLock<Regex> = LazyLock::new(|| anchored(CALL));
 
-pub(super) fn of(manifest: &Manifest) -> Parameters {
+pub(super) fn from_manifest(manifest: &Manifest) -> Parameters {
     let built_in = rehearsal_manifest::built_in_totals::ALL
         .iter()
         .map(ToString::to_string);
@@ -33,11 +35,12 @@ pub(super) fn of(manifest: &Manifest) -> Parameters {
         .settings
         .iter()
         .filter_map(|(name, setting)| Some(("setting", name.as_str(), setting.doc.as_deref()?)));
-    let told =
-        |names: Parameters, (kind, name, doc): (&str, &str, &str)| names.meaning(kind, name, doc);
-    let names = stages.chain(settings).fold(Parameters::new(), told);
+    let with_doc = |names: Parameters, (kind, name, doc): (&str, &str, &str)| {
+        names.with_description(kind, name, doc)
+    };
+    let names = stages.chain(settings).fold(Parameters::new(), with_doc);
     names
-        .with_forms(forms())
+        .with_types(forms())
         .with("dependency", manifest.dependencies.keys())
         .with("stage", manifest.stages.keys())
         .with("setting", manifest.settings.keys())
@@ -50,98 +53,98 @@ pub(super) fn of(manifest: &Manifest) -> Parameters {
         .with("observation", manifest.observations.keys())
 }
 
-fn forms() -> [Form; 5] {
+fn forms() -> [ParameterType; 5] {
     [
-        Form {
+        ParameterType {
             kind: "target",
-            called: "fault target",
+            display_name: "fault target",
             pattern: format!("(?:{MESSAGES}|any message|each message)"),
             expected: "`M3`, `M1 to M5`, `any message` or `each message`",
-            read: |text| match text {
+            parse: |text| match text {
                 "any message" | "each message" => Some(Value::Text(text.to_owned())),
-                _ => read_messages(text).map(Value::Messages),
+                _ => parse_messages(text).map(Value::Messages),
             },
         },
-        Form {
+        ParameterType {
             kind: "times",
-            called: "number of times",
+            display_name: "number of times",
             pattern: TIMES.to_owned(),
             expected: "`once`, `twice`, `3 times`, `every time` or `the 2nd time`, optionally followed by `, if reached`",
-            read: |text| HowOften::read(text).map(|_| Value::Text(text.to_owned())),
+            parse: |text| Frequency::parse(text).map(|_| Value::Text(text.to_owned())),
         },
-        Form {
+        ParameterType {
             kind: "count",
-            called: "count",
-            pattern: FIGURE.to_owned(),
+            display_name: "count",
+            pattern: COUNT.to_owned(),
             expected: "`4`, `2 to 4` (in ascending order), `at most 4` or `at least 2`",
-            read: |text| {
-                let is_figure = IS_FIGURE.is_match(text) && text.parse::<Figure>().is_ok();
-                is_figure.then(|| Value::Text(text.to_owned()))
+            parse: |text| {
+                let is_count = COUNT_REGEX.is_match(text) && text.parse::<Count>().is_ok();
+                is_count.then(|| Value::Text(text.to_owned()))
             },
         },
-        Form {
+        ParameterType {
             kind: "once_or_twice",
-            called: "count",
+            display_name: "count",
             pattern: ONCE_OR_TWICE.to_owned(),
             expected: "`once`, `twice`, `3 times` or `at least 2 times`",
-            read: |text| {
+            parse: |text| {
                 let count = text.replace("once", "1").replace("twice", "2");
-                (count != text && IS_FIGURE.is_match(&count)).then_some(Value::Text(count))
+                (count != text && COUNT_REGEX.is_match(&count)).then_some(Value::Text(count))
             },
         },
-        Form {
+        ParameterType {
             kind: "call",
-            called: "call",
+            display_name: "call",
             pattern: CALL.to_owned(),
             expected: "`ReceiveMessage`, `SendMessage of jobs`, `\"POST /charges\"` or `\"update parcels\"`",
-            read: |text| {
+            parse: |text| {
                 let unquoted = || Value::Text(text.trim_matches(['"', '\'']).to_owned());
-                IS_CALL.is_match(text).then(unquoted)
+                CALL_REGEX.is_match(text).then(unquoted)
             },
         },
     ]
 }
 
-fn whole(pattern: &str) -> Regex {
+fn anchored(pattern: &str) -> Regex {
     Regex::new(&format!("^(?:{pattern})$")).expect("the pattern is valid")
 }
 
 /// The `{times}` parameter: how often a fault triggers.
-pub(super) struct HowOften {
+pub(super) struct Frequency {
     times: Times,
     /// Whether the scenario can pass if the fault never triggers, as in `once, if reached`.
-    may: bool,
+    optional: bool,
 }
 
-impl HowOften {
+impl Frequency {
     pub(super) const ONCE: Self = Self {
         times: Times::First(1),
-        may: false,
+        optional: false,
     };
 
-    fn read(text: &str) -> Option<Self> {
-        let without = text.strip_suffix(MAY);
+    fn parse(text: &str) -> Option<Self> {
+        let stripped = text.strip_suffix(OPTIONAL_SUFFIX);
         Some(Self {
-            times: read_times(without.unwrap_or(text))?,
-            may: without.is_some(),
+            times: parse_times(stripped.unwrap_or(text))?,
+            optional: stripped.is_some(),
         })
     }
 
     /// Builds a fault with this frequency.
-    pub(super) fn fault(self, effect: Effect, point: Point, whose: Whose) -> Fault {
-        Fault::new(effect, point, whose, self.times).optional(self.may)
+    pub(super) fn fault(self, effect: Effect, point: Point, target: MessageFilter) -> Fault {
+        Fault::new(effect, point, target, self.times).with_optional(self.optional)
     }
 }
 
-impl Argument for HowOften {
+impl Argument for Frequency {
     const KINDS: &[&str] = &["times"];
 
     fn take(inputs: &mut Inputs<'_>) -> Option<Self> {
-        Self::read(inputs.text()?)
+        Self::parse(inputs.text()?)
     }
 }
 
-impl Argument for Figure {
+impl Argument for Count {
     const KINDS: &[&str] = &["count", "once_or_twice"];
 
     fn take(inputs: &mut Inputs<'_>) -> Option<Self> {
@@ -161,7 +164,7 @@ impl Argument for CallText {
 }
 
 /// Parses `{times}`. The empty string, for a step that omits the parameter, means once.
-fn read_times(text: &str) -> Option<Times> {
+fn parse_times(text: &str) -> Option<Times> {
     let count = |text: &str| text.parse::<u32>().ok().filter(|count| *count > 0);
     match text {
         "every time" | "each time" => Some(Times::Every),
@@ -188,11 +191,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_people_say_them() {
-        assert_eq!(read_times("every time"), Some(Times::Every));
-        assert_eq!(read_times("once"), Some(Times::First(1)));
-        assert_eq!(read_times("the first 3 times"), Some(Times::First(3)));
-        assert_eq!(read_times("the 2nd time"), Some(Times::Nth(2)));
-        assert_eq!(read_times("the 0th time"), None);
+    fn parses_times() {
+        assert_eq!(parse_times("every time"), Some(Times::Every));
+        assert_eq!(parse_times("once"), Some(Times::First(1)));
+        assert_eq!(parse_times("the first 3 times"), Some(Times::First(3)));
+        assert_eq!(parse_times("the 2nd time"), Some(Times::Nth(2)));
+        assert_eq!(parse_times("the 0th time"), None);
     }
 }

@@ -3,13 +3,13 @@
 
 use rehearsal_core::ids::RoleName;
 use rehearsal_engine::rehearsal::{ProcessError, RehearsalError};
-use rehearsal_gherkin::{Phrase, StepError};
+use rehearsal_gherkin::{StepDefinition, StepError};
 
 use super::{ScenarioWorld, Step};
 
-pub(super) fn pack() -> Vec<Step> {
+pub(super) fn definitions() -> Vec<Step> {
     vec![
-        Phrase::when("the {process} is partitioned")
+        StepDefinition::when("the {process} is partitioned")
             .alias("the {process} is partitioned from the network")
             .doc(
                 "Silently drops all traffic to and from every instance of the process. Requires \
@@ -17,25 +17,35 @@ pub(super) fn pack() -> Vec<Step> {
             )
             .example("When the worker is partitioned")
             .run(async |world: &mut ScenarioWorld, role: RoleName| {
-                world.running().await?.cut_off(&role).await.map_err(refused)
+                world
+                    .running()
+                    .await?
+                    .partition(&role)
+                    .await
+                    .map_err(to_step_error)
             }),
-        Phrase::when("the partition of the {process} heals")
+        StepDefinition::when("the partition of the {process} heals")
             .alias("the {process} is reconnected")
-            .of_a_fault()
+            .fault_follow_up()
             .doc("Ends the partition. Connections that survived it continue to work.")
             .example("When the partition of the worker heals")
             .run(async |world: &mut ScenarioWorld, role: RoleName| {
-                world.running().await?.join(&role).await.map_err(refused)
+                world
+                    .running()
+                    .await?
+                    .heal_partition(&role)
+                    .await
+                    .map_err(to_step_error)
             }),
     ]
 }
 
 /// Converts an engine error. A driver that cannot partition is a usage error, not a harness error.
-fn refused(error: RehearsalError) -> StepError {
+fn to_step_error(error: RehearsalError) -> StepError {
     match error {
         RehearsalError::Process(ProcessError::Placement(placement)) if placement.is_host() => {
             StepError::invalid(placement.to_string())
         }
-        other => StepError::broken(other),
+        other => StepError::harness_error(other),
     }
 }

@@ -1,26 +1,26 @@
 //! Steps that stop, start and kill processes, and assertions on their exits.
 
 use nix::sys::signal::Signal;
-use rehearsal_checker::history::{DeathCause, Event};
+use rehearsal_checker::history::{Event, ExitCause};
 use rehearsal_core::ids::RoleName;
-use rehearsal_engine::rehearsal::ExpectedDeath;
-use rehearsal_gherkin::{Phrase, ProcessRef, StepError, StepKind};
+use rehearsal_engine::rehearsal::ExpectedExit;
+use rehearsal_gherkin::{ProcessRef, StepDefinition, StepError, StepKind};
 
-use super::figure::Figure;
+use super::count::Count;
 use super::instance::send;
-use super::{ScenarioWorld, Step, StepResult, demand};
+use super::{ScenarioWorld, Step, StepResult, ensure};
 
 pub(super) fn control() -> Vec<Step> {
     vec![
-        Phrase::when("the {process} is stopped")
+        StepDefinition::when("the {process} is stopped")
             .also(StepKind::Given)
             .alias("the {process} is down/unavailable/offline")
             .alias("the {process} goes down/offline")
             .alias("the {process} becomes unavailable")
             .alias("the {process} is shut down")
-            .a_fault()
+            .fault()
             .alias("the {process} stops")
-            .known_as("stops shutdown terminated shut sigterm")
+            .with_synonyms("stops shutdown terminated shut sigterm")
             .doc(
                 "Sends SIGTERM to every instance, then SIGKILL after the grace period. The process \
              stays down until a step starts it.",
@@ -32,16 +32,16 @@ pub(super) fn control() -> Vec<Step> {
                     .await?
                     .stop(&role)
                     .await
-                    .map_err(StepError::broken)
+                    .map_err(StepError::harness_error)
             }),
-        Phrase::when("the {process} is started")
+        StepDefinition::when("the {process} is started")
             .also(StepKind::Given)
             .alias("the {process} recovers")
             .alias("the {process} comes/is back( up)")
             .alias("the {process} is up/available( again)")
-            .of_a_fault()
+            .fault_follow_up()
             .alias("the {process} starts")
-            .known_as("starts boots")
+            .with_synonyms("starts boots")
             .doc("Starts every stopped instance and waits until it is ready.")
             .example("When the worker is started")
             .run(async |world: &mut ScenarioWorld, role: RoleName| {
@@ -50,23 +50,29 @@ pub(super) fn control() -> Vec<Step> {
                     .await?
                     .start_role(&role)
                     .await
-                    .map_err(StepError::broken)
+                    .map_err(StepError::harness_error)
             }),
-        Phrase::when("the {process} is restarted")
-            .a_fault()
+        StepDefinition::when("the {process} is restarted")
+            .fault()
             .alias("the {process} restarts")
-            .known_as("restarts restart redeployed deploy bounced")
+            .with_synonyms("restarts restart redeployed deploy bounced")
             .doc("Stops every instance with SIGTERM, starts it again and waits until it is ready.")
             .example("When the worker is restarted")
             .run(async |world: &mut ScenarioWorld, role: RoleName| {
                 let rehearsal = world.running().await?;
-                rehearsal.stop(&role).await.map_err(StepError::broken)?;
-                rehearsal.start_role(&role).await.map_err(StepError::broken)
+                rehearsal
+                    .stop(&role)
+                    .await
+                    .map_err(StepError::harness_error)?;
+                rehearsal
+                    .start_role(&role)
+                    .await
+                    .map_err(StepError::harness_error)
             }),
-        Phrase::when("the {process} is killed")
-            .a_fault()
+        StepDefinition::when("the {process} is killed")
+            .fault()
             .alias("the {process} crashes/dies")
-            .known_as("crashes crash dies die sigkill oom kill")
+            .with_synonyms("crashes crash dies die sigkill oom kill")
             .doc(
                 "Sends SIGKILL to one instance (`worker-2`), or to all instances of the process. \
              The harness restarts them.",
@@ -81,17 +87,17 @@ pub(super) fn control() -> Vec<Step> {
                     .await?
                     .kill(&process.role)
                     .await
-                    .map_err(StepError::broken)
+                    .map_err(StepError::harness_error)
             }),
     ]
 }
 
-pub(super) fn deaths() -> Vec<Step> {
+pub(super) fn crashes() -> Vec<Step> {
     vec![
-        Phrase::given("the {process} is expected to crash")
-            .of_a_fault()
+        StepDefinition::given("the {process} is expected to crash")
+            .fault_follow_up()
             .alias("the {process} is expected to exit/die")
-            .known_as("may allowed dies crashes exits exit itself unexpected death crash")
+            .with_synonyms("may allowed dies crashes exits exit itself unexpected death crash")
             .also(StepKind::When)
             .doc(
                 "Allows the process, or one instance of it, to exit on its own from this step on. \
@@ -101,11 +107,11 @@ pub(super) fn deaths() -> Vec<Step> {
             .example("Given the worker is expected to crash")
             .run(
                 async |world: &mut ScenarioWorld, ProcessRef { role, instance }: ProcessRef| {
-                    world.expect_death(ExpectedDeath { role, instance });
+                    world.expect_exit(ExpectedExit { role, instance });
                     Ok(())
                 },
             ),
-        Phrase::then("the {process} crashed {count} time(s)")
+        StepDefinition::then("the {process} crashed {count} time(s)")
             .also(StepKind::When)
             .doc(
                 "Counts expected crashes: those caused by a message that is declared to crash the \
@@ -113,19 +119,19 @@ pub(super) fn deaths() -> Vec<Step> {
             )
             .example("Then the worker crashed 3 times")
             .run(
-                async |world: &mut ScenarioWorld, role: RoleName, expected: Figure| {
-                    died(world, &role, (DeathCause::Announced, "crashes"), expected).await
+                async |world: &mut ScenarioWorld, role: RoleName, expected: Count| {
+                    check_exit_count(world, &role, (ExitCause::Expected, "crashes"), expected).await
                 },
             ),
-        Phrase::then("the {process} was killed {count} time(s)")
+        StepDefinition::then("the {process} was killed {count} time(s)")
             .doc(
                 "Counts how often a fault or a step terminated the process with a signal. A \
              graceful exit after a stop request does not count.",
             )
             .example("Then the worker was killed 3 times")
             .run(
-                async |world: &mut ScenarioWorld, role: RoleName, expected: Figure| {
-                    died(world, &role, (DeathCause::Ordered, "kills"), expected).await
+                async |world: &mut ScenarioWorld, role: RoleName, expected: Count| {
+                    check_exit_count(world, &role, (ExitCause::Requested, "kills"), expected).await
                 },
             ),
     ]
@@ -133,54 +139,58 @@ pub(super) fn deaths() -> Vec<Step> {
 
 pub(super) fn lifecycle() -> Vec<Step> {
     vec![
-        Phrase::then("the {process} exited with code {int}")
+        StepDefinition::then("the {process} exited with code {int}")
             .doc("Checks the exit code of the most recent exit of the process.")
             .example("Then the worker exited with code 0")
-            .run(exited),
-        Phrase::then("the {process} was started {count} time(s)")
+            .run(check_exit_code),
+        StepDefinition::then("the {process} was started {count} time(s)")
             .doc("Counts how often the process was started, including the first start.")
             .example("Then the worker was started 1 time")
-            .run(async |world: &mut ScenarioWorld, role: RoleName, expected: Figure| {
-                world.at_rest().await?;
-                let starts = world.cite(|event| matches!(event, Event::Started { incarnation, .. } if incarnation.role == role));
-                expected.judge(format!("starts of the {role}"), starts.len())
+            .run(async |world: &mut ScenarioWorld, role: RoleName, expected: Count| {
+                world.wait_until_idle().await?;
+                let starts = world.find_entries(|event| matches!(event, Event::Started { incarnation, .. } if incarnation.role == role));
+                expected.check(format!("starts of the {role}"), starts.len())
             }),
-        Phrase::then("the {process} logged {string}")
+        StepDefinition::then("the {process} logged {string}")
             .doc("Checks that a line of the process's output contains this text.")
             .example("Then the worker logged \"maxReceiveCount\"")
-            .run(async |world: &mut ScenarioWorld, role: RoleName, wanted: String| {
-                if wanted.trim().is_empty() {
+            .run(async |world: &mut ScenarioWorld, role: RoleName, expected_text: String| {
+                if expected_text.trim().is_empty() {
                     return Err(StepError::invalid("the expected log text must not be empty"));
                 }
-                let logged = world.running().await?.has_logged(&role, &wanted);
-                demand(logged, || format!("the {role} did not log {wanted:?}"))
+                let logged = world.running().await?.has_logged(&role, &expected_text);
+                ensure(logged, || format!("the {role} did not log {expected_text:?}"))
             }),
     ]
 }
 
-async fn died(
+async fn check_exit_count(
     world: &mut ScenarioWorld,
     role: &RoleName,
-    (wanted, how): (DeathCause, &str),
-    expected: Figure,
+    (expected_cause, label): (ExitCause, &str),
+    expected: Count,
 ) -> StepResult {
-    world.at_rest().await?;
-    let seen = world.cite(|event| {
+    world.wait_until_idle().await?;
+    let exits = world.find_entries(|event| {
         matches!(event, Event::Exited { incarnation, cause, signal, .. }
             if incarnation.role == *role
-                && *cause == wanted
-                && (wanted != DeathCause::Ordered || signal.is_some()))
+                && *cause == expected_cause
+                && (expected_cause != ExitCause::Requested || signal.is_some()))
     });
     // Any exit before the final shutdown may explain a wrong count, so cite them all.
-    let is_death = |event: &Event| {
+    let is_early_exit = |event: &Event| {
         matches!(event, Event::Exited { incarnation, cause, .. }
-            if incarnation.role == *role && *cause != DeathCause::Shutdown)
+            if incarnation.role == *role && *cause != ExitCause::Shutdown)
     };
-    let judged = expected.judge(format!("{how} of the {role}"), seen.len());
-    judged.map_err(|error| error.shown_by(world.cite(is_death)))
+    let result = expected.check(format!("{label} of the {role}"), exits.len());
+    result.map_err(|error| error.with_entries(world.find_entries(is_early_exit)))
 }
 
-async fn exited(world: &mut ScenarioWorld, process: ProcessRef, expected: i64) -> StepResult {
+async fn check_exit_code(
+    world: &mut ScenarioWorld,
+    process: ProcessRef,
+    expected: i64,
+) -> StepResult {
     let ProcessRef { role, instance } = process;
     let last = world.running().await?.history().read(|entries| {
         entries.iter().rev().find_map(|entry| match &entry.event {
@@ -198,7 +208,7 @@ async fn exited(world: &mut ScenarioWorld, process: ProcessRef, expected: i64) -
         })
     });
     match last {
-        Some((Some(code), _)) => Figure::exactly(expected).judge("exit code".to_owned(), code),
+        Some((Some(code), _)) => Count::exactly(expected).check("exit code".to_owned(), code),
         Some((None, signal)) => {
             let signal = signal.as_deref().unwrap_or("an unknown signal");
             Err(StepError::failed(format!(

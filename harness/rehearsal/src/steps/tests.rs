@@ -4,20 +4,20 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rehearsal_core::renamed;
-use rehearsal_gherkin::{Compiled, FeatureText, Plan, StepKind};
+use rehearsal_gherkin::{CompiledLibrary, FeatureText, Plan, StepKind};
 use rehearsal_manifest::Manifest;
 
 use super::ScenarioWorld;
 use super::outage::STOPS_SERVER;
 
-fn library() -> Compiled<ScenarioWorld> {
+fn library() -> CompiledLibrary<ScenarioWorld> {
     let manifest = Manifest::load(Path::new("../../rehearsal.yaml")).unwrap();
-    let library = super::vocabulary(&Arc::new(manifest), Vec::new());
+    let library = super::step_library(&Arc::new(manifest), Vec::new());
     library.compile().unwrap()
 }
 
 /// Plans a scenario that ends with `steps` and returns its warnings.
-fn warnings(library: &Compiled<ScenarioWorld>, steps: &str) -> Result<Vec<String>, String> {
+fn warnings(library: &CompiledLibrary<ScenarioWorld>, steps: &str) -> Result<Vec<String>, String> {
     let text = format!(
         "Feature: f\nScenario: s\nGiven the messages M1 to M3\nWhen M1 is submitted\n{steps}\n"
     );
@@ -84,7 +84,7 @@ fn accepts_natural_variants() {
 #[test]
 fn count_can_precede_the_location() {
     let library = library();
-    let definition = |text| library.meaning(StepKind::Given, text);
+    let definition = |text| library.matching_expression(StepKind::Given, text);
     let after = definition("the worker is killed at processing of M3 3 times");
     assert!(after.is_some());
     assert_eq!(

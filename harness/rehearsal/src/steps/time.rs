@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use rehearsal_checker::history::{Entry, Event};
 use rehearsal_core::ids::{MessageName, StageName};
-use rehearsal_gherkin::{Phrase, Row, StepError};
+use rehearsal_gherkin::{Row, StepDefinition, StepError};
 use rustc_hash::FxHashMap;
 
 use super::{Messages, ScenarioWorld, Step, StepResult};
 
-pub(super) fn pack() -> Vec<Step> {
+pub(super) fn definitions() -> Vec<Step> {
     vec![
-        Phrase::then("{messages} reached {stage} within {duration} of {stage}")
-            .known_as("soon quickly promptly seconds later deadline latency after time")
+        StepDefinition::then("{messages} reached {stage} within {duration} of {stage}")
+            .with_synonyms("soon quickly promptly seconds later deadline latency after time")
             .doc(
                 "Checks that each hit of the first stage came at most this long after the latest \
              hit of the second. Fails if the first stage never followed. If the second stage \
@@ -25,11 +25,11 @@ pub(super) fn pack() -> Vec<Step> {
                        later: StageName,
                        limit: Duration,
                        earlier: StageName| {
-                    judge(world, &messages, (&earlier, &later), Bound::within(limit)).await
+                    check(world, &messages, (&earlier, &later), Bound::within(limit)).await
                 },
             ),
-        Phrase::then("{messages} reached {stage} no sooner than {duration} after {stage}")
-            .known_as(
+        StepDefinition::then("{messages} reached {stage} no sooner than {duration} after {stage}")
+            .with_synonyms(
                 "waits waited backoff back-off delay delayed pause earliest least sooner later",
             )
             .doc(
@@ -44,7 +44,7 @@ pub(super) fn pack() -> Vec<Step> {
                        later: StageName,
                        limit: Duration,
                        earlier: StageName| {
-                    judge(
+                    check(
                         world,
                         &messages,
                         (&earlier, &later),
@@ -56,18 +56,18 @@ pub(super) fn pack() -> Vec<Step> {
     ]
 }
 
-async fn judge(
+async fn check(
     world: &mut ScenarioWorld,
     messages: &[MessageName],
     (earlier, later): (&StageName, &StageName),
-    rule: Bound,
+    bound: Bound,
 ) -> StepResult {
-    world.check_known(messages).await?;
-    let history = world.at_rest().await?.history();
-    let mut all = history.read(|entries| Between::of_each(entries, later, earlier));
+    world.check_submitted(messages).await?;
+    let history = world.wait_until_idle().await?.history();
+    let mut all = history.read(|entries| Intervals::by_message(entries, later, earlier));
     messages.iter().try_for_each(|message| {
-        let between = all.entry(message.clone()).or_default();
-        between.judge(message, later, earlier, rule)
+        let intervals = all.entry(message.clone()).or_default();
+        intervals.check(message, later, earlier, bound)
     })
 }
 
@@ -97,9 +97,9 @@ impl Bound {
         }
     }
 
-    fn words(self) -> String {
-        let bound = if self.at_most { "at most" } else { "at least" };
-        format!("{bound} {}", seconds(self.limit))
+    fn describe(self) -> String {
+        let prefix = if self.at_most { "at most" } else { "at least" };
+        format!("{prefix} {}", seconds(self.limit))
     }
 }
 
@@ -113,75 +113,76 @@ struct Gap {
 
 /// The intervals between two stages for one message.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Between {
+struct Intervals {
     /// The sequence number and time, in microseconds, of the latest hit of the earlier stage.
     earlier: Option<(u64, u64)>,
     gaps: Vec<Gap>,
 }
 
-impl Between {
-    fn of_each(
+impl Intervals {
+    fn by_message(
         entries: &[Entry],
         later: &StageName,
-        of: &StageName,
+        earlier_stage: &StageName,
     ) -> FxHashMap<MessageName, Self> {
         let mut all: FxHashMap<MessageName, Self> = FxHashMap::default();
         for entry in entries {
             let Event::Stage {
                 stage,
-                message: Some(by),
+                message: Some(hit_message),
                 ..
             } = &entry.event
             else {
                 continue;
             };
             if stage == later
-                && let Some(between) = all.get_mut(by)
-                && let Some((from, at)) = between.earlier
+                && let Some(intervals) = all.get_mut(hit_message)
+                && let Some((from, at)) = intervals.earlier
             {
-                between.gaps.push(Gap {
+                intervals.gaps.push(Gap {
                     from,
                     to: entry.seq,
                     length: Duration::from_micros(entry.at_us.saturating_sub(at)),
                 });
             }
-            if stage == of {
-                all.entry(by.clone()).or_default().earlier = Some((entry.seq, entry.at_us));
+            if stage == earlier_stage {
+                all.entry(hit_message.clone()).or_default().earlier =
+                    Some((entry.seq, entry.at_us));
             }
         }
         all
     }
 
-    fn judge(
+    fn check(
         &self,
         message: &MessageName,
         later: &StageName,
         earlier: &StageName,
-        rule: Bound,
+        bound: Bound,
     ) -> StepResult {
         if self.gaps.is_empty() {
             return Err(match self.earlier {
-                Some((at, _)) if rule.at_most => StepError::failed(format!(
+                Some((at, _)) if bound.at_most => StepError::failed(format!(
                     "{message} reached {earlier} (history: {at}) but did not reach {later} afterwards"
                 )),
-                _ => StepError::unproven(format!(
+                _ => StepError::inconclusive(format!(
                     "{message} never reached {later} after {earlier}, so there is no interval \
                      to check"
                 )),
             });
         }
-        let Some(gap) = self.gaps.iter().find(|gap| !rule.allows(gap.length)) else {
+        let Some(gap) = self.gaps.iter().find(|gap| !bound.allows(gap.length)) else {
             return Ok(());
         };
-        let (expected, seen) = (rule.words(), seconds(gap.length));
+        let (expected, actual) = (bound.describe(), seconds(gap.length));
         let name = format!("time from {earlier} to {later} of {message}");
         let text = format!(
-            "{name}: expected {expected}, got {seen} (history: {} to {})",
+            "{name}: expected {expected}, got {actual} (history: {} to {})",
             gap.from, gap.to
         );
-        Err(StepError::differs(
+        Err(StepError::mismatch(
             text,
-            vec![Row::new(name, expected, seen)],
+            vec![Row::new(name, expected, actual)],
         ))
     }
 }
@@ -193,33 +194,33 @@ fn seconds(duration: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_checker::judge::story::Story;
+    use rehearsal_checker::check::story::Story;
 
     const SECOND: Duration = Duration::from_secs(1);
 
     /// Checks stage hits, given as second, stage and message, and returns the verdict.
-    fn found(passages: &[(u64, &str, &str)], rule: Bound) -> &'static str {
+    fn verdict(hits: &[(u64, &str, &str)], bound: Bound) -> &'static str {
         let mut story = Story::new();
-        for (_, stage, message) in passages {
-            story = story.passed(stage, message);
+        for (_, stage, message) in hits {
+            story = story.reached(stage, message);
         }
         let mut entries = story.entries();
-        for (entry, (second, ..)) in entries.iter_mut().skip(1).zip(passages) {
+        for (entry, (second, ..)) in entries.iter_mut().skip(1).zip(hits) {
             entry.at_us = second * 1_000_000;
         }
         let (message, later, earlier) = (MessageName::from("M1"), "shipped".into(), "tried".into());
-        let mut all = Between::of_each(&entries, &later, &earlier);
-        let between = all.remove(&message).unwrap_or_default();
-        match between.judge(&message, &later, &earlier, rule) {
+        let mut all = Intervals::by_message(&entries, &later, &earlier);
+        let intervals = all.remove(&message).unwrap_or_default();
+        match intervals.check(&message, &later, &earlier, bound) {
             Ok(()) => "passed",
             Err(StepError::Failed { .. }) => "failed",
-            Err(StepError::Unproven(_)) => "inconclusive",
+            Err(StepError::Inconclusive(_)) => "inconclusive",
             Err(other) => panic!("{other}"),
         }
     }
 
     #[test]
-    fn the_time_since_the_last_passage_before_it_counts() {
+    fn measures_from_latest_earlier_hit() {
         let story = [
             (1, "tried", "M1"),
             (2, "tried", "M2"),
@@ -227,33 +228,33 @@ mod tests {
             (9, "shipped", "M2"),
             (10, "shipped", "M1"),
         ];
-        assert_eq!(found(&story, Bound::within(2 * SECOND)), "passed");
-        assert_eq!(found(&story, Bound::within(SECOND)), "failed");
-        assert_eq!(found(&story, Bound::not_before(2 * SECOND)), "passed");
+        assert_eq!(verdict(&story, Bound::within(2 * SECOND)), "passed");
+        assert_eq!(verdict(&story, Bound::within(SECOND)), "failed");
+        assert_eq!(verdict(&story, Bound::not_before(2 * SECOND)), "passed");
         let late = Bound::not_before(3 * SECOND);
-        assert_eq!(found(&story, late), "failed");
+        assert_eq!(verdict(&story, late), "failed");
     }
 
     #[test]
-    fn every_passage_is_looked_at() {
+    fn checks_every_hit() {
         let story = [
             (1, "tried", "M1"),
             (2, "shipped", "M1"),
             (3, "tried", "M1"),
             (9, "shipped", "M1"),
         ];
-        assert_eq!(found(&story, Bound::within(2 * SECOND)), "failed");
+        assert_eq!(verdict(&story, Bound::within(2 * SECOND)), "failed");
         let late = Bound::not_before(2 * SECOND);
-        assert_eq!(found(&story, late), "failed");
+        assert_eq!(verdict(&story, late), "failed");
     }
 
     #[test]
-    fn what_never_came_fails_a_limit_and_proves_no_wait() {
+    fn missing_stage_fails_only_upper_bound() {
         let story = [(1, "shipped", "M1"), (2, "tried", "M1")];
-        assert_eq!(found(&story, Bound::within(SECOND)), "failed");
+        assert_eq!(verdict(&story, Bound::within(SECOND)), "failed");
         let wait = Bound::not_before(SECOND);
-        assert_eq!(found(&story, wait), "inconclusive");
+        assert_eq!(verdict(&story, wait), "inconclusive");
         let other = [(1, "shipped", "M1"), (2, "tried", "M2")];
-        assert_eq!(found(&other, Bound::within(SECOND)), "inconclusive");
+        assert_eq!(verdict(&other, Bound::within(SECOND)), "inconclusive");
     }
 }

@@ -6,57 +6,57 @@ use std::sync::Arc;
 
 use rehearsal_checker::history::Event;
 use rehearsal_core::ids::MessageName;
-use rehearsal_gherkin::{Objection, Phrase, Row, StepError, StepKind, Table};
+use rehearsal_gherkin::{Row, StepDefinition, StepError, StepIssue, StepKind, Table};
 use rehearsal_manifest::{Manifest, built_in_totals, nearest};
 
-use super::figure::Figure;
+use super::count::Count;
 use super::{Messages, ScenarioWorld, Step, StepResult};
 
 pub(super) const TOTALS: &str = "the totals are";
 
-pub(super) fn pack(manifest: &Arc<Manifest>) -> Vec<Step> {
+pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
-        Phrase::when("the system is idle")
+        StepDefinition::when("the system is idle")
             .alias("the system becomes idle")
-            .known_as("wait until done idle finished settled settles calm")
+            .with_synonyms("wait until done idle finished settled settles calm")
             .also(StepKind::Then)
             .doc("Waits until the system has no work left. Steps that check counts do this automatically.")
             .example("When the system is idle")
             .run(async |world: &mut ScenarioWorld| world.snapshot().await.map(drop)),
-        Phrase::then(TOTALS)
-            .known_as("there are empty count counts left none no messages jobs number")
+        StepDefinition::then(TOTALS)
+            .with_synonyms("there are empty count counts left none no messages jobs number")
             .doc("Compares totals with a table. Put a label in parentheses (`quarantined (attempt \
              limit)`), and add totals with `+` (`completed + quarantined`). Each value is a \
              number or a range such as `10 to 20`, `at most 20` or `at least 10`.")
             .example("Then the totals are")
             .read_and_run(manifest, |manifest: &Manifest, table: Option<Table>| expected_totals(manifest, table.as_ref()), compare),
-        Phrase::then("{messages} has/have {count} {total}")
+        StepDefinition::then("{messages} has/have {count} {total}")
             .doc("Compares a total for each message with a number or a range.")
             .example("Then M3 has 3 attempts started")
-            .run(of_each)
-            .checked(manifest, |manifest: &Manifest, _: Messages, _: Figure, total: String| check_witnessed(manifest, &total)),
-        Phrase::then("{messages} was/were received/delivered {count} time(s)")
-            .known_as("delivered redelivered delivery retried again attempts redelivery")
+            .run(check_per_message)
+            .with_check(manifest, |manifest: &Manifest, _: Messages, _: Count, total: String| check_observed(manifest, &total)),
+        StepDefinition::then("{messages} was/were received/delivered {count} time(s)")
+            .with_synonyms("delivered redelivered delivery retried again attempts redelivery")
             .doc("Counts how often a queue delivered each message. Accepts a number or a range such \
              as `2 to 4`, `at least 2` or `at most 4`.")
             .example("Then M3 was received 2 to 4 times")
-            .run(received),
-        Phrase::then("{messages} finished as {state}")
+            .run(check_deliveries),
+        StepDefinition::then("{messages} finished as {state}")
             .alias("{messages} is/are {state}")
             .alias("{messages} has/have finished as {state}")
-            .known_as("finished done finally")
+            .with_synonyms("finished done finally")
             .doc("Checks that each message is in this terminal state, and has reached no other since \
              it was last replayed.")
             .example("Then M4 and M5 finished as completed")
-            .run(async |world: &mut ScenarioWorld, messages: Messages, end: String| {
+            .run(async |world: &mut ScenarioWorld, messages: Messages, terminal: String| {
                 world.check_declared(&messages)?;
-                let other = world.at_rest().await?.ledger(|ledger| {
-                    let ended = ledger.ended(&end);
-                    messages.iter().find(|message| !ended.contains(message)).cloned()
+                let other = world.wait_until_idle().await?.ledger(|ledger| {
+                    let finished = ledger.finished_as(&terminal);
+                    messages.iter().find(|message| !finished.contains(message)).cloned()
                 });
                 other.map_or(Ok(()), |message| {
-                    let error = StepError::failed(format!("{message} did not finish as {end}"));
-                    Err(error.shown_by(last_of(world, &message)))
+                    let error = StepError::failed(format!("{message} did not finish as {terminal}"));
+                    Err(error.with_entries(latest_entry(world, &message)))
                 })
             }),
     ]
@@ -66,21 +66,22 @@ async fn compare(world: &mut ScenarioWorld, expected: Vec<Expected>) -> StepResu
     let snapshot = world.snapshot().await?;
     let (mut rows, mut differing) = (Vec::new(), Vec::new());
     for one in expected {
-        let mut seen = 0;
+        let mut actual = 0;
         for (total, label) in &one.terms {
-            check_seen(world, total)?;
-            seen += snapshot.total(total, label.as_deref());
+            check_observable(world, total)?;
+            actual += snapshot.total(total, label.as_deref());
         }
-        let row = one.figure.row(&one.name, seen);
-        if !row.agrees() {
+        let row = one.count.row(&one.name, actual);
+        if !row.is_match() {
             differing.extend(one.terms.into_iter().map(|(total, _)| total));
         }
         rows.push(row);
     }
-    if rows.iter().all(Row::agrees) {
+    if rows.iter().all(Row::is_match) {
         return Ok(());
     }
-    Err(StepError::differs("the totals differ", rows).shown_by(counted(world, &differing)))
+    Err(StepError::mismatch("the totals differ", rows)
+        .with_entries(total_evidence(world, &differing)))
 }
 
 /// Waits until the system is idle and returns one total.
@@ -89,79 +90,90 @@ pub(crate) async fn total_when_idle(
     total: &str,
 ) -> Result<i64, StepError> {
     check_total(world.manifest(), total, None)?;
-    check_seen(world, total)?;
-    world.check_attempts_seen(&super::calls::counted_by_total(world.manifest(), total))?;
+    check_observable(world, total)?;
+    world.check_attempts_recorded(&super::call_count::total_dependencies(
+        world.manifest(),
+        total,
+    ))?;
     Ok(world.snapshot().await?.total(total, None))
 }
 
-async fn of_each(
+async fn check_per_message(
     world: &mut ScenarioWorld,
     messages: Messages,
-    expected: Figure,
+    expected: Count,
     total: String,
 ) -> StepResult {
     world.check_countable(&messages, expected).await?;
-    let Some(figures) = world.at_rest().await?.total_of_each(&total, &messages) else {
-        return check_witnessed(world.manifest(), &total);
+    let Some(counts) = world
+        .wait_until_idle()
+        .await?
+        .total_of_each(&total, &messages)
+    else {
+        return check_observed(world.manifest(), &total);
     };
-    for (message, seen) in messages.iter().zip(figures) {
-        let judged = expected.judge(format!("{total} of {message}"), seen);
-        judged.map_err(|error| error.shown_by(counted_of(world, &total, Some(message))))?;
+    for (message, actual) in messages.iter().zip(counts) {
+        let result = expected.check(format!("{total} of {message}"), actual);
+        result.map_err(|error| error.with_entries(evidence_for(world, &total, Some(message))))?;
     }
     Ok(())
 }
 
 /// Checks delivery counts, including deliveries from before the queue message was correlated.
-async fn received(world: &mut ScenarioWorld, messages: Messages, expected: Figure) -> StepResult {
+async fn check_deliveries(
+    world: &mut ScenarioWorld,
+    messages: Messages,
+    expected: Count,
+) -> StepResult {
     world.check_countable(&messages, expected).await?;
     world.snapshot().await?;
-    world.check_queues_are_seen()?;
-    let received: Vec<usize> = world.running().await?.ledger(|ledger| {
+    world.check_queues_observable()?;
+    let deliveries: Vec<usize> = world.running().await?.ledger(|ledger| {
         let accounts = messages.iter().map(|message| ledger.accounts.get(message));
         accounts
             .map(|it| it.map_or(0, |account| account.delivered.len()))
             .collect()
     });
-    for (message, seen) in messages.iter().zip(received) {
-        let is_receive = |event: &Event| matches!(event, Event::Delivered { message: Some(of), .. } if of == message);
-        let judged = expected.judge(format!("receives of {message}"), seen);
-        judged.map_err(|error| error.shown_by(world.cite(is_receive)))?;
+    for (message, actual) in messages.iter().zip(deliveries) {
+        let is_receive = |event: &Event| matches!(event, Event::Delivered { message: Some(subject), .. } if subject == message);
+        let result = expected.check(format!("receives of {message}"), actual);
+        result.map_err(|error| error.with_entries(world.find_entries(is_receive)))?;
     }
     Ok(())
 }
 
 /// Checks that a queue total is observable. A manifest with `settle` may use a broker that has no
 /// proxy. For a system without any queue, these totals are simply zero.
-fn check_seen(world: &ScenarioWorld, total: &str) -> StepResult {
-    let of_queues = [
+fn check_observable(world: &ScenarioWorld, total: &str) -> StepResult {
+    let queue_totals = [
         built_in_totals::LEFT_IN_QUEUE,
         built_in_totals::DEAD_LETTERS,
     ];
-    if of_queues.contains(&total) && world.manifest().settle.is_some() {
-        world.check_queues_are_seen()?;
+    if queue_totals.contains(&total) && world.manifest().settle.is_some() {
+        world.check_queues_observable()?;
     }
     Ok(())
 }
 
 /// Returns the names of the totals in a table.
-pub(super) fn named_in(manifest: &Manifest, table: Option<&Table>) -> Vec<String> {
+pub(super) fn total_names(manifest: &Manifest, table: Option<&Table>) -> Vec<String> {
     let rows = expected_totals(manifest, table).unwrap_or_default();
     let terms = rows.into_iter().flat_map(|row| row.terms);
     terms.map(|(total, _)| total).collect()
 }
 
 /// Checks that the harness observes the total, which is required to count it per message.
-fn check_witnessed(manifest: &Manifest, total: &str) -> StepResult {
-    let witnessed = [
-        built_in_totals::OUTSIDE_REQUESTS,
-        built_in_totals::OUTSIDE_REPETITIONS,
+fn check_observed(manifest: &Manifest, total: &str) -> StepResult {
+    let is_observed = [
+        built_in_totals::EXTERNAL_REQUESTS,
+        built_in_totals::EXTERNAL_REPETITIONS,
     ]
     .contains(&total)
         || manifest
             .totals
             .get(total)
-            .is_some_and(|total| total.witness.is_some());
-    if witnessed {
+            .is_some_and(|total| total.observed.is_some());
+    if is_observed {
         return Ok(());
     }
     Err(StepError::invalid(format!(
@@ -169,7 +181,7 @@ fn check_witnessed(manifest: &Manifest, total: &str) -> StepResult {
     )))
 }
 
-fn not_split(total: &str, label: &str) -> StepError {
+fn no_labels_error(total: &str, label: &str) -> StepError {
     StepError::invalid(format!(
         "cannot select label `{label}`: total `{total}` has no labels"
     ))
@@ -185,40 +197,40 @@ struct Expected {
     name: String,
     /// The totals to add up, each with an optional label.
     terms: Vec<(String, Option<String>)>,
-    figure: Figure,
+    count: Count,
 }
 
 /// Parses a totals table. On failure, returns at least one error.
 fn expected_totals(
     manifest: &Manifest,
     table: Option<&Table>,
-) -> Result<Vec<Expected>, Vec<Objection>> {
+) -> Result<Vec<Expected>, Vec<StepIssue>> {
     let Some(pairs) = table.and_then(Table::pairs) else {
         let missing = StepError::invalid("this step requires a table of totals")
             .with_help("add a row for each total, such as `| completed | 4 |`");
         return Err(vec![missing.into()]);
     };
-    let (mut expected, mut objections) = (Vec::new(), Vec::new());
+    let (mut expected, mut errors) = (Vec::new(), Vec::new());
     let mut names = BTreeSet::new();
     for (row, (name, value)) in pairs.into_iter().enumerate() {
         if !names.insert(name) {
-            let twice = StepError::invalid(format!("`{name}` appears twice in this table"));
-            objections.push(Objection::from(twice).at(row));
+            let duplicate = StepError::invalid(format!("`{name}` appears twice in this table"));
+            errors.push(StepIssue::from(duplicate).at_row(row));
         }
         match expected_total(manifest, name, value) {
             Ok(total) => expected.push(total),
-            Err(error) => objections.push(Objection::from(error).at(row)),
+            Err(error) => errors.push(StepIssue::from(error).at_row(row)),
         }
     }
-    if objections.is_empty() {
+    if errors.is_empty() {
         Ok(expected)
     } else {
-        Err(objections)
+        Err(errors)
     }
 }
 
 fn expected_total(manifest: &Manifest, name: &str, value: &str) -> Result<Expected, StepError> {
-    let figure = value.parse().map_err(|_| {
+    let count = value.parse().map_err(|_| {
         StepError::invalid(format!(
             "invalid value `{value}` for total `{name}`: expected a non-negative integer or a range"
         ))
@@ -233,39 +245,39 @@ fn expected_total(manifest: &Manifest, name: &str, value: &str) -> Result<Expect
     Ok(Expected {
         name: name.to_owned(),
         terms,
-        figure,
+        count,
     })
 }
 
 /// Checks that the total and its label, if any, exist.
 pub(super) fn check_total(manifest: &Manifest, total: &str, label: Option<&str>) -> StepResult {
     let built_in = built_in_totals::ALL.contains(&total);
-    let of_manifest = manifest.totals.get(total);
-    if !built_in && of_manifest.is_none() {
+    let definition = manifest.totals.get(total);
+    if !built_in && definition.is_none() {
         let names = manifest.totals.keys().map(String::as_str);
         let known: Vec<&str> = names.chain(built_in_totals::ALL.iter().copied()).collect();
-        let known_are = format!("available totals: {}", known.join(", "));
+        let available = format!("available totals: {}", known.join(", "));
         let help = match nearest(total, known) {
-            Some(nearest) => format!("did you mean `{nearest}`? ({known_are})"),
-            None => known_are,
+            Some(nearest) => format!("did you mean `{nearest}`? ({available})"),
+            None => available,
         };
         return Err(StepError::invalid(format!("unknown total `{total}`")).with_help(help));
     }
     let Some(label) = label else {
         return Ok(());
     };
-    let labels = of_manifest.map_or(&[][..], |total| &total.labels);
+    let labels = definition.map_or(&[][..], |total| &total.labels);
     if labels.is_empty() {
-        return Err(not_split(total, label));
+        return Err(no_labels_error(total, label));
     }
     if labels.iter().any(|known| known == label) {
         return Ok(());
     }
     let known: Vec<&str> = labels.iter().map(String::as_str).collect();
-    let known_are = format!("available labels: {}", known.join(", "));
+    let available = format!("available labels: {}", known.join(", "));
     let help = match nearest(label, known) {
-        Some(nearest) => format!("did you mean `{total} ({nearest})`? ({known_are})"),
-        None => known_are,
+        Some(nearest) => format!("did you mean `{total} ({nearest})`? ({available})"),
+        None => available,
     };
     Err(StepError::invalid(format!("`{total}` has no label `{label}`")).with_help(help))
 }
@@ -282,21 +294,22 @@ fn split_label(name: &str) -> (&str, Option<&str>) {
 }
 
 /// Returns the history entries that these totals were computed from.
-fn counted(world: &ScenarioWorld, totals: &[String]) -> Vec<u64> {
-    let each = totals.iter().map(|total| counted_of(world, total, None));
+fn total_evidence(world: &ScenarioWorld, totals: &[String]) -> Vec<u64> {
+    let each = totals.iter().map(|total| evidence_for(world, total, None));
     each.flatten().collect()
 }
 
-fn counted_of(world: &ScenarioWorld, total: &str, of: Option<&MessageName>) -> Vec<u64> {
+fn evidence_for(world: &ScenarioWorld, total: &str, subject: Option<&MessageName>) -> Vec<u64> {
     let manifest = Arc::clone(world.manifest());
-    let witness = manifest
+    let observed = manifest
         .totals
         .get(total)
-        .and_then(|total| total.witness.as_ref());
-    let is_of = |message: &Option<MessageName>| of.is_none() || message.as_ref() == of;
+        .and_then(|total| total.observed.as_ref());
+    let is_relevant =
+        |message: &Option<MessageName>| subject.is_none() || message.as_ref() == subject;
     let counts = |event: &Event| match event {
         Event::Stage { stage, message, .. } => {
-            is_of(message) && witness.is_some_and(|witness| witness.step(stage) != 0)
+            is_relevant(message) && observed.is_some_and(|observed| observed.delta(stage) != 0)
         }
         Event::Performed {
             write,
@@ -304,37 +317,44 @@ fn counted_of(world: &ScenarioWorld, total: &str, of: Option<&MessageName>) -> V
             message,
             ..
         } => {
-            is_of(message)
-                && (*write && total == built_in_totals::OUTSIDE_REQUESTS
-                    || *repeated && total == built_in_totals::OUTSIDE_REPETITIONS)
+            is_relevant(message)
+                && (*write && total == built_in_totals::EXTERNAL_REQUESTS
+                    || *repeated && total == built_in_totals::EXTERNAL_REPETITIONS)
         }
         _ => false,
     };
-    let seen = world.cite(counts);
-    if !seen.is_empty() || of.is_some() {
-        return seen;
+    let entries = world.find_entries(counts);
+    if !entries.is_empty() || subject.is_some() {
+        return entries;
     }
-    let told = world.cite(|event| matches!(event, Event::Counted { total: of, .. } if of == total));
-    told.into_iter().next_back().into_iter().collect()
+    let reported = world.find_entries(
+        |event| matches!(event, Event::Counted { total: subject, .. } if subject == total),
+    );
+    reported.into_iter().next_back().into_iter().collect()
 }
 
 /// Returns the latest history entry about the progress of a message.
-fn last_of(world: &ScenarioWorld, message: &MessageName) -> Vec<u64> {
+fn latest_entry(world: &ScenarioWorld, message: &MessageName) -> Vec<u64> {
     let is_step = |event: &Event| match event {
         Event::Stage {
-            message: Some(of), ..
+            message: Some(subject),
+            ..
         }
         | Event::Delivered {
-            message: Some(of), ..
+            message: Some(subject),
+            ..
         }
         | Event::Deleted {
-            message: Some(of), ..
+            message: Some(subject),
+            ..
         }
-        | Event::Accepted { message: of, .. } => of == message,
+        | Event::Accepted {
+            message: subject, ..
+        } => subject == message,
         _ => false,
     };
     world
-        .cite(is_step)
+        .find_entries(is_step)
         .into_iter()
         .next_back()
         .into_iter()
@@ -344,7 +364,7 @@ fn last_of(world: &ScenarioWorld, message: &MessageName) -> Vec<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_checker::judge::story::MANIFEST;
+    use rehearsal_checker::check::story::MANIFEST;
 
     fn table(rows: &[[&str; 2]]) -> Table {
         Table {
@@ -356,35 +376,35 @@ mod tests {
         }
     }
 
-    fn told(rows: &[[&str; 2]]) -> Vec<(Option<usize>, String, Option<String>)> {
+    fn table_errors(rows: &[[&str; 2]]) -> Vec<(Option<usize>, String, Option<String>)> {
         match expected_totals(&MANIFEST, Some(&table(rows))) {
             Ok(_) => Vec::new(),
-            Err(objections) => objections
+            Err(errors) => errors
                 .into_iter()
-                .map(|objection| (objection.row, objection.message, objection.help))
+                .map(|error| (error.row, error.message, error.help))
                 .collect(),
         }
     }
 
     #[test]
-    fn totals_and_their_labels_must_be_there() {
+    fn rejects_unknown_totals_and_labels() {
         assert!(
-            told(&[
+            table_errors(&[
                 ["tries", "4"],
                 ["shipments + put aside (late)", "at most 2"]
             ])
             .is_empty()
         );
-        let told = told(&[
+        let errors = table_errors(&[
             ["tries", "4"],
             ["shipmens", "1"],
             ["shipments (late)", "0"],
             ["left in queue (x)", "0"],
             ["put aside (late)", "none"],
         ]);
-        let rows: Vec<Option<usize>> = told.iter().map(|(row, ..)| *row).collect();
+        let rows: Vec<Option<usize>> = errors.iter().map(|(row, ..)| *row).collect();
         assert_eq!(rows, [Some(1), Some(2), Some(3), Some(4)]);
-        let lines: Vec<&str> = told
+        let lines: Vec<&str> = errors
             .iter()
             .flat_map(|(_, message, help)| [Some(message.as_str()), help.as_deref()])
             .flatten()
@@ -394,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn a_label_stands_in_parentheses() {
+    fn parses_label_in_parentheses() {
         assert_eq!(split_label("completed"), ("completed", None));
         assert_eq!(
             split_label("quarantined (attempt limit)"),

@@ -4,61 +4,61 @@ use std::time::Duration;
 
 use rehearsal_core::ids::StageName;
 use rehearsal_engine::rehearsal::RehearsalError;
-use rehearsal_gherkin::{Phrase, StepError, StepKind};
+use rehearsal_gherkin::{StepDefinition, StepError, StepKind};
 
-use super::{Messages, ScenarioWorld, Step, StepResult, demand};
+use super::{Messages, ScenarioWorld, Step, StepResult, ensure};
 
 /// The polling interval for state that the harness cannot subscribe to.
-pub(super) const TICK: Duration = Duration::from_millis(20);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(super) fn pack() -> Vec<Step> {
+pub(super) fn definitions() -> Vec<Step> {
     vec![
-        Phrase::when("{messages} has/have reached {stage}")
+        StepDefinition::when("{messages} has/have reached {stage}")
             .alias("{messages} reach/reaches {stage}")
             .doc("Waits until each message has reached the stage.")
             .example("When M1 has reached processing")
-            .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName| wait(world, messages, stage, 1).await),
-        Phrase::when("{messages} has/have reached {stage} {int} times")
+            .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName| wait_for_stage(world, messages, stage, 1).await),
+        StepDefinition::when("{messages} has/have reached {stage} {int} times")
             .doc("Waits until each message has reached the stage N times.")
             .example("When M1 has reached received 2 times")
-            .run(wait),
-        Phrase::then("{messages} reach/reaches {stage} within {duration}")
+            .run(wait_for_stage),
+        StepDefinition::then("{messages} reach/reaches {stage} within {duration}")
             .also(StepKind::When)
-            .known_as("soon quickly promptly deadline limit by itself at most")
+            .with_synonyms("soon quickly promptly deadline limit by itself at most")
             .doc("Waits until each message has reached the stage. Fails if that takes longer than \
              the duration.")
             .example("Then M1 reaches committed within 10s")
-            .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName, within: Duration| {
-                promised(world, messages, stage, 1, within).await
+            .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName, timeout: Duration| {
+                expect_within(world, messages, stage, 1, timeout).await
             }),
-        Phrase::then("{messages} reach/reaches {stage} {int} times within {duration}")
+        StepDefinition::then("{messages} reach/reaches {stage} {int} times within {duration}")
             .also(StepKind::When)
             .doc("Waits until each message has reached the stage N times. Fails if that takes longer \
              than the duration.")
             .example("Then M1 reaches received 2 times within 10s")
-            .run(promised),
+            .run(expect_within),
     ]
 }
 
-pub(super) fn in_passing() -> Vec<Step> {
+pub(super) fn live_steps() -> Vec<Step> {
     vec![
-        Phrase::then("{messages} has/have not reached {stage} yet")
+        StepDefinition::then("{messages} has/have not reached {stage} yet")
             .also(StepKind::When)
             .doc("Checks immediately that none of the messages has reached the stage. If one has not \
              been submitted, the scenario is inconclusive.")
             .example("Then M1 has not reached deleted yet")
             .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName| {
-                world.check_known(&messages).await?;
+                world.check_submitted(&messages).await?;
                 for message in &messages {
-                    let passed = world.running().await?.passages(message, &stage);
-                    demand(passed == 0, || format!("{message} has already reached {stage}"))?;
+                    let reached = world.running().await?.stage_hits(message, &stage);
+                    ensure(reached == 0, || format!("{message} has already reached {stage}"))?;
                 }
                 Ok(())
             }),
     ]
 }
 
-pub(crate) async fn wait(
+pub(crate) async fn wait_for_stage(
     world: &mut ScenarioWorld,
     messages: Messages,
     stage: StageName,
@@ -66,14 +66,14 @@ pub(crate) async fn wait(
 ) -> StepResult {
     world.check_declared(&messages)?;
     for message in &messages {
-        world.say(&format!("waiting for {message} to reach {stage}"));
-        let within = world.patience();
+        world.report_progress(&format!("waiting for {message} to reach {stage}"));
+        let timeout = world.wait_timeout();
         let rehearsal = world.running().await?;
-        let passed = rehearsal.passed(message, &stage, times);
-        if tokio::time::timeout(within, passed).await.is_err() {
-            let seen = rehearsal.passages(message, &stage);
-            return Err(StepError::late(format!(
-                "{message} reached {stage} only {seen} of {times} times within {within:?}"
+        let reached = rehearsal.wait_for_stage(message, &stage, times);
+        if tokio::time::timeout(timeout, reached).await.is_err() {
+            let hits = rehearsal.stage_hits(message, &stage);
+            return Err(StepError::timed_out(format!(
+                "{message} reached {stage} only {hits} of {times} times within {timeout:?}"
             )));
         }
     }
@@ -81,23 +81,23 @@ pub(crate) async fn wait(
 }
 
 /// Waits for a stage with an explicit deadline. Missing the deadline fails the scenario.
-async fn promised(
+async fn expect_within(
     world: &mut ScenarioWorld,
     messages: Messages,
     stage: StageName,
     times: usize,
-    within: Duration,
+    timeout: Duration,
 ) -> StepResult {
     world.check_declared(&messages)?;
-    let deadline = tokio::time::Instant::now() + within;
+    let deadline = tokio::time::Instant::now() + timeout;
     for message in &messages {
-        world.say(&format!("waiting for {message} to reach {stage}"));
+        world.report_progress(&format!("waiting for {message} to reach {stage}"));
         let rehearsal = world.running().await?;
-        let passed = rehearsal.passed(message, &stage, times);
-        if tokio::time::timeout_at(deadline, passed).await.is_err() {
-            let seen = rehearsal.passages(message, &stage);
+        let reached = rehearsal.wait_for_stage(message, &stage, times);
+        if tokio::time::timeout_at(deadline, reached).await.is_err() {
+            let hits = rehearsal.stage_hits(message, &stage);
             return Err(StepError::failed(format!(
-                "{message} reached {stage} only {seen} of {times} times within {within:?}"
+                "{message} reached {stage} only {hits} of {times} times within {timeout:?}"
             )));
         }
     }
@@ -105,13 +105,15 @@ async fn promised(
 }
 
 /// Runs a harness action with a timeout. `missing` describes the precondition that it waits for.
-pub(super) async fn in_time(
-    within: Duration,
-    doing: impl Future<Output = Result<(), RehearsalError>>,
+pub(super) async fn with_timeout(
+    timeout: Duration,
+    action: impl Future<Output = Result<(), RehearsalError>>,
     missing: String,
 ) -> StepResult {
-    match tokio::time::timeout(within, doing).await {
-        Ok(done) => done.map_err(StepError::broken),
-        Err(_) => Err(StepError::late(format!("{missing} within {within:?}"))),
+    match tokio::time::timeout(timeout, action).await {
+        Ok(result) => result.map_err(StepError::harness_error),
+        Err(_) => Err(StepError::timed_out(format!(
+            "{missing} within {timeout:?}"
+        ))),
     }
 }

@@ -8,40 +8,40 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
+use rehearsal_checker::check;
 use rehearsal_checker::history;
 use rehearsal_checker::history::Event;
-use rehearsal_checker::judge;
 use rehearsal_checker::timeline::Record;
-use rehearsal_core::excerpt::RECORD;
+use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
 use rehearsal_engine::fault::{Effect, Fault};
 use rehearsal_engine::rehearsal::{
-    Blame, ClientAnswer, Environment, ExpectedDeath, OperatorAnswer, Plan, Rehearsal, Snapshot,
-    Title, Unrest,
+    Blame, ClientResponse, Environment, ExpectedExit, OperatorOutput, PendingWork, Plan, Rehearsal,
+    RehearsalInfo, Snapshot,
 };
 use rehearsal_gherkin::{
-    Arguments, Closing, Context, Evidence, Exit, Notes, ScenarioInfo, ScenarioOutcome, StepError,
-    Table, World,
+    Arguments, CloseResult, Context, Evidence, Exit, Notes, ScenarioInfo, ScenarioOutcome,
+    StepError, Table, World,
 };
 use rehearsal_manifest::Manifest;
 use rehearsal_process::flush_log;
 
-use super::calls::counted_at;
-use super::figure::Figure;
-use super::findings::{conclusion, convicting, evidence_of, warnings_of};
+use super::call_count::counted_dependencies;
+use super::count::Count;
+use super::findings::{collect_evidence, collect_warnings, conclusion, excerpt_lines};
 use super::outage::STOPS_SERVER;
 
 /// The state that the steps of one scenario share.
 pub struct ScenarioWorld {
     environment: Arc<Environment>,
-    title: Title,
+    title: RehearsalInfo,
     directory: PathBuf,
     notes: Notes,
     plan: Plan,
     rehearsal: Option<Rehearsal>,
     last_snapshot: Option<Snapshot>,
-    last_answer: Option<OperatorAnswer>,
-    client_answers: Vec<ClientAnswer>,
+    last_command: Option<OperatorOutput>,
+    client_responses: Vec<ClientResponse>,
     /// Dependencies for which a step counts attempted calls.
     counted: BTreeSet<DependencyName>,
     /// Dependencies that refused connections. No proxy saw those attempts.
@@ -80,14 +80,14 @@ impl ScenarioWorld {
     }
 
     /// Registers a message that is put directly on a queue.
-    pub(super) fn introduce(&mut self, message: &MessageName) -> Result<(), StepError> {
+    pub(super) fn declare_enqueued(&mut self, message: &MessageName) -> Result<(), StepError> {
         if self.declared().contains(message) {
             return Err(StepError::invalid(format!(
                 "{message} is already declared as a client message; use another name for this \
                  queue message"
             )));
         }
-        self.plan.introduce(message);
+        self.plan.declare_enqueued(message);
         Ok(())
     }
 
@@ -97,7 +97,7 @@ impl ScenarioWorld {
     ) -> Result<(), StepError> {
         for message in messages {
             self.plan
-                .knows(message)
+                .check_declared(message)
                 .map_err(|error| StepError::invalid(error.to_string()))?;
         }
         Ok(())
@@ -117,7 +117,10 @@ impl ScenarioWorld {
 
     /// Checks that every attempt to call these dependencies was recorded. Steps that run from Rust
     /// code are not known in advance, so an earlier outage may have refused connections.
-    pub(super) fn check_attempts_seen(&self, counted: &[DependencyName]) -> Result<(), StepError> {
+    pub(super) fn check_attempts_recorded(
+        &self,
+        counted: &[DependencyName],
+    ) -> Result<(), StepError> {
         let Some(name) = counted.iter().find(|name| self.refused.contains(*name)) else {
             return Ok(());
         };
@@ -138,19 +141,22 @@ impl ScenarioWorld {
 
     /// Checks that the messages were submitted. Otherwise, an assertion that something never
     /// happened to them would pass trivially.
-    pub(super) async fn check_known(&mut self, messages: &[MessageName]) -> Result<(), StepError> {
+    pub(super) async fn check_submitted(
+        &mut self,
+        messages: &[MessageName],
+    ) -> Result<(), StepError> {
         self.check_declared(messages)?;
         let history = std::sync::Arc::clone(self.running().await?.history());
-        let stranger = history.read(|entries| {
-            let known = judge::submitted(entries);
+        let unsubmitted = history.read(|entries| {
+            let known = check::submitted(entries);
             messages
                 .iter()
                 .find(|message| !known.contains(*message))
                 .cloned()
         });
-        match stranger {
+        match unsubmitted {
             None => Ok(()),
-            Some(message) => Err(StepError::unproven(format!(
+            Some(message) => Err(StepError::inconclusive(format!(
                 "{message} was not submitted before this step, so there is nothing to check"
             ))),
         }
@@ -161,27 +167,27 @@ impl ScenarioWorld {
     pub(super) async fn check_countable(
         &mut self,
         messages: &[MessageName],
-        expected: Figure,
+        expected: Count,
     ) -> Result<(), StepError> {
-        if expected.includes(0) {
-            return self.check_known(messages).await;
+        if expected.contains(0) {
+            return self.check_submitted(messages).await;
         }
         self.check_declared(messages)
     }
 
     /// Checks that a queue has a proxy. Without one, every queue count would be zero.
-    pub(super) fn check_queues_are_seen(&self) -> Result<(), StepError> {
+    pub(super) fn check_queues_observable(&self) -> Result<(), StepError> {
         if self.manifest().queues().next().is_some() {
             return Ok(());
         }
-        Err(StepError::unproven(
+        Err(StepError::inconclusive(
             "cannot observe queue operations: the manifest defines no proxied queue",
         ))
     }
 
     /// Arms a fault, before or while the system runs.
     pub(crate) fn arm(&mut self, fault: Fault) -> Result<(), StepError> {
-        self.check_declared(fault.scope.whose.named())?;
+        self.check_declared(fault.scope.messages.named())?;
         match &mut self.rehearsal {
             Some(rehearsal) => {
                 rehearsal.arm(fault);
@@ -195,15 +201,15 @@ impl ScenarioWorld {
     }
 
     /// Allows a process to exit on its own. Works before and after the system starts.
-    pub(super) fn expect_death(&mut self, death: ExpectedDeath) {
+    pub(super) fn expect_exit(&mut self, exit: ExpectedExit) {
         match &mut self.rehearsal {
-            Some(rehearsal) => rehearsal.expect_death(death),
-            None => self.plan.expect_death(death),
+            Some(rehearsal) => rehearsal.expect_exit(exit),
+            None => self.plan.expect_exit(exit),
         }
     }
 
     /// Arms an outage, before or while the system runs.
-    pub(crate) async fn strike(&mut self, mut outage: Fault) -> Result<(), StepError> {
+    pub(crate) async fn start_outage(&mut self, mut outage: Fault) -> Result<(), StepError> {
         let Some(name) = outage.outage().map(|calls| calls.dependency.clone()) else {
             return self.arm(outage);
         };
@@ -214,11 +220,11 @@ impl ScenarioWorld {
         if outage.effect == Effect::Refuse {
             self.refused.insert(name.clone());
         }
-        self.check_declared(outage.scope.whose.named())?;
+        self.check_declared(outage.scope.messages.named())?;
         let Some(rehearsal) = &mut self.rehearsal else {
             return self.arm(outage);
         };
-        if outage.effect.is_real() && !rehearsal.owns(&name) {
+        if outage.effect.needs_dedicated_server() && !rehearsal.has_dedicated_server(&name) {
             return Err(StepError::invalid(format!(
                 "cannot stop the server of the {name}: other scenarios share it"
             ))
@@ -226,26 +232,26 @@ impl ScenarioWorld {
                 "start the scenario with `Given the {name} has a dedicated server`"
             )));
         }
-        rehearsal.strike(outage).await;
+        rehearsal.inject(outage).await;
         Ok(())
     }
 
     /// Returns the running system, starting it on first use.
     pub(crate) async fn running(&mut self) -> Result<&mut Rehearsal, StepError> {
         if self.rehearsal.is_none() {
-            self.notes.say("starting the system");
+            self.notes.send("starting the system");
             let started = Rehearsal::start(
                 &self.environment,
                 &self.plan,
                 &self.title,
                 self.directory.clone(),
             );
-            let rehearsal = started.await.map_err(StepError::broken)?;
+            let rehearsal = started.await.map_err(StepError::harness_error)?;
             for warning in rehearsal.warnings() {
-                self.notes.say(format!("warning: {warning}"));
+                self.notes.send(format!("warning: {warning}"));
             }
             self.rehearsal = Some(rehearsal);
-            self.notes.say("running");
+            self.notes.send("running");
         }
         let rehearsal = self
             .rehearsal
@@ -259,30 +265,30 @@ impl ScenarioWorld {
 
     /// Waits until the system is idle and returns its totals.
     pub(crate) async fn snapshot(&mut self) -> Result<Snapshot, StepError> {
-        self.notes.say("waiting until the system is idle");
+        self.notes.send("waiting until the system is idle");
         let snapshot = self
             .running()
             .await?
             .snapshot()
             .await
-            .map_err(StepError::broken)?;
-        self.notes.say("idle");
-        let snapshot = snapshot.map_err(|unrest| restless(&unrest))?;
+            .map_err(StepError::harness_error)?;
+        self.notes.send("idle");
+        let snapshot = snapshot.map_err(|pending| not_idle_error(&pending))?;
         self.last_snapshot = Some(snapshot.clone());
         Ok(snapshot)
     }
 
     /// Waits until the system is idle, takes a snapshot and returns the system.
-    pub(crate) async fn at_rest(&mut self) -> Result<&mut Rehearsal, StepError> {
+    pub(crate) async fn wait_until_idle(&mut self) -> Result<&mut Rehearsal, StepError> {
         self.snapshot().await?;
         self.running().await
     }
 
     /// Returns the timeout for waiting on an event. It is shorter than the step timeout, so that
     /// the error can name the missing event.
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn wait_timeout(&self) -> Duration {
         let limits = &self.manifest().limits;
-        limits.quiet.min(limits.step.mul_f64(0.75))
+        limits.idle.min(limits.step.mul_f64(0.75))
     }
 
     /// Picks `count` distinct numbers from 1 to `among`, using the scenario's seed.
@@ -303,68 +309,68 @@ impl ScenarioWorld {
         Ok(chosen)
     }
 
-    pub(super) fn keep_answers(&mut self, answers: Vec<ClientAnswer>) {
-        self.client_answers = answers;
+    pub(super) fn record_responses(&mut self, responses: Vec<ClientResponse>) {
+        self.client_responses = responses;
     }
 
     /// Returns the responses to the last client step. Concurrent submissions produce several.
-    pub(super) fn client_answers(&self) -> Result<&[ClientAnswer], StepError> {
-        if self.client_answers.is_empty() {
+    pub(super) fn client_responses(&self) -> Result<&[ClientResponse], StepError> {
+        if self.client_responses.is_empty() {
             return Err(StepError::invalid(
                 "the client has not sent a request before this step",
             ));
         }
-        Ok(&self.client_answers)
+        Ok(&self.client_responses)
     }
 
     /// Returns the sequence numbers of the matching history entries.
-    pub(super) fn cite(&self, wanted: impl Fn(&Event) -> bool) -> Vec<u64> {
+    pub(super) fn find_entries(&self, predicate: impl Fn(&Event) -> bool) -> Vec<u64> {
         let Some(rehearsal) = &self.rehearsal else {
             return Vec::new();
         };
         rehearsal.history().read(|entries| {
-            let wanted = entries.iter().filter(|entry| wanted(&entry.event));
-            wanted.map(|entry| entry.seq).collect()
+            let predicate = entries.iter().filter(|entry| predicate(&entry.event));
+            predicate.map(|entry| entry.seq).collect()
         })
     }
 
     /// Returns the sequence numbers of the hits of a stage, optionally for one message only.
-    pub(super) fn passages(&self, wanted: &StageName, with: Option<&MessageName>) -> Vec<u64> {
-        self.cite(|event| {
+    pub(super) fn stage_hits(&self, target: &StageName, subject: Option<&MessageName>) -> Vec<u64> {
+        self.find_entries(|event| {
             matches!(event, Event::Stage { stage, message, .. }
-                if stage == wanted && (with.is_none() || message.as_ref() == with))
+                if stage == target && (subject.is_none() || message.as_ref() == subject))
         })
     }
 
-    pub(super) fn say(&self, text: &str) {
-        self.notes.say(text);
+    pub(super) fn report_progress(&self, text: &str) {
+        self.notes.send(text);
     }
 
-    pub(super) fn keep_answer(&mut self, answer: OperatorAnswer) {
-        self.last_answer = Some(answer);
+    pub(super) fn record_command(&mut self, result: OperatorOutput) {
+        self.last_command = Some(result);
     }
 
-    pub(super) fn answer(&self) -> Result<&OperatorAnswer, StepError> {
-        self.last_answer
+    pub(super) fn last_command(&self) -> Result<&OperatorOutput, StepError> {
+        self.last_command
             .as_ref()
             .ok_or_else(|| StepError::invalid("no operator command has run before this step"))
     }
 
     /// Takes a final snapshot, so that activity after the last step is also checked.
-    async fn count_once_more(&mut self, rehearsal: &mut Rehearsal) -> Option<Evidence> {
-        self.notes.say("waiting until the system is idle");
+    async fn final_snapshot(&mut self, rehearsal: &mut Rehearsal) -> Option<Evidence> {
+        self.notes.send("waiting until the system is idle");
         match rehearsal.snapshot().await {
             Ok(Ok(snapshot)) => {
                 self.last_snapshot = Some(snapshot);
                 None
             }
-            Ok(Err(unrest)) => Some(Evidence::from(restless(&unrest))),
-            Err(error) => Some(Evidence::from(StepError::broken(error))),
+            Ok(Err(pending)) => Some(Evidence::from(not_idle_error(&pending))),
+            Err(error) => Some(Evidence::from(StepError::harness_error(error))),
         }
     }
 
     /// Writes the timeline data for the HTML report next to the history.
-    fn keep_record(
+    fn write_record(
         &self,
         rehearsal: &Rehearsal,
         passed: bool,
@@ -386,38 +392,39 @@ impl ScenarioWorld {
             logs.for_each(|log| flush_log(&log.path()));
             record = record.with_output(&processes);
         }
-        std::fs::write(self.directory.join(RECORD), record.compressed()?)
+        std::fs::write(self.directory.join(TIMELINE_FILE), record.to_gzip()?)
     }
 
     /// Builds the result for a system that failed to start, using its partial history.
-    fn unstarted(&self, outcome: &ScenarioOutcome) -> Closing {
+    fn startup_failure(&self, outcome: &ScenarioOutcome) -> CloseResult {
         let path = self.directory.join("history.jsonl");
-        let Ok((entries, _)) = history::read_as_far(&path) else {
-            return Closing::quiet();
+        let Ok((entries, _)) = history::read_partial(&path) else {
+            return CloseResult::empty();
         };
-        let record = Record::of(judge::Evidence {
+        let record = Record::new(check::Evidence {
             manifest: self.manifest(),
             entries: &entries,
         });
         // The outcome already has the reason, so failing to write the timeline is harmless.
-        let packed = record.compressed();
-        let _ = packed.and_then(|packed| std::fs::write(self.directory.join(RECORD), packed));
-        Closing::quiet()
-            .with_excerpt(convicting(&entries, outcome, &[]))
+        let compressed = record.to_gzip();
+        let _ = compressed
+            .and_then(|compressed| std::fs::write(self.directory.join(TIMELINE_FILE), compressed));
+        CloseResult::empty()
+            .with_excerpt(excerpt_lines(&entries, outcome, &[]))
             .with_history(path)
     }
 
-    fn closing(&self, rehearsal: &Rehearsal, outcome: &ScenarioOutcome) -> Closing {
-        let judgement = rehearsal.judgement();
-        let mut closing = Closing::quiet().with_history(rehearsal.history().path());
-        for (name, figure) in self
+    fn closing(&self, rehearsal: &Rehearsal, outcome: &ScenarioOutcome) -> CloseResult {
+        let result = rehearsal.check();
+        let mut closing = CloseResult::empty().with_history(rehearsal.history().path());
+        for (name, values) in self
             .last_snapshot
             .iter()
             .flat_map(|snapshot| &snapshot.totals)
         {
-            let fixed = self.manifest().totals.get(name);
-            let always = fixed.and_then(|fixed| fixed.always);
-            for (label, value) in figure {
+            let definition = self.manifest().totals.get(name);
+            let always = definition.and_then(|definition| definition.always);
+            for (label, value) in values {
                 // Omit totals that have their usual `always` value.
                 if always == Some(*value) {
                     continue;
@@ -427,32 +434,32 @@ impl ScenarioWorld {
                 } else {
                     format!("{name} ({label})")
                 };
-                closing = closing.with_figure(name, value);
+                closing = closing.with_total(name, value);
             }
         }
-        for evidence in evidence_of(&judgement, outcome) {
+        for evidence in collect_evidence(&result, outcome) {
             closing = closing.with_evidence(evidence);
         }
         if !closing.evidence.is_empty() || outcome.verdict != Exit::Passed {
-            for told in rehearsal.unpassed() {
-                closing = closing.with_evidence(Evidence::new(Exit::Unproven, told));
+            for message in rehearsal.unreached_stages() {
+                closing = closing.with_evidence(Evidence::new(Exit::Inconclusive, message));
             }
         }
         let excerpt = rehearsal
             .history()
-            .read(|entries| convicting(entries, outcome, &closing.evidence));
+            .read(|entries| excerpt_lines(entries, outcome, &closing.evidence));
         let passed = outcome.verdict == Exit::Passed && closing.evidence.is_empty();
-        self.environment.note_passed(rehearsal.history());
+        self.environment.record_reached_stages(rehearsal.history());
         let found = outcome.evidence.iter().chain(&closing.evidence);
         let cited: Vec<u64> = found.flat_map(|one| &one.entries).copied().collect();
-        if let Err(error) = self.keep_record(rehearsal, passed, &cited) {
-            let told = format!("cannot write the timeline for the report: {error}");
-            closing = closing.with_evidence(Evidence::new(Exit::Broken, told));
+        if let Err(error) = self.write_record(rehearsal, passed, &cited) {
+            let message = format!("cannot write the timeline for the report: {error}");
+            closing = closing.with_evidence(Evidence::new(Exit::HarnessError, message));
         }
         closing
-            .with_warnings(warnings_of(&judgement))
+            .with_warnings(collect_warnings(&result))
             .with_excerpt(excerpt)
-            .doubted(!judgement.doubts.is_empty())
+            .ambiguous(!result.ambiguities.is_empty())
     }
 }
 
@@ -460,15 +467,17 @@ impl ScenarioWorld {
 ///
 /// The result is inconclusive if the scenario caused it, for example by holding a call. It is a
 /// harness error if the system was still making progress, and a failure if the system is stuck.
-fn restless(unrest: &Unrest) -> StepError {
-    match unrest {
-        Unrest::NotQuiet(not_quiet) => match not_quiet.blame() {
-            Blame::Scenario => StepError::unproven(unrest.to_string()),
-            Blame::Harness => StepError::broken(std::io::Error::other(unrest.to_string())),
-            Blame::System if not_quiet.is_more_than_late() => StepError::failed(unrest.to_string()),
-            Blame::System => StepError::late(unrest.to_string()),
+fn not_idle_error(pending: &PendingWork) -> StepError {
+    match pending {
+        PendingWork::NotIdle(not_idle) => match not_idle.blame() {
+            Blame::Scenario => StepError::inconclusive(pending.to_string()),
+            Blame::Harness => StepError::harness_error(std::io::Error::other(pending.to_string())),
+            Blame::System if not_idle.has_undeleted_finished_message() => {
+                StepError::failed(pending.to_string())
+            }
+            Blame::System => StepError::timed_out(pending.to_string()),
         },
-        Unrest::Stopped(_) => StepError::failed(unrest.to_string()),
+        PendingWork::Stopped(_) => StepError::failed(pending.to_string()),
     }
 }
 
@@ -485,10 +494,10 @@ impl World for ScenarioWorld {
         context: &Context<Self::Shared>,
         scenario: &ScenarioInfo,
     ) -> Result<Self, StepError> {
-        let title = Title {
+        let title = RehearsalInfo {
             run: context.run.id.to_string(),
             scenario: scenario.name.clone(),
-            place: scenario.selector(),
+            location: scenario.selector(),
             seed: scenario.seed,
             real_time: context.run.real_time,
         };
@@ -500,8 +509,8 @@ impl World for ScenarioWorld {
             plan: Plan::default(),
             rehearsal: None,
             last_snapshot: None,
-            last_answer: None,
-            client_answers: Vec::new(),
+            last_command: None,
+            client_responses: Vec::new(),
             counted: BTreeSet::new(),
             refused: BTreeSet::new(),
             custom: false,
@@ -509,11 +518,11 @@ impl World for ScenarioWorld {
         })
     }
 
-    fn foresee(&mut self, phrase: &str, arguments: &Arguments, table: Option<&Table>) {
-        let counted = counted_at(self.manifest(), phrase, arguments, table);
+    fn preview_step(&mut self, expression: &str, arguments: &Arguments, table: Option<&Table>) {
+        let counted = counted_dependencies(self.manifest(), expression, arguments, table);
         self.counted.extend(counted);
-        if STOPS_SERVER.contains(&phrase) {
-            self.plan.own(arguments.get(0));
+        if STOPS_SERVER.contains(&expression) {
+            self.plan.dedicated(arguments.get(0));
         }
     }
 
@@ -524,53 +533,54 @@ impl World for ScenarioWorld {
         let Some(mut rehearsal) = self.rehearsal.take() else {
             return Vec::new();
         };
-        let mut unsettled = self.count_once_more(&mut rehearsal).await;
+        let mut problem = self.final_snapshot(&mut rehearsal).await;
         let history = rehearsal.history();
-        if self.custom && history.read(|entries| judge::submitted(entries).is_empty()) {
-            let nothing = "no message was submitted, so nothing was tested";
-            unsettled.get_or_insert(Evidence::new(Exit::Unproven, nothing));
+        if self.custom && history.read(|entries| check::submitted(entries).is_empty()) {
+            let reason = "no message was submitted, so nothing was tested";
+            problem.get_or_insert(Evidence::new(Exit::Inconclusive, reason));
         }
-        if unsettled.is_none() && !rehearsal.manifest().limits.linger.is_zero() {
-            rehearsal.history().append(Event::Lingers);
-            self.notes.say("observing for late activity");
+        if problem.is_none() && !rehearsal.manifest().limits.observe.is_zero() {
+            rehearsal.history().append(Event::Observing);
+            self.notes.send("observing for late activity");
         }
         self.rehearsal = Some(rehearsal);
-        unsettled.into_iter().collect()
+        problem.into_iter().collect()
     }
 
-    fn lingers(&self, outcome: &ScenarioOutcome) -> Duration {
+    fn observation_period(&self, outcome: &ScenarioOutcome) -> Duration {
         match &self.rehearsal {
             Some(rehearsal) if outcome.verdict == Exit::Passed => {
-                rehearsal.manifest().limits.linger
+                rehearsal.manifest().limits.observe
             }
             _ => Duration::ZERO,
         }
     }
 
-    async fn close(&mut self, outcome: &ScenarioOutcome) -> Closing {
+    async fn close(&mut self, outcome: &ScenarioOutcome) -> CloseResult {
         let Some(mut rehearsal) = self.rehearsal.take() else {
             // The system never started, so a pass would be meaningless.
-            let nothing = "no step started the system, so nothing was tested";
+            let reason = "no step started the system, so nothing was tested";
             return if outcome.verdict == Exit::Passed {
-                Closing::quiet().with_evidence(Evidence::new(Exit::Unproven, nothing))
+                CloseResult::empty().with_evidence(Evidence::new(Exit::Inconclusive, reason))
             } else {
-                self.unstarted(outcome)
+                self.startup_failure(outcome)
             };
         };
         let found = outcome.evidence.iter();
         let reasons = found.map(|evidence| evidence.message.clone()).collect();
-        let trouble = rehearsal.history().trouble();
-        let concluded = match &trouble {
-            Some(_) => Exit::Broken,
+        let harness_error = rehearsal.history().write_error();
+        let concluded = match &harness_error {
+            Some(_) => Exit::HarnessError,
             None => outcome.verdict,
         };
         rehearsal.conclude(conclusion(concluded), reasons);
-        self.notes.say("shutting down");
+        self.notes.send("shutting down");
         rehearsal.end().await;
-        let trouble = trouble.or_else(|| rehearsal.history().trouble());
-        let void = trouble.map(|why| {
-            format!("cannot check the scenario because its history is incomplete: {why}")
+        let harness_error = harness_error.or_else(|| rehearsal.history().write_error());
+        let void_reason = harness_error.map(|error| {
+            format!("cannot check the scenario because its history is incomplete: {error}")
         });
-        self.closing(&rehearsal, outcome).voided(void)
+        self.closing(&rehearsal, outcome)
+            .with_invalid_reason(void_reason)
     }
 }

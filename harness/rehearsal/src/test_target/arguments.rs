@@ -78,16 +78,16 @@ impl TestOptions {
 
     /// Returns whether the filters select a test. Ignored tests are selected so that they are
     /// listed.
-    pub(super) fn choose(&self, name: &str, is_ignored: bool) -> bool {
-        let fits = |filter: &String| {
+    pub(super) fn selects(&self, name: &str, is_ignored: bool) -> bool {
+        let matches = |filter: &String| {
             if self.exact {
                 name == filter
             } else {
                 name.contains(filter.as_str())
             }
         };
-        (self.filters.is_empty() || self.filters.iter().any(fits))
-            && !self.skips.iter().any(fits)
+        (self.filters.is_empty() || self.filters.iter().any(matches))
+            && !self.skips.iter().any(matches)
             && (!self.ignored || is_ignored)
     }
 
@@ -105,18 +105,18 @@ mod tests {
     }
 
     #[test]
-    fn filters_skips_and_exact_names_choose_as_in_libtest() {
+    fn filters_match_libtest() {
         let some = parse("poison --skip slow");
-        assert!(some.choose("a::poison", false));
-        assert!(!some.choose("a::poison slow", false));
-        assert!(!some.choose("a::harmless", false));
+        assert!(some.selects("a::poison", false));
+        assert!(!some.selects("a::poison slow", false));
+        assert!(!some.selects("a::harmless", false));
         let exact = parse("--exact a::poison --nocapture --test-threads=2");
-        assert!(exact.choose("a::poison", true));
-        assert!(!exact.choose("a::poisonous", true));
+        assert!(exact.selects("a::poison", true));
+        assert!(!exact.selects("a::poisonous", true));
         assert_eq!(exact.threads, NonZeroUsize::new(2));
         let ignored = parse("--list --format terse --ignored");
         assert!(ignored.list && ignored.terse);
-        assert!(ignored.choose("a::poison", true) && !ignored.choose("a::poison", false));
+        assert!(ignored.selects("a::poison", true) && !ignored.selects("a::poison", false));
         assert!(TestOptions::parse(["--nope".to_owned()].into_iter()).is_err());
     }
 }

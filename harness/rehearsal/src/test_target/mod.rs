@@ -13,7 +13,7 @@ use std::sync::Arc;
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::report::diagnostic::diagnostic;
 use rehearsal_gherkin::report::{
-    Annotations, Ci, Keep, Repeat, Report as _, Stream, Wanted, test_name,
+    Annotations, Ci, Keep, Report as _, ReportOptions, RerunCommand, Stream, test_name,
 };
 use rehearsal_gherkin::{
     Exit, Interrupt, Plan, Project, RunEvent, RunInfo, RunOptions, RunResult, Scenario, Selection,
@@ -77,7 +77,7 @@ pub fn main<P: Project>(
     let interrupt = Interrupt::new();
     let listening = interrupt.listen();
     let mut target = target.clone();
-    target.ci.get_or_insert_with(Ci::of_process);
+    target.ci.get_or_insert_with(Ci::from_env);
     let arguments = env::args().skip(1);
     let exit = match listening {
         Ok(()) => run(
@@ -90,7 +90,7 @@ pub fn main<P: Project>(
         ),
         Err(error) => {
             let _ = writeln!(io::stderr(), "cannot install signal handlers: {error}");
-            Exit::Broken
+            Exit::HarnessError
         }
     };
     exit.into()
@@ -112,14 +112,14 @@ pub fn run<P: Project>(
             return Exit::Invalid;
         }
     };
-    let ran = attempt(target, &arguments, project, interrupt, out, err);
-    ran.unwrap_or_else(|(exit, report)| {
+    let result = try_run(target, &arguments, project, interrupt, out, err);
+    result.unwrap_or_else(|(exit, report)| {
         let _ = write!(err, "{}", diagnostic(&report, false, None));
         exit
     })
 }
 
-fn attempt<P: Project>(
+fn try_run<P: Project>(
     target: &Target,
     arguments: &TestOptions,
     project: impl FnOnce() -> Result<P, miette::Report>,
@@ -128,31 +128,31 @@ fn attempt<P: Project>(
     err: &mut dyn Write,
 ) -> Result<Exit, (Exit, miette::Report)> {
     let invalid = |report: miette::Report| (Exit::Invalid, report);
-    let broken = |error: io::Error| {
+    let write_error = |error: io::Error| {
         (
-            Exit::Broken,
+            Exit::HarnessError,
             miette::miette!("cannot write test output: {error}"),
         )
     };
     let selection = Selection {
-        places: vec![Selector::Path(target.features.clone())],
+        selectors: vec![Selector::Path(target.features.clone())],
         ..Selection::default()
     };
-    let scenarios = selection.pick().map_err(|error| invalid(error.into()))?;
+    let scenarios = selection.select().map_err(|error| invalid(error.into()))?;
     let name =
         |scenario: &Scenario| test_name(&scenario.text.path, &scenario.name, &target.features);
-    let (chosen, others): (Vec<_>, Vec<_>) = scenarios
+    let (selected, others): (Vec<_>, Vec<_>) = scenarios
         .into_iter()
-        .partition(|scenario| arguments.choose(&name(scenario), is_ignored(&scenario.tags)));
+        .partition(|scenario| arguments.selects(&name(scenario), is_ignored(&scenario.tags)));
     if arguments.list {
-        let names: Vec<String> = chosen.iter().map(|scenario| name(scenario)).collect();
-        list(&names, arguments.terse, out).map_err(broken)?;
+        let names: Vec<String> = selected.iter().map(|scenario| name(scenario)).collect();
+        list(&names, arguments.terse, out).map_err(write_error)?;
         return Ok(Exit::Passed);
     }
-    let (running, ignored): (Vec<_>, Vec<_>) = chosen
+    let (running, ignored): (Vec<_>, Vec<_>) = selected
         .into_iter()
         .partition(|scenario| arguments.runs_ignored() || !is_ignored(&scenario.tags));
-    let repeat = Repeat::Test {
+    let repeat = RerunCommand::Test {
         target: target.name.clone(),
         features: target.features.clone(),
     };
@@ -160,28 +160,28 @@ fn attempt<P: Project>(
     let mut progress = Progress::new(&mut *out, arguments.terse, repeat.clone(), names);
     progress
         .begin(ignored.iter().map(|scenario| name(scenario)))
-        .map_err(broken)?;
+        .map_err(write_error)?;
     if running.is_empty() {
-        progress.end(others.len()).map_err(broken)?;
+        progress.end(others.len()).map_err(write_error)?;
         return Ok(Exit::Passed);
     }
     let project = Arc::new(project().map_err(invalid)?);
     let vocabulary = project
-        .vocabulary()
+        .step_library()
         .compile()
-        .map_err(|errors| (Exit::Broken, miette::miette!("{errors}")))?;
+        .map_err(|errors| (Exit::HarnessError, miette::miette!("{errors}")))?;
     let plan = Plan::new(&running, &vocabulary, target.seed)
         .map_err(|problems| invalid(problems.into()))?;
     for warning in plan.warnings() {
-        writeln!(err, "warning: {warning}").map_err(broken)?;
+        writeln!(err, "warning: {warning}").map_err(write_error)?;
     }
-    let run = run_of(
+    let run = new_run(
         target,
         project.system(),
         others.is_empty() && ignored.is_empty(),
     );
     let options = RunOptions::new(arguments.threads, project.limits());
-    let mut reports = wanted(target, repeat).of(&run);
+    let mut reports = report_options(target, repeat).into_reports(&run);
     let result = gherkin::rehearse(
         &project,
         &plan,
@@ -193,12 +193,12 @@ fn attempt<P: Project>(
             progress.event(event);
         },
     );
-    progress.end(others.len()).map_err(broken)?;
+    progress.end(others.len()).map_err(write_error)?;
     if target.ci.as_ref().is_some_and(|ci| ci.annotations) {
-        annotate(&result, out).map_err(|report| (Exit::Broken, report))?;
+        annotate(&result, out).map_err(|report| (Exit::HarnessError, report))?;
     }
     match reports.errors().first() {
-        Some(error) => Err((Exit::Broken, miette::miette!("{error}"))),
+        Some(error) => Err((Exit::HarnessError, miette::miette!("{error}"))),
         None => Ok(result.exit),
     }
 }
@@ -219,24 +219,24 @@ fn list(names: &[String], terse: bool, out: &mut dyn Write) -> io::Result<()> {
     Ok(())
 }
 
-pub(crate) fn run_of(target: &Target, system: String, whole: bool) -> Arc<RunInfo> {
+pub(crate) fn new_run(target: &Target, system: String, is_complete: bool) -> Arc<RunInfo> {
     let id = new_run_id();
     Arc::new(RunInfo {
         directory: target.reports.join(id.as_str()),
         id,
         system,
-        whole,
+        is_full_suite: is_complete,
         seed: target.seed,
         real_time: false,
         driver: None,
     })
 }
 
-pub(crate) fn wanted(target: &Target, repeat: Repeat) -> Wanted {
+pub(crate) fn report_options(target: &Target, rerun: RerunCommand) -> ReportOptions {
     let ci = target.ci.clone().unwrap_or_default();
-    Wanted {
+    ReportOptions {
         reports: target.reports.clone(),
-        repeat,
+        rerun,
         keep: Keep::default(),
         // Annotations come after what the target itself prints.
         ci: Ci {

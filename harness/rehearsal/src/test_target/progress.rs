@@ -5,21 +5,21 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Instant;
 
-use rehearsal_gherkin::report::Repeat;
-use rehearsal_gherkin::report::terminal::ending::of_scenario;
-use rehearsal_gherkin::report::terminal::paint::Paint;
+use rehearsal_gherkin::report::RerunCommand;
+use rehearsal_gherkin::report::terminal::color::Painter;
+use rehearsal_gherkin::report::terminal::results::format_scenario;
 use rehearsal_gherkin::{Exit, RunEvent, ScenarioInfo, ScenarioOutcome};
 
 pub(super) struct Progress<'a> {
     out: &'a mut (dyn Write + Send),
     terse: bool,
-    repeat: Repeat,
+    repeat: RerunCommand,
     names: Vec<String>,
     infos: Vec<Arc<ScenarioInfo>>,
     failures: BTreeMap<usize, Arc<ScenarioOutcome>>,
     passed: usize,
     ignored: usize,
-    begun: Instant,
+    started: Instant,
     problems: Vec<String>,
     error: Option<io::Error>,
 }
@@ -28,7 +28,7 @@ impl<'a> Progress<'a> {
     pub(super) fn new(
         out: &'a mut (dyn Write + Send),
         terse: bool,
-        repeat: Repeat,
+        repeat: RerunCommand,
         names: Vec<String>,
     ) -> Self {
         Self {
@@ -40,7 +40,7 @@ impl<'a> Progress<'a> {
             failures: BTreeMap::new(),
             passed: 0,
             ignored: 0,
-            begun: Instant::now(),
+            started: Instant::now(),
             problems: Vec::new(),
             error: None,
         }
@@ -61,9 +61,9 @@ impl<'a> Progress<'a> {
         Ok(())
     }
 
-    fn line(&mut self, name: &str, state: &str, sign: &str) -> io::Result<()> {
+    fn line(&mut self, name: &str, state: &str, symbol: &str) -> io::Result<()> {
         if self.terse {
-            write!(self.out, "{sign}")?;
+            write!(self.out, "{symbol}")?;
         } else {
             writeln!(self.out, "test {name} ... {state}")?;
         }
@@ -71,7 +71,7 @@ impl<'a> Progress<'a> {
     }
 
     pub(super) fn event(&mut self, event: &RunEvent) {
-        let told = match event {
+        let written = match event {
             RunEvent::RunStarted { scenarios, .. } => {
                 self.infos.clone_from(scenarios);
                 Ok(())
@@ -98,7 +98,7 @@ impl<'a> Progress<'a> {
             }
             _ => Ok(()),
         };
-        if let Err(error) = told {
+        if let Err(error) = written {
             self.error.get_or_insert(error);
         }
     }
@@ -116,8 +116,8 @@ impl<'a> Progress<'a> {
         if !self.failures.is_empty() {
             writeln!(self.out, "\nfailures:\n")?;
             for (number, outcome) in &self.failures {
-                let plain = Paint { colour: false };
-                let text = of_scenario(&self.infos[*number], outcome, plain, &self.repeat);
+                let plain = Painter { color: false };
+                let text = format_scenario(&self.infos[*number], outcome, plain, &self.repeat);
                 writeln!(
                     self.out,
                     "---- {} stdout ----\n{text}\n",
@@ -129,16 +129,16 @@ impl<'a> Progress<'a> {
                 writeln!(self.out, "    {}", self.names[*number])?;
             }
         }
-        let well = self.failures.is_empty() && self.problems.is_empty();
+        let is_ok = self.failures.is_empty() && self.problems.is_empty();
         writeln!(
             self.out,
             "\ntest result: {}. {} passed; {} failed; {} ignored; 0 measured; {filtered_out} \
              filtered out; finished in {:.2}s\n",
-            if well { "ok" } else { "FAILED" },
+            if is_ok { "ok" } else { "FAILED" },
             self.passed,
             self.failures.len(),
             self.ignored,
-            self.begun.elapsed().as_secs_f64(),
+            self.started.elapsed().as_secs_f64(),
         )?;
         self.out.flush()
     }

@@ -4,54 +4,57 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Empty, queue_in};
+use super::{Empty, queue_name_from_url};
+use crate::api_error::{ApiError, ErrorCode};
 use crate::context::Shared;
 use crate::journal::Record;
-use crate::refusal::{Code, Refusal};
-use crate::settings::{FIFO_NAMES, NAMES};
-use crate::state::{Queue, Terms};
+use crate::settings::{ATTRIBUTE_NAMES, FIFO_ATTRIBUTE_NAMES};
+use crate::state::{Queue, ServerConfig};
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Get {
+pub(super) struct GetRequest {
     queue_url: Option<String>,
     attribute_names: Option<Vec<String>>,
 }
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Got {
+pub(super) struct GetResponse {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     attributes: BTreeMap<String, String>,
 }
 
-pub(super) fn get(shared: &Shared, request: &Get) -> Result<Got, Refusal> {
-    let name = queue_in(shared, request.queue_url.as_ref())?;
-    let asked = request.attribute_names.as_deref().unwrap_or_default();
-    for asked in asked {
-        let asked = asked.as_str();
-        if asked != "All" && !NAMES.contains(&asked) && !FIFO_NAMES.contains(&asked) {
-            return Err(Refusal::new(
-                Code::InvalidAttributeName,
-                format!("Unknown Attribute {asked}."),
+pub(super) fn get(shared: &Shared, request: &GetRequest) -> Result<GetResponse, ApiError> {
+    let name = queue_name_from_url(shared, request.queue_url.as_ref())?;
+    let requested = request.attribute_names.as_deref().unwrap_or_default();
+    for requested in requested {
+        let requested = requested.as_str();
+        if requested != "All"
+            && !ATTRIBUTE_NAMES.contains(&requested)
+            && !FIFO_ATTRIBUTE_NAMES.contains(&requested)
+        {
+            return Err(ApiError::new(
+                ErrorCode::InvalidAttributeName,
+                format!("Unknown Attribute {requested}."),
             ));
         }
     }
-    let all = asked.iter().any(|name| name == "All");
+    let all = requested.iter().any(|name| name == "All");
     shared.broker.read(|state, now| {
         state.advance(name, now);
         let queue = state.queue(name)?;
-        let attributes = NAMES
+        let attributes = ATTRIBUTE_NAMES
             .iter()
-            .chain(&FIFO_NAMES)
-            .filter(|known| all || asked.iter().any(|asked| asked == *known))
-            .filter_map(|name| Some(((*name).to_owned(), value(queue, &state.terms, name)?)))
+            .chain(&FIFO_ATTRIBUTE_NAMES)
+            .filter(|known| all || requested.iter().any(|requested| requested == *known))
+            .filter_map(|name| Some(((*name).to_owned(), value(queue, &state.config, name)?)))
             .collect();
-        Ok(Got { attributes })
+        Ok(GetResponse { attributes })
     })
 }
 
-fn value(queue: &Queue, terms: &Terms, name: &str) -> Option<String> {
+fn value(queue: &Queue, config: &ServerConfig, name: &str) -> Option<String> {
     let counts = queue.counts();
     match name {
         "ApproximateNumberOfMessages" => Some(counts.visible.to_string()),
@@ -59,24 +62,24 @@ fn value(queue: &Queue, terms: &Terms, name: &str) -> Option<String> {
         "ApproximateNumberOfMessagesNotVisible" => Some(counts.in_flight.to_string()),
         "CreatedTimestamp" => Some(queue.created.seconds().to_string()),
         "LastModifiedTimestamp" => Some(queue.modified.seconds().to_string()),
-        "QueueArn" => Some(terms.arn(&queue.name)),
+        "QueueArn" => Some(config.arn(&queue.name)),
         _ => queue.settings.get(name),
     }
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Set {
+pub(super) struct SetRequest {
     queue_url: Option<String>,
     attributes: Option<BTreeMap<String, String>>,
 }
 
-pub(super) fn set(shared: &Shared, request: Set) -> Result<Empty, Refusal> {
-    let queue = queue_in(shared, request.queue_url.as_ref())?.to_owned();
+pub(super) fn set(shared: &Shared, request: SetRequest) -> Result<Empty, ApiError> {
+    let queue = queue_name_from_url(shared, request.queue_url.as_ref())?.to_owned();
     let attributes = request
         .attributes
-        .ok_or_else(|| Refusal::missing("Attributes"))?;
-    shared.broker.change(|state, now| {
+        .ok_or_else(|| ApiError::missing_parameter("Attributes"))?;
+    shared.broker.update(|state, now| {
         state.set_attributes(&queue, &attributes, now)?;
         Ok((Empty {}, Some(Record::SetAttributes { queue, attributes })))
     })

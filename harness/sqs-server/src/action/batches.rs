@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::outgoing::{Accepted, Given, fit};
-use super::{Deleted, queue_in, require, within};
+use super::outgoing::{MessageInput, SendResult, prepare_for_queue};
+use super::{DeleteResponse, check_range, queue_name_from_url, require};
+use crate::api_error::{ApiError, ErrorCode};
 use crate::content::MAX_SIZE;
 use crate::context::Shared;
 use crate::journal::Record;
 use crate::receipt::Receipt;
-use crate::refusal::{Code, Refusal};
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -22,7 +22,7 @@ pub(super) struct Batch<E> {
 /// The result of each entry in a batch.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Outcome<S> {
+pub(super) struct BatchResponse<S> {
     successful: Vec<S>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     failed: Vec<Failed>,
@@ -38,12 +38,12 @@ pub(super) struct Failed {
 }
 
 impl Failed {
-    fn new(id: String, refusal: Refusal) -> Self {
+    fn new(id: String, error: ApiError) -> Self {
         Self {
             id,
-            sender_fault: refusal.code.blame() == "Sender",
-            code: refusal.code.query(),
-            message: refusal.message,
+            sender_fault: error.code.fault_type() == "Sender",
+            code: error.code.query_code(),
+            message: error.message,
         }
     }
 }
@@ -55,7 +55,7 @@ pub(super) struct Succeeded {
     id: String,
 }
 
-impl<S> Outcome<S> {
+impl<S> BatchResponse<S> {
     fn new() -> Self {
         Self {
             successful: Vec::new(),
@@ -65,17 +65,17 @@ impl<S> Outcome<S> {
 }
 
 /// Validates the number of entries and their IDs. An error fails the whole batch.
-fn check_ids<'a>(ids: impl ExactSizeIterator<Item = &'a Option<String>>) -> Result<(), Refusal> {
+fn check_ids<'a>(ids: impl ExactSizeIterator<Item = &'a Option<String>>) -> Result<(), ApiError> {
     let count = ids.len();
     if count == 0 {
-        return Err(Refusal::new(
-            Code::EmptyBatchRequest,
+        return Err(ApiError::new(
+            ErrorCode::EmptyBatchRequest,
             "There should be at least one entry in the request.",
         ));
     }
     if count > 10 {
-        return Err(Refusal::new(
-            Code::TooManyEntriesInBatchRequest,
+        return Err(ApiError::new(
+            ErrorCode::TooManyEntriesInBatchRequest,
             format!("Maximum number of entries per request are 10. You have sent {count}."),
         ));
     }
@@ -87,14 +87,14 @@ fn check_ids<'a>(ids: impl ExactSizeIterator<Item = &'a Option<String>>) -> Resu
                 .bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
         if !well_formed {
-            return Err(Refusal::new(
-                Code::InvalidBatchEntryId,
+            return Err(ApiError::new(
+                ErrorCode::InvalidBatchEntryId,
                 "A batch entry id can only contain alphanumeric characters, hyphens and underscores. It can be at most 80 letters long.",
             ));
         }
         if !seen.insert(id) {
-            return Err(Refusal::new(
-                Code::BatchEntryIdsNotDistinct,
+            return Err(ApiError::new(
+                ErrorCode::BatchEntryIdsNotDistinct,
                 format!("Id {id} repeated."),
             ));
         }
@@ -107,7 +107,7 @@ pub(super) struct SendEntry {
     #[serde(rename = "Id")]
     id: Option<String>,
     #[serde(flatten)]
-    message: Given,
+    message: MessageInput,
 }
 
 #[derive(Debug, Serialize)]
@@ -115,20 +115,23 @@ pub(super) struct SentEntry {
     #[serde(rename = "Id")]
     id: String,
     #[serde(flatten)]
-    receipt: Accepted,
+    receipt: SendResult,
 }
 
 pub(super) fn send(
     shared: &Shared,
     request: Batch<SendEntry>,
-) -> Result<Outcome<SentEntry>, Refusal> {
-    let queue = queue_in(shared, request.queue_url.as_ref())?.to_owned();
+) -> Result<BatchResponse<SentEntry>, ApiError> {
+    let queue = queue_name_from_url(shared, request.queue_url.as_ref())?.to_owned();
     let entries = request.entries.unwrap_or_default();
     check_ids(entries.iter().map(|entry| &entry.id))?;
-    let size: usize = entries.iter().map(|entry| entry.message.rough_size()).sum();
+    let size: usize = entries
+        .iter()
+        .map(|entry| entry.message.estimated_size())
+        .sum();
     if size > MAX_SIZE {
-        return Err(Refusal::new(
-            Code::BatchRequestTooLong,
+        return Err(ApiError::new(
+            ErrorCode::BatchRequestTooLong,
             format!(
                 "Batch requests cannot be longer than {MAX_SIZE} bytes. You have sent {size} bytes."
             ),
@@ -138,35 +141,35 @@ pub(super) fn send(
         .into_iter()
         .map(|entry| (entry.id.unwrap_or_default(), entry.message.check()))
         .collect();
-    shared.broker.change(|state, now| {
+    shared.broker.update(|state, now| {
         let settings = &state.queue(&queue)?.settings;
-        let mut outcome = Outcome::new();
+        let mut response = BatchResponse::new();
         let mut messages = Vec::new();
         let mut accepted = Vec::new();
         for (id, checked) in checked {
-            let fits = checked.and_then(|mut checked| {
-                fit(&mut checked.outgoing, settings)?;
+            let validated = checked.and_then(|mut checked| {
+                prepare_for_queue(&mut checked.outgoing, settings)?;
                 Ok(checked)
             });
-            match fits {
+            match validated {
                 Ok(checked) => {
                     messages.push(checked.outgoing);
                     accepted.push((id, checked.receipt));
                 }
-                Err(refusal) => outcome.failed.push(Failed::new(id, refusal)),
+                Err(error) => response.failed.push(Failed::new(id, error)),
             }
         }
         let sent = state.send(&queue, &messages, now)?;
-        let named = accepted
+        let results = accepted
             .into_iter()
             .zip(sent)
             .map(|((id, receipt), sent)| SentEntry {
                 id,
-                receipt: receipt.named(sent),
+                receipt: receipt.with_assigned_ids(sent),
             });
-        outcome.successful.extend(named);
+        response.successful.extend(results);
         let record = (!messages.is_empty()).then_some(Record::Send { queue, messages });
-        Ok((outcome, record))
+        Ok((response, record))
     })
 }
 
@@ -179,71 +182,71 @@ pub(super) struct ReceiptEntry {
 }
 
 impl ReceiptEntry {
-    fn receipt(&self) -> Result<Receipt, Refusal> {
+    fn receipt(&self) -> Result<Receipt, ApiError> {
         let handle = require("ReceiptHandle", self.receipt_handle.as_ref())?;
-        Receipt::parse(handle).ok_or_else(Refusal::bad_handle)
+        Receipt::parse(handle).ok_or_else(ApiError::invalid_handle)
     }
 }
 
 /// Applies `act` to each entry. Returns the batch result, and the successful values for the
 /// journal.
-fn each<D>(
+fn for_each_entry<D>(
     entries: &[ReceiptEntry],
-    mut act: impl FnMut(&ReceiptEntry) -> Result<D, Refusal>,
-) -> (Outcome<Succeeded>, Vec<D>) {
-    let mut outcome = Outcome::new();
+    mut act: impl FnMut(&ReceiptEntry) -> Result<D, ApiError>,
+) -> (BatchResponse<Succeeded>, Vec<D>) {
+    let mut response = BatchResponse::new();
     let mut done = Vec::new();
     for entry in entries {
         let id = entry.id.clone().unwrap_or_default();
         match act(entry) {
-            Ok(what) => {
-                done.push(what);
-                outcome.successful.push(Succeeded { id });
+            Ok(value) => {
+                done.push(value);
+                response.successful.push(Succeeded { id });
             }
-            Err(refusal) => outcome.failed.push(Failed::new(id, refusal)),
+            Err(error) => response.failed.push(Failed::new(id, error)),
         }
     }
-    (outcome, done)
+    (response, done)
 }
 
 pub(super) fn delete(
     shared: &Shared,
     request: &Batch<ReceiptEntry>,
-) -> Result<Deleted<Outcome<Succeeded>>, Refusal> {
-    let name = queue_in(shared, request.queue_url.as_ref())?;
+) -> Result<DeleteResponse<BatchResponse<Succeeded>>, ApiError> {
+    let name = queue_name_from_url(shared, request.queue_url.as_ref())?;
     let entries = request.entries.as_deref().unwrap_or_default();
     check_ids(entries.iter().map(|entry| &entry.id))?;
-    shared.broker.change(|state, now| {
+    shared.broker.update(|state, now| {
         state.queue(name)?;
-        let (reply, done) = each(entries, |entry| {
+        let (reply, done) = for_each_entry(entries, |entry| {
             let receipt = entry.receipt()?;
             Ok((receipt, state.delete(name, receipt, now)?))
         });
         let (receipts, outcomes): (Vec<_>, Vec<_>) = done.into_iter().unzip();
         let queue = name.to_owned();
         let record = (!receipts.is_empty()).then_some(Record::Delete { queue, receipts });
-        Ok((Deleted { reply, outcomes }, record))
+        Ok((DeleteResponse { reply, outcomes }, record))
     })
 }
 
 pub(super) fn change_visibility(
     shared: &Shared,
     request: &Batch<ReceiptEntry>,
-) -> Result<Outcome<Succeeded>, Refusal> {
-    let name = queue_in(shared, request.queue_url.as_ref())?;
+) -> Result<BatchResponse<Succeeded>, ApiError> {
+    let name = queue_name_from_url(shared, request.queue_url.as_ref())?;
     let entries = request.entries.as_deref().unwrap_or_default();
     check_ids(entries.iter().map(|entry| &entry.id))?;
-    shared.broker.change(|state, now| {
+    shared.broker.update(|state, now| {
         state.queue(name)?;
-        let (outcome, receipts) = each(entries, |entry| {
+        let (response, receipts) = for_each_entry(entries, |entry| {
             let receipt = entry.receipt()?;
-            let seconds = within("VisibilityTimeout", entry.visibility_timeout, 0..=43_200)?
-                .ok_or_else(|| Refusal::missing("VisibilityTimeout"))?;
+            let seconds = check_range("VisibilityTimeout", entry.visibility_timeout, 0..=43_200)?
+                .ok_or_else(|| ApiError::missing_parameter("VisibilityTimeout"))?;
             state.change_visibility(name, receipt, seconds, now)?;
             Ok((receipt, seconds))
         });
         let queue = name.to_owned();
         let record = (!receipts.is_empty()).then_some(Record::ChangeVisibility { queue, receipts });
-        Ok((outcome, record))
+        Ok((response, record))
     })
 }

@@ -4,24 +4,24 @@
 mod attributes;
 mod batches;
 mod messages;
+mod move_tasks;
 mod outgoing;
 mod queues;
 mod receive;
-mod transfers;
 
 use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
+use crate::api_error::{ApiError, ErrorCode};
 use crate::context::{Probe, Shared};
 use crate::json::{parse, render};
-use crate::refusal::{Code, Refusal};
 use crate::state::Deletion;
 
 /// The client that sent a request.
 #[derive(Debug)]
-pub(crate) struct Caller {
+pub(crate) struct Client {
     /// The scheme and host that queue URLs start with for this client.
     pub(crate) base: String,
     /// A probe that detects whether the client is still connected.
@@ -30,16 +30,16 @@ pub(crate) struct Caller {
     pub(crate) path: String,
 }
 
-impl Caller {
+impl Client {
     /// Returns the URL of a queue for this client.
     fn url(&self, shared: &Shared, name: &str) -> String {
-        format!("{}/{}/{name}", self.base, shared.terms.account)
+        format!("{}/{}/{name}", self.base, shared.config.account)
     }
 }
 
 /// The response to an action, with metadata that SQS does not expose.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct ActionResponse {
     /// The JSON body.
     pub(crate) body: Vec<u8>,
     /// The actual outcome of each deletion that the body reports as successful, separated by
@@ -47,7 +47,7 @@ pub(crate) struct Answer {
     pub(crate) deletions: Option<String>,
 }
 
-impl From<Vec<u8>> for Answer {
+impl From<Vec<u8>> for ActionResponse {
     fn from(body: Vec<u8>) -> Self {
         Self {
             body,
@@ -59,17 +59,21 @@ impl From<Vec<u8>> for Answer {
 /// The response to a deletion, with the actual outcomes. The response reports all of them as
 /// successful.
 #[derive(Debug)]
-struct Deleted<R> {
+struct DeleteResponse<R> {
     reply: R,
     outcomes: Vec<Deletion>,
 }
 
-impl<R: serde::Serialize> Deleted<R> {
-    fn answer(&self) -> Result<Answer, Refusal> {
-        let words: Vec<&str> = self.outcomes.iter().map(|one| one.word()).collect();
-        Ok(Answer {
+impl<R: serde::Serialize> DeleteResponse<R> {
+    fn to_response(&self) -> Result<ActionResponse, ApiError> {
+        let outcomes: Vec<&str> = self
+            .outcomes
+            .iter()
+            .map(|outcome| outcome.as_str())
+            .collect();
+        Ok(ActionResponse {
             body: render(&self.reply)?,
-            deletions: Some(words.join(", ")),
+            deletions: Some(outcomes.join(", ")),
         })
     }
 }
@@ -77,26 +81,26 @@ impl<R: serde::Serialize> Deleted<R> {
 /// Performs one action on a JSON request and returns the JSON response.
 pub(crate) async fn perform(
     shared: &Shared,
-    caller: &Caller,
+    client: &Client,
     action: &str,
     body: &[u8],
-) -> Result<Answer, Refusal> {
+) -> Result<ActionResponse, ApiError> {
     let body = match action {
-        "DeleteMessage" => return messages::delete(shared, &parse(body)?)?.answer(),
-        "DeleteMessageBatch" => return batches::delete(shared, &parse(body)?)?.answer(),
+        "DeleteMessage" => return messages::delete(shared, &parse(body)?)?.to_response(),
+        "DeleteMessageBatch" => return batches::delete(shared, &parse(body)?)?.to_response(),
         "SendMessage" => render(&messages::send(shared, parse(body)?)?),
-        "ReceiveMessage" => receive::receive(shared, caller, parse(body)?).await,
+        "ReceiveMessage" => receive::receive(shared, client, parse(body)?).await,
         "ChangeMessageVisibility" => render(&messages::change_visibility(shared, &parse(body)?)?),
         "SendMessageBatch" => render(&batches::send(shared, parse(body)?)?),
         "ChangeMessageVisibilityBatch" => {
             render(&batches::change_visibility(shared, &parse(body)?)?)
         }
-        "CreateQueue" => render(&queues::create(shared, caller, parse(body)?)?),
-        "GetQueueUrl" => render(&queues::get_url(shared, caller, &parse(body)?)?),
-        "ListQueues" => render(&queues::list(shared, caller, &parse(body)?)?),
+        "CreateQueue" => render(&queues::create(shared, client, parse(body)?)?),
+        "GetQueueUrl" => render(&queues::get_url(shared, client, &parse(body)?)?),
+        "ListQueues" => render(&queues::list(shared, client, &parse(body)?)?),
         "ListDeadLetterSourceQueues" => render(&queues::list_dead_letter_sources(
             shared,
-            caller,
+            client,
             &parse(body)?,
         )?),
         "DeleteQueue" => render(&queues::delete(shared, &parse(body)?)?),
@@ -106,22 +110,22 @@ pub(crate) async fn perform(
         "TagQueue" => render(&queues::tag(shared, parse(body)?)?),
         "UntagQueue" => render(&queues::untag(shared, parse(body)?)?),
         "ListQueueTags" => render(&queues::list_tags(shared, &parse(body)?)?),
-        "StartMessageMoveTask" => render(&transfers::start(shared, parse(body)?)?),
-        "CancelMessageMoveTask" => render(&transfers::cancel(shared, &parse(body)?)?),
-        "ListMessageMoveTasks" => render(&transfers::list(shared, &parse(body)?)?),
-        "AddPermission" | "RemovePermission" => Err(Refusal::new(
-            Code::UnsupportedOperation,
+        "StartMessageMoveTask" => render(&move_tasks::start(shared, parse(body)?)?),
+        "CancelMessageMoveTask" => render(&move_tasks::cancel(shared, &parse(body)?)?),
+        "ListMessageMoveTasks" => render(&move_tasks::list(shared, &parse(body)?)?),
+        "AddPermission" | "RemovePermission" => Err(ApiError::new(
+            ErrorCode::UnsupportedOperation,
             format!(
                 "The rehearsal queue server does not check permissions, so it does not support \
                  {action}. Set the Policy attribute instead."
             ),
         )),
-        _ => Err(Refusal::new(
-            Code::InvalidAction,
+        _ => Err(ApiError::new(
+            ErrorCode::InvalidAction,
             format!("The rehearsal queue server does not support the action {action}."),
         )),
     };
-    body.map(Answer::from)
+    body.map(ActionResponse::from)
 }
 
 /// A response without any fields.
@@ -129,13 +133,13 @@ pub(crate) async fn perform(
 struct Empty {}
 
 /// Returns a required parameter, or an error if it is missing.
-fn require<'a, T>(name: &str, value: Option<&'a T>) -> Result<&'a T, Refusal> {
-    value.ok_or_else(|| Refusal::missing(name))
+fn require<'a, T>(name: &str, value: Option<&'a T>) -> Result<&'a T, ApiError> {
+    value.ok_or_else(|| ApiError::missing_parameter(name))
 }
 
 /// Returns the queue name in a queue URL. The host is ignored, because a queue can be reached
 /// through many hosts.
-fn queue_in<'a>(shared: &Shared, url: Option<&'a String>) -> Result<&'a str, Refusal> {
+fn queue_name_from_url<'a>(shared: &Shared, url: Option<&'a String>) -> Result<&'a str, ApiError> {
     let url = require("QueueUrl", url)?;
     let path = url
         .split_once("://")
@@ -144,29 +148,29 @@ fn queue_in<'a>(shared: &Shared, url: Option<&'a String>) -> Result<&'a str, Ref
     let mut parts = path.rsplit('/');
     let name = parts.next().unwrap_or_default();
     match parts.next() {
-        Some(account) if account == shared.terms.account && !name.is_empty() => {
-            shared.callers.note(name);
+        Some(account) if account == shared.config.account && !name.is_empty() => {
+            shared.callers.record(name);
             Ok(name)
         }
         Some(account) if account.len() == 12 && account.bytes().all(|b| b.is_ascii_digit()) => {
-            Err(Refusal::no_queue())
+            Err(ApiError::queue_not_found())
         }
-        _ => Err(Refusal::new(
-            Code::InvalidAddress,
+        _ => Err(ApiError::new(
+            ErrorCode::InvalidAddress,
             format!(
                 "The address {url} is not valid for this endpoint; a queue URL ends in /{}/<name>.",
-                shared.terms.account
+                shared.config.account
             ),
         )),
     }
 }
 
 /// Checks that an optional integer is within the range that AWS specifies.
-fn within(
+fn check_range(
     name: &str,
     value: Option<i64>,
     range: std::ops::RangeInclusive<u32>,
-) -> Result<Option<u32>, Refusal> {
+) -> Result<Option<u32>, ApiError> {
     let Some(value) = value else {
         return Ok(None);
     };
@@ -175,7 +179,7 @@ fn within(
         .filter(|value| range.contains(value))
         .map(Some)
         .ok_or_else(|| {
-            Refusal::value(
+            ApiError::invalid_value(
                 value,
                 name,
                 &format!(
@@ -205,7 +209,7 @@ fn page<'a>(
 }
 
 /// Decodes a page token into the name after which the page starts.
-fn page_start(token: Option<&str>) -> Result<String, Refusal> {
+fn page_start(token: Option<&str>) -> Result<String, ApiError> {
     let Some(token) = token else {
         return Ok(String::new());
     };
@@ -213,5 +217,11 @@ fn page_start(token: Option<&str>) -> Result<String, Refusal> {
         .decode(token)
         .ok()
         .and_then(|bytes| String::from_utf8(bytes).ok())
-        .ok_or_else(|| Refusal::value(token, "NextToken", "The token was not returned by this server."))
+        .ok_or_else(|| {
+            ApiError::invalid_value(
+                token,
+                "NextToken",
+                "The token was not returned by this server.",
+            )
+        })
 }

@@ -8,16 +8,16 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::within;
+use super::check_range;
+use crate::api_error::{ApiError, ErrorCode};
 use crate::content::{Attribute, Content, MAX_SIZE, Payload};
-use crate::refusal::{Code, Refusal};
 use crate::settings::Settings;
 use crate::state::{Outgoing, Sent};
 
 /// The fields that `SendMessage` and a `SendMessageBatch` entry have in common.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Given {
+pub(super) struct MessageInput {
     message_body: Option<String>,
     delay_seconds: Option<i64>,
     message_attributes: Option<BTreeMap<String, Value>>,
@@ -29,7 +29,10 @@ pub(super) struct Given {
 /// An attribute value in JSON requests and responses.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(rename_all = "PascalCase")]
-#[expect(clippy::struct_field_names, reason = "the protocol defines these names")]
+#[expect(
+    clippy::struct_field_names,
+    reason = "the protocol defines these names"
+)]
 pub(super) struct Value {
     #[serde(skip_serializing_if = "Option::is_none")]
     string_value: Option<String>,
@@ -59,33 +62,33 @@ impl From<&Attribute> for Value {
 }
 
 impl Value {
-    fn read(self, name: &str) -> Result<Attribute, Refusal> {
-        let refuse = |reason: &str| {
-            Refusal::new(
-                Code::InvalidParameterValue,
+    fn into_attribute(self, name: &str) -> Result<Attribute, ApiError> {
+        let invalid = |reason: &str| {
+            ApiError::new(
+                ErrorCode::InvalidParameterValue,
                 format!("The message attribute '{name}' {reason}."),
             )
         };
         if self.string_list_values.is_some_and(|list| !list.is_empty())
             || self.binary_list_values.is_some_and(|list| !list.is_empty())
         {
-            return Err(Refusal::new(
-                Code::UnsupportedOperation,
+            return Err(ApiError::new(
+                ErrorCode::UnsupportedOperation,
                 "Message attribute lists in SendMessage operations are not supported.",
             ));
         }
         let data_type = self
             .data_type
-            .ok_or_else(|| refuse("must contain a message attribute type"))?;
+            .ok_or_else(|| invalid("must contain a message attribute type"))?;
         let payload = match (self.string_value, self.binary_value) {
             (Some(text), None) => Payload::Text(text),
             (None, Some(encoded)) => Payload::Binary(
                 STANDARD
                     .decode(encoded)
-                    .map_err(|_| refuse("must be base64 in BinaryValue"))?,
+                    .map_err(|_| invalid("must be base64 in BinaryValue"))?,
             ),
-            (Some(_), Some(_)) => return Err(refuse("has more than one value")),
-            (None, None) => return Err(refuse("must contain a non-empty value of its type")),
+            (Some(_), Some(_)) => return Err(invalid("has more than one value")),
+            (None, None) => return Err(invalid("must contain a non-empty value of its type")),
         };
         Ok(Attribute { data_type, payload })
     }
@@ -93,14 +96,14 @@ impl Value {
 
 /// A message that passed all checks that do not depend on the queue.
 #[derive(Debug)]
-pub(super) struct Checked {
+pub(super) struct ValidatedMessage {
     pub(super) outgoing: Outgoing,
-    pub(super) receipt: Accepted,
+    pub(super) receipt: SendResult,
 }
 
 /// The response fields for an accepted message.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Accepted {
+pub(super) struct SendResult {
     #[serde(rename = "MessageId")]
     id: Uuid,
     #[serde(rename = "MD5OfMessageBody")]
@@ -119,9 +122,9 @@ pub(super) struct Accepted {
     sequence: Option<String>,
 }
 
-impl Accepted {
+impl SendResult {
     /// Sets the ID and sequence number that the queue assigned.
-    pub(super) fn named(self, sent: Sent) -> Self {
+    pub(super) fn with_assigned_ids(self, sent: Sent) -> Self {
         Self {
             id: sent.id,
             sequence: sent.sequence,
@@ -130,9 +133,9 @@ impl Accepted {
     }
 }
 
-impl Given {
+impl MessageInput {
     /// Returns the number of bytes that count toward the batch size limit, before validation.
-    pub(super) fn rough_size(&self) -> usize {
+    pub(super) fn estimated_size(&self) -> usize {
         let attributes = self.message_attributes.iter().flatten();
         let attributes: usize = attributes
             .map(|(name, value)| {
@@ -148,8 +151,8 @@ impl Given {
         self.message_body.as_ref().map_or(0, String::len) + attributes
     }
 
-    pub(super) fn check(self) -> Result<Checked, Refusal> {
-        let delay = within("DelaySeconds", self.delay_seconds, 0..=900)?;
+    pub(super) fn check(self) -> Result<ValidatedMessage, ApiError> {
+        let delay = check_range("DelaySeconds", self.delay_seconds, 0..=900)?;
         check_identifier(
             "MessageDeduplicationId",
             self.message_deduplication_id.as_ref(),
@@ -157,20 +160,20 @@ impl Given {
         check_identifier("MessageGroupId", self.message_group_id.as_ref())?;
         let body = self
             .message_body
-            .ok_or_else(|| Refusal::missing("MessageBody"))?;
+            .ok_or_else(|| ApiError::missing_parameter("MessageBody"))?;
         let attributes = self
             .message_attributes
             .unwrap_or_default()
             .into_iter()
             .map(|(name, value)| {
-                let attribute = value.read(&name)?;
+                let attribute = value.into_attribute(&name)?;
                 Ok((name, attribute))
             })
-            .collect::<Result<BTreeMap<_, _>, Refusal>>()?;
+            .collect::<Result<BTreeMap<_, _>, ApiError>>()?;
         let (trace, system) = trace(self.message_system_attributes.unwrap_or_default())?;
         let content = Content::new(body, attributes, trace, self.message_group_id)?;
         let id = Uuid::new_v4();
-        let receipt = Accepted {
+        let receipt = SendResult {
             id,
             body: content.body_md5.clone(),
             attributes: crate::content::attributes_md5(
@@ -182,7 +185,7 @@ impl Given {
             system,
             sequence: None,
         };
-        Ok(Checked {
+        Ok(ValidatedMessage {
             outgoing: Outgoing {
                 id,
                 content: Arc::new(content),
@@ -194,41 +197,43 @@ impl Given {
     }
 }
 
-const TRACE: &str = "AWSTraceHeader";
+const TRACE_HEADER: &str = "AWSTraceHeader";
 
 /// Returns the trace header and the MD5 digest of the system attributes. The trace header is the
 /// only system attribute that can be sent.
-fn trace(mut given: BTreeMap<String, Value>) -> Result<(Option<String>, Option<String>), Refusal> {
-    let Some(value) = given.remove(TRACE) else {
-        return match given.keys().next() {
+fn trace(
+    mut attributes: BTreeMap<String, Value>,
+) -> Result<(Option<String>, Option<String>), ApiError> {
+    let Some(value) = attributes.remove(TRACE_HEADER) else {
+        return match attributes.keys().next() {
             None => Ok((None, None)),
             Some(name) => Err(not_a_system_attribute(name)),
         };
     };
-    if let Some(name) = given.keys().next() {
+    if let Some(name) = attributes.keys().next() {
         return Err(not_a_system_attribute(name));
     }
-    let attribute = value.read(TRACE)?;
-    let sum = crate::content::attributes_md5([(TRACE, &attribute)]);
+    let attribute = value.into_attribute(TRACE_HEADER)?;
+    let digest = crate::content::attributes_md5([(TRACE_HEADER, &attribute)]);
     match (attribute.data_type.as_str(), attribute.payload) {
-        ("String", Payload::Text(text)) if !text.is_empty() => Ok((Some(text), sum)),
-        _ => Err(Refusal::new(
-            Code::InvalidParameterValue,
+        ("String", Payload::Text(text)) if !text.is_empty() => Ok((Some(text), digest)),
+        _ => Err(ApiError::new(
+            ErrorCode::InvalidParameterValue,
             "AWSTraceHeader must be a non-empty String.",
         )),
     }
 }
 
-fn not_a_system_attribute(name: &str) -> Refusal {
-    Refusal::new(
-        Code::InvalidParameterValue,
+fn not_a_system_attribute(name: &str) -> ApiError {
+    ApiError::new(
+        ErrorCode::InvalidParameterValue,
         format!(
             "Message system attribute name '{name}' is invalid; only AWSTraceHeader can be sent."
         ),
     )
 }
 
-fn check_identifier(parameter: &str, value: Option<&String>) -> Result<(), Refusal> {
+fn check_identifier(parameter: &str, value: Option<&String>) -> Result<(), ApiError> {
     match value {
         Some(value)
             if !((1..=128).contains(&value.len())
@@ -237,18 +242,21 @@ fn check_identifier(parameter: &str, value: Option<&String>) -> Result<(), Refus
             let reason = format!(
                 "{parameter} can only include alphanumeric and punctuation characters. 1 to 128 in length."
             );
-            Err(Refusal::value(value, parameter, &reason))
+            Err(ApiError::invalid_value(value, parameter, &reason))
         }
         _ => Ok(()),
     }
 }
 
 /// Validates a message against a queue's settings, and fills in its deduplication ID if necessary.
-pub(super) fn fit(outgoing: &mut Outgoing, settings: &Settings) -> Result<(), Refusal> {
+pub(super) fn prepare_for_queue(
+    outgoing: &mut Outgoing,
+    settings: &Settings,
+) -> Result<(), ApiError> {
     let limit = MAX_SIZE.min(settings.max_size as usize);
     if outgoing.content.size() > limit {
-        return Err(Refusal::new(
-            Code::InvalidParameterValue,
+        return Err(ApiError::new(
+            ErrorCode::InvalidParameterValue,
             format!(
                 "One or more parameters are invalid. Reason: Message must be shorter than {limit} bytes."
             ),
@@ -257,21 +265,25 @@ pub(super) fn fit(outgoing: &mut Outgoing, settings: &Settings) -> Result<(), Re
     let other_type = "The request include parameter that is not valid for this queue type.";
     let Some(fifo) = settings.fifo else {
         return match &outgoing.deduplication {
-            Some(id) => Err(Refusal::value(id, "MessageDeduplicationId", other_type)),
+            Some(id) => Err(ApiError::invalid_value(
+                id,
+                "MessageDeduplicationId",
+                other_type,
+            )),
             None => Ok(()),
         };
     };
     if let Some(delay) = outgoing.delay.take_if(|delay| *delay > 0) {
-        return Err(Refusal::value(delay, "DelaySeconds", other_type));
+        return Err(ApiError::invalid_value(delay, "DelaySeconds", other_type));
     }
     // A zero delay is treated as unset.
     outgoing.delay = None;
     if outgoing.content.group.is_none() {
-        return Err(Refusal::missing("MessageGroupId"));
+        return Err(ApiError::missing_parameter("MessageGroupId"));
     }
     if outgoing.deduplication.is_none() && !fifo.content_based {
-        return Err(Refusal::new(
-            Code::InvalidParameterValue,
+        return Err(ApiError::new(
+            ErrorCode::InvalidParameterValue,
             "The queue should either have ContentBasedDeduplication enabled or MessageDeduplicationId provided explicitly",
         ));
     }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Caller, Empty, page, page_start, queue_in, require, within};
+use super::{Client, Empty, check_range, page, page_start, queue_name_from_url, require};
+use crate::api_error::ApiError;
 use crate::context::Shared;
 use crate::journal::Record;
-use crate::refusal::Refusal;
 use crate::state::check_tags;
 
 #[derive(Debug, Deserialize)]
@@ -26,13 +26,13 @@ pub(super) struct Url {
     queue_url: String,
 }
 
-pub(super) fn create(shared: &Shared, caller: &Caller, request: Create) -> Result<Url, Refusal> {
+pub(super) fn create(shared: &Shared, client: &Client, request: Create) -> Result<Url, ApiError> {
     let queue = require("QueueName", request.queue_name.as_ref())?.clone();
     let attributes = request.attributes.unwrap_or_default();
     let tags = request.tags.unwrap_or_default();
     check_tags(&tags)?;
-    let url = caller.url(shared, &queue);
-    shared.broker.change(|state, now| {
+    let url = client.url(shared, &queue);
+    shared.broker.update(|state, now| {
         let new = state.create(&queue, &attributes, &tags, now)?;
         let record = new.then_some(Record::Create {
             queue,
@@ -51,18 +51,18 @@ pub(super) struct GetUrl {
     owner: Option<String>,
 }
 
-pub(super) fn get_url(shared: &Shared, caller: &Caller, request: &GetUrl) -> Result<Url, Refusal> {
+pub(super) fn get_url(shared: &Shared, client: &Client, request: &GetUrl) -> Result<Url, ApiError> {
     let name = require("QueueName", request.queue_name.as_ref())?;
     if request
         .owner
         .as_ref()
-        .is_some_and(|owner| *owner != shared.terms.account)
+        .is_some_and(|owner| *owner != shared.config.account)
     {
-        return Err(Refusal::no_queue());
+        return Err(ApiError::queue_not_found());
     }
     shared.broker.read(|state, _| state.queue(name).map(drop))?;
     Ok(Url {
-        queue_url: caller.url(shared, name),
+        queue_url: client.url(shared, name),
     })
 }
 
@@ -76,15 +76,19 @@ pub(super) struct List {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Listed {
+pub(super) struct ListResponse {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     queue_urls: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     next_token: Option<String>,
 }
 
-pub(super) fn list(shared: &Shared, caller: &Caller, request: &List) -> Result<Listed, Refusal> {
-    let size = within("MaxResults", request.max_results, 1..=1_000)?;
+pub(super) fn list(
+    shared: &Shared,
+    client: &Client,
+    request: &List,
+) -> Result<ListResponse, ApiError> {
+    let size = check_range("MaxResults", request.max_results, 1..=1_000)?;
     let after = page_start(request.next_token.as_deref())?;
     let prefix = request.queue_name_prefix.as_deref().unwrap_or_default();
     Ok(shared.broker.read(|state, _| {
@@ -93,8 +97,8 @@ pub(super) fn list(shared: &Shared, caller: &Caller, request: &List) -> Result<L
             .map(|queue| queue.name.as_str())
             .filter(|name| name.starts_with(prefix));
         let (names, next_token) = page(names, size);
-        Listed {
-            queue_urls: names.iter().map(|name| caller.url(shared, name)).collect(),
+        ListResponse {
+            queue_urls: names.iter().map(|name| client.url(shared, name)).collect(),
             next_token,
         }
     }))
@@ -120,11 +124,11 @@ pub(super) struct Sources {
 
 pub(super) fn list_dead_letter_sources(
     shared: &Shared,
-    caller: &Caller,
+    client: &Client,
     request: &ListSources,
-) -> Result<Sources, Refusal> {
-    let name = queue_in(shared, request.queue_url.as_ref())?;
-    let size = within("MaxResults", request.max_results, 1..=1_000)?;
+) -> Result<Sources, ApiError> {
+    let name = queue_name_from_url(shared, request.queue_url.as_ref())?;
+    let size = check_range("MaxResults", request.max_results, 1..=1_000)?;
     let after = page_start(request.next_token.as_deref())?;
     shared.broker.read(|state, _| {
         state.queue(name)?;
@@ -133,7 +137,7 @@ pub(super) fn list_dead_letter_sources(
             .map(|queue| queue.name.as_str());
         let (names, next_token) = page(names, size);
         Ok(Sources {
-            queue_urls: names.iter().map(|name| caller.url(shared, name)).collect(),
+            queue_urls: names.iter().map(|name| client.url(shared, name)).collect(),
             next_token,
         })
     })
@@ -142,32 +146,32 @@ pub(super) fn list_dead_letter_sources(
 /// A request whose only parameter is the queue URL.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct OneQueue {
+pub(super) struct QueueRequest {
     queue_url: Option<String>,
 }
 
-pub(super) fn delete(shared: &Shared, request: &OneQueue) -> Result<Empty, Refusal> {
-    let name = queue_in(shared, request.queue_url.as_ref())?;
+pub(super) fn delete(shared: &Shared, request: &QueueRequest) -> Result<Empty, ApiError> {
+    let name = queue_name_from_url(shared, request.queue_url.as_ref())?;
     shared.broker.delete_queue(name)?;
     shared.callers.forget(name);
-    give_memory_back();
+    release_memory();
     Ok(Empty {})
 }
 
 /// Returns freed memory to the OS. Otherwise, the allocator would keep it for as long as the server
 /// is idle.
-fn give_memory_back() {
+fn release_memory() {
     mimalloc::collect(true);
 }
 
-pub(super) fn purge(shared: &Shared, request: &OneQueue) -> Result<Empty, Refusal> {
-    let name = queue_in(shared, request.queue_url.as_ref())?;
-    shared.broker.change(|state, now| {
+pub(super) fn purge(shared: &Shared, request: &QueueRequest) -> Result<Empty, ApiError> {
+    let name = queue_name_from_url(shared, request.queue_url.as_ref())?;
+    shared.broker.update(|state, now| {
         state.purge(name, now)?;
         let queue = name.to_owned();
         Ok(((), Some(Record::Purge { queue })))
     })?;
-    give_memory_back();
+    release_memory();
     Ok(Empty {})
 }
 
@@ -178,10 +182,12 @@ pub(super) struct TagQueue {
     tags: Option<BTreeMap<String, String>>,
 }
 
-pub(super) fn tag(shared: &Shared, request: TagQueue) -> Result<Empty, Refusal> {
-    let queue = queue_in(shared, request.queue_url.as_ref())?.to_owned();
-    let tags = request.tags.ok_or_else(|| Refusal::missing("Tags"))?;
-    shared.broker.change(|state, _| {
+pub(super) fn tag(shared: &Shared, request: TagQueue) -> Result<Empty, ApiError> {
+    let queue = queue_name_from_url(shared, request.queue_url.as_ref())?.to_owned();
+    let tags = request
+        .tags
+        .ok_or_else(|| ApiError::missing_parameter("Tags"))?;
+    shared.broker.update(|state, _| {
         state.tag(&queue, &tags)?;
         Ok((Empty {}, Some(Record::Tag { queue, tags })))
     })
@@ -194,12 +200,12 @@ pub(super) struct UntagQueue {
     tag_keys: Option<Vec<String>>,
 }
 
-pub(super) fn untag(shared: &Shared, request: UntagQueue) -> Result<Empty, Refusal> {
-    let queue = queue_in(shared, request.queue_url.as_ref())?.to_owned();
+pub(super) fn untag(shared: &Shared, request: UntagQueue) -> Result<Empty, ApiError> {
+    let queue = queue_name_from_url(shared, request.queue_url.as_ref())?.to_owned();
     let keys = request
         .tag_keys
-        .ok_or_else(|| Refusal::missing("TagKeys"))?;
-    shared.broker.change(|state, _| {
+        .ok_or_else(|| ApiError::missing_parameter("TagKeys"))?;
+    shared.broker.update(|state, _| {
         state.untag(&queue, &keys)?;
         Ok((Empty {}, Some(Record::Untag { queue, keys })))
     })
@@ -212,8 +218,8 @@ pub(super) struct Tags {
     tags: BTreeMap<String, String>,
 }
 
-pub(super) fn list_tags(shared: &Shared, request: &OneQueue) -> Result<Tags, Refusal> {
-    let name = queue_in(shared, request.queue_url.as_ref())?;
+pub(super) fn list_tags(shared: &Shared, request: &QueueRequest) -> Result<Tags, ApiError> {
+    let name = queue_name_from_url(shared, request.queue_url.as_ref())?;
     shared.broker.read(|state, _| {
         let tags = state.queue(name)?.tags.clone();
         Ok(Tags { tags })

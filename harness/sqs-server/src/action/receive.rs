@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::outgoing::Value;
-use super::{Caller, queue_in, within};
-use crate::broker::Want;
+use super::{Client, check_range, queue_name_from_url};
+use crate::api_error::{ApiError, ErrorCode};
+use crate::broker::ReceiveOptions;
 use crate::content::Attribute;
 use crate::context::Shared;
 use crate::json::render;
-use crate::refusal::{Code, Refusal};
 use crate::state::{Delivery, Message};
 
 #[derive(Debug, Deserialize)]
@@ -31,18 +31,18 @@ pub(super) struct Receive {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct ReceiveAnswer<'a> {
+struct ReceiveResponse<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    messages: Vec<Shown<'a>>,
+    messages: Vec<ReceivedMessage<'a>>,
 }
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Shown<'a> {
+struct ReceivedMessage<'a> {
     message_id: Uuid,
     receipt_handle: String,
     #[serde(rename = "MD5OfBody")]
-    body_sum: &'a str,
+    body_md5: &'a str,
     body: &'a str,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     attributes: BTreeMap<&'static str, String>,
@@ -50,14 +50,14 @@ struct Shown<'a> {
         rename = "MD5OfMessageAttributes",
         skip_serializing_if = "Option::is_none"
     )]
-    attributes_sum: Option<String>,
+    attributes_md5: Option<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     message_attributes: BTreeMap<&'a str, Value>,
 }
 
 /// The system attributes that can be requested. The last three only exist in FIFO queues, except
 /// that fair queues also have `MessageGroupId`.
-const SYSTEM: [&str; 9] = [
+const SYSTEM_ATTRIBUTES: [&str; 9] = [
     "AWSTraceHeader",
     "ApproximateFirstReceiveTimestamp",
     "ApproximateReceiveCount",
@@ -71,21 +71,21 @@ const SYSTEM: [&str; 9] = [
 
 pub(super) async fn receive(
     shared: &Shared,
-    caller: &Caller,
+    client: &Client,
     request: Receive,
-) -> Result<Vec<u8>, Refusal> {
-    let queue = queue_in(shared, request.queue_url.as_ref())?.to_owned();
-    let max = within(
+) -> Result<Vec<u8>, ApiError> {
+    let queue = queue_name_from_url(shared, request.queue_url.as_ref())?.to_owned();
+    let max = check_range(
         "MaxNumberOfMessages",
         request.max_number_of_messages,
         1..=10,
     )?
     .unwrap_or(1);
-    let want = Want {
+    let options = ReceiveOptions {
         queue,
         max: max as usize,
-        visibility: within("VisibilityTimeout", request.visibility_timeout, 0..=43_200)?,
-        wait: within("WaitTimeSeconds", request.wait_time_seconds, 0..=20)?,
+        visibility: check_range("VisibilityTimeout", request.visibility_timeout, 0..=43_200)?,
+        wait: check_range("WaitTimeSeconds", request.wait_time_seconds, 0..=20)?,
         attempt: request.attempt,
     };
     // The deprecated parameter name is still supported, and a request may use both.
@@ -98,9 +98,9 @@ pub(super) async fn receive(
     .flatten()
     .collect();
     for name in &system {
-        if name != "All" && !SYSTEM.contains(&name.as_str()) {
-            return Err(Refusal::new(
-                Code::InvalidAttributeName,
+        if name != "All" && !SYSTEM_ATTRIBUTES.contains(&name.as_str()) {
+            return Err(ApiError::new(
+                ErrorCode::InvalidAttributeName,
                 format!("Unknown Attribute {name}."),
             ));
         }
@@ -108,43 +108,43 @@ pub(super) async fn receive(
     let custom = request.message_attribute_names.unwrap_or_default();
     let deliveries = shared
         .broker
-        .receive(want, || caller.probe.is_client_there())
+        .receive(options, || client.probe.is_connected())
         .await?;
     let messages = deliveries
         .iter()
-        .map(|delivery| show(delivery, shared, &system, &custom))
+        .map(|delivery| render_message(delivery, shared, &system, &custom))
         .collect();
-    render(&ReceiveAnswer { messages })
+    render(&ReceiveResponse { messages })
 }
 
-fn show<'a>(
+fn render_message<'a>(
     delivery: &'a Delivery,
     shared: &Shared,
     system: &[String],
     custom: &[String],
-) -> Shown<'a> {
+) -> ReceivedMessage<'a> {
     let message = &delivery.message;
     let all = system.iter().any(|name| name == "All");
-    let asked: BTreeMap<&str, &Attribute> = message
+    let requested: BTreeMap<&str, &Attribute> = message
         .content
         .attributes
         .iter()
         .filter(|(name, _)| custom.iter().any(|pattern| matches(pattern, name)))
         .map(|(name, attribute)| (name.as_str(), attribute))
         .collect();
-    Shown {
+    ReceivedMessage {
         message_id: message.id,
         receipt_handle: delivery.receipt.to_string(),
-        body_sum: &message.content.body_md5,
+        body_md5: &message.content.body_md5,
         body: &message.content.body,
-        attributes: SYSTEM
+        attributes: SYSTEM_ATTRIBUTES
             .into_iter()
-            .filter(|name| all || system.iter().any(|asked| asked == name))
+            .filter(|name| all || system.iter().any(|requested| requested == name))
             .filter_map(|name| Some((name, system_value(message, shared, name)?)))
             .collect(),
         // The digest covers only the returned attributes, so that the client can verify it.
-        attributes_sum: crate::content::attributes_md5(asked.clone()),
-        message_attributes: asked
+        attributes_md5: crate::content::attributes_md5(requested.clone()),
+        message_attributes: requested
             .into_iter()
             .map(|(name, attribute)| (name, attribute.into()))
             .collect(),
@@ -171,7 +171,7 @@ fn system_value(message: &Message, shared: &Shared, name: &str) -> Option<String
         }
         "ApproximateReceiveCount" => Some(message.receives.to_string()),
         "DeadLetterQueueSourceArn" => message.source.clone(),
-        "SenderId" => Some(shared.terms.account.clone()),
+        "SenderId" => Some(shared.config.account.clone()),
         "SentTimestamp" => Some(message.sent.millis().to_string()),
         "MessageGroupId" => message.content.group.clone(),
         "MessageDeduplicationId" => message.deduplication.clone(),

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use crate::action::{self, Caller};
+use crate::action::{self, Client};
+use crate::api_error::{ApiError, ErrorCode};
 use crate::context::Shared;
-use crate::refusal::{Code, Refusal};
 
 pub(crate) use self::xml::{error, render};
 
@@ -21,29 +21,29 @@ pub(crate) struct Reply {
 }
 
 /// Performs the action in a form body or a query string.
-pub(crate) async fn answer(
+pub(crate) async fn handle(
     shared: &Shared,
-    caller: &Caller,
+    client: &Client,
     parameters: &str,
     body: &[u8],
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ApiError> {
     let mut form = Form::default();
     form.read(parameters.as_bytes())?;
     form.read(body)?;
     let action = form
         .take("Action")
-        .ok_or_else(|| Refusal::missing("Action"))?;
+        .ok_or_else(|| ApiError::missing_parameter("Action"))?;
     let mut request = form.into_request();
     // In this protocol, the request path can also name the queue.
-    if !request.contains_key("QueueUrl") && caller.path.trim_matches('/').contains('/') {
-        let url = format!("{}{}", caller.base, caller.path);
+    if !request.contains_key("QueueUrl") && client.path.trim_matches('/').contains('/') {
+        let url = format!("{}{}", client.base, client.path);
         request.insert("QueueUrl".to_owned(), Value::String(url));
     }
     let request = Value::Object(request).to_string();
-    let reply = action::perform(shared, caller, &action, request.as_bytes()).await?;
+    let reply = action::perform(shared, client, &action, request.as_bytes()).await?;
     let members = serde_json::from_slice(&reply.body).map_err(|error| {
-        Refusal::new(
-            Code::InternalFailure,
+        ApiError::new(
+            ErrorCode::InternalFailure,
             format!("Cannot convert the response to XML: {error}."),
         )
     })?;
@@ -63,7 +63,7 @@ struct Node {
 }
 
 impl Form {
-    fn read(&mut self, bytes: &[u8]) -> Result<(), Refusal> {
+    fn read(&mut self, bytes: &[u8]) -> Result<(), ApiError> {
         for pair in bytes.split(|byte| *byte == b'&') {
             let mut halves = pair.splitn(2, |byte| *byte == b'=');
             let name = decode(halves.next().unwrap_or_default())?;
@@ -92,7 +92,7 @@ impl Form {
 }
 
 /// Parameters that are numbers in JSON.
-const NUMBERS: [&str; 6] = [
+const NUMERIC_PARAMETERS: [&str; 6] = [
     "DelaySeconds",
     "MaxNumberOfMessages",
     "MaxNumberOfMessagesPerSecond",
@@ -131,7 +131,7 @@ impl Node {
                     ("Entries", node.into_list(Self::into_object))
                 }
                 "Version" => continue,
-                plain if NUMBERS.contains(&plain) => (plain, node.into_number()),
+                plain if NUMERIC_PARAMETERS.contains(&plain) => (plain, node.into_number()),
                 plain => (plain, node.into_text()),
             };
             members.insert(name.to_owned(), value);
@@ -172,10 +172,10 @@ impl Node {
     }
 }
 
-fn decode(bytes: &[u8]) -> Result<String, Refusal> {
+fn decode(bytes: &[u8]) -> Result<String, ApiError> {
     let malformed = || {
-        Refusal::new(
-            Code::MalformedRequest,
+        ApiError::new(
+            ErrorCode::MalformedRequest,
             "The form is not percent-encoded UTF-8.",
         )
     };
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_form_becomes_the_json_that_means_the_same() {
+    fn converts_form_to_json() {
         assert_eq!(
             request(
                 "QueueName=q&Attribute.1.Name=DelaySeconds&Attribute.1.Value=5&Tag.1.Key=a&Tag.1.Value=b%20c"
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_entries_of_a_batch_keep_their_order_beyond_nine() {
+    fn sorts_batch_entries_numerically() {
         let form: Vec<String> = (1..=10)
             .map(|n| format!("SendMessageBatchRequestEntry.{n}.Id=e{n}"))
             .collect();
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_percent_encoded_is_refused() {
+    fn rejects_invalid_percent_encoding() {
         for bad in ["a=%", "a=%zz", "a=%ff"] {
             assert!(Form::default().read(bad.as_bytes()).is_err(), "{bad}");
         }

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
-use super::super::refusal::Refusal;
+use super::super::api_error::ApiError;
 use super::Reply;
 
 const NAMESPACE: &str = "http://queue.amazonaws.com/doc/2012-11-05/";
@@ -26,11 +26,11 @@ pub(crate) fn render(reply: &Reply, request_id: &str) -> String {
 }
 
 /// Renders an error response.
-pub(crate) fn error(refusal: &Refusal, request_id: &str) -> String {
+pub(crate) fn error(error: &ApiError, request_id: &str) -> String {
     let mut xml = format!("<?xml version=\"1.0\"?><ErrorResponse xmlns=\"{NAMESPACE}\"><Error>");
-    write_text(&mut xml, "Type", refusal.code.blame());
-    write_text(&mut xml, "Code", refusal.code.query());
-    write_text(&mut xml, "Message", &refusal.message);
+    write_text(&mut xml, "Type", error.code.fault_type());
+    write_text(&mut xml, "Code", error.code.query_code());
+    write_text(&mut xml, "Message", &error.message);
     xml.push_str("<Detail/></Error>");
     write_text(&mut xml, "RequestId", request_id);
     xml.push_str("</ErrorResponse>");
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_written_as_the_query_protocol_has_them() {
+    fn renders_received_messages() {
         let reply = Reply {
             action: "ReceiveMessage".to_owned(),
             members: serde_json::json!({

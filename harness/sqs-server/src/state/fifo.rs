@@ -10,11 +10,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::super::moment::Moment;
 use super::super::receipt::Receipt;
+use super::super::time::Timestamp;
 
 /// How long a deduplication ID or a receive attempt ID is remembered.
-pub(super) const WINDOW: Duration = Duration::from_mins(5);
+pub(super) const DEDUPLICATION_WINDOW: Duration = Duration::from_mins(5);
 
 /// The first sequence number. It has twenty digits, like those of AWS.
 const FIRST_SEQUENCE: u128 = 18_849_496_460_467_696_128;
@@ -22,8 +22,8 @@ const FIRST_SEQUENCE: u128 = 18_849_496_460_467_696_128;
 /// The ordering and deduplication state of one queue.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Fifo {
-    sent: Remembered<Sent>,
-    attempts: Remembered<Vec<Receipt>>,
+    sent: ExpiringMap<Sent>,
+    attempts: ExpiringMap<Vec<Receipt>>,
     numbered: u64,
     #[serde(skip)]
     groups: BTreeMap<String, Group>,
@@ -44,22 +44,22 @@ pub(crate) struct Sent {
 struct Group {
     members: BTreeSet<u64>,
     in_flight: usize,
-    open_as: Option<u64>,
+    open_key: Option<u64>,
 }
 
 impl Fifo {
     /// Allocates the next sequence number.
-    pub(super) fn number(&mut self) -> String {
+    pub(super) fn next_sequence(&mut self) -> String {
         self.numbered += 1;
         (FIRST_SEQUENCE + u128::from(self.numbered) * 256).to_string()
     }
 
     /// Returns the message that was sent with this deduplication ID within the window.
-    pub(super) fn sent_before(&mut self, id: &str, now: Moment) -> Option<Sent> {
+    pub(super) fn sent_before(&mut self, id: &str, now: Timestamp) -> Option<Sent> {
         self.sent.get(id, now).cloned()
     }
 
-    pub(super) fn remember_sent(&mut self, id: String, sent: Sent, now: Moment) {
+    pub(super) fn remember_sent(&mut self, id: String, sent: Sent, now: Timestamp) {
         self.sent.put(id, sent, now);
     }
 
@@ -69,32 +69,32 @@ impl Fifo {
     }
 
     /// Returns the receipts of an earlier receive with this attempt ID within the window.
-    pub(super) fn attempt(&mut self, id: &str, now: Moment) -> Option<Vec<Receipt>> {
+    pub(super) fn attempt(&mut self, id: &str, now: Timestamp) -> Option<Vec<Receipt>> {
         self.attempts.get(id, now).cloned()
     }
 
-    pub(super) fn remember_attempt(&mut self, id: String, got: Vec<Receipt>, now: Moment) {
-        self.attempts.put(id, got, now);
+    pub(super) fn remember_attempt(&mut self, id: String, receipts: Vec<Receipt>, now: Timestamp) {
+        self.attempts.put(id, receipts, now);
     }
 
-    pub(super) fn enter(&mut self, group: &str, key: u64) {
+    pub(super) fn add_member(&mut self, group: &str, key: u64) {
         let group = self.groups.entry(group.to_owned()).or_default();
         group.members.insert(key);
     }
 
-    pub(super) fn leave(&mut self, group: &str, key: u64) {
+    pub(super) fn remove_member(&mut self, group: &str, key: u64) {
         if let Some(found) = self.groups.get_mut(group) {
             found.members.remove(&key);
         }
     }
 
-    pub(super) fn went_in_flight(&mut self, group: &str) {
+    pub(super) fn increment_in_flight(&mut self, group: &str) {
         if let Some(group) = self.groups.get_mut(group) {
             group.in_flight += 1;
         }
     }
 
-    pub(super) fn came_back(&mut self, group: &str) {
+    pub(super) fn decrement_in_flight(&mut self, group: &str) {
         if let Some(group) = self.groups.get_mut(group) {
             group.in_flight = group.in_flight.saturating_sub(1);
         }
@@ -102,24 +102,24 @@ impl Fifo {
 
     /// Updates whether a group is open. Returns its number of messages if it just opened or its
     /// first message changed, and 0 otherwise.
-    pub(super) fn refresh(&mut self, name: &str, on_show: impl Fn(u64) -> bool) -> usize {
+    pub(super) fn refresh(&mut self, name: &str, is_visible: impl Fn(u64) -> bool) -> usize {
         let Some(group) = self.groups.get_mut(name) else {
             return 0;
         };
         let first = group.members.first().copied();
-        let opens_as = first.filter(|key| group.in_flight == 0 && on_show(*key));
-        let was_open_as = std::mem::replace(&mut group.open_as, opens_as);
+        let new_key = first.filter(|key| group.in_flight == 0 && is_visible(*key));
+        let old_key = std::mem::replace(&mut group.open_key, new_key);
         let members = group.members.len();
         if members == 0 {
             self.groups.remove(name);
         }
-        if was_open_as == opens_as {
+        if old_key == new_key {
             return 0;
         }
-        if let Some(key) = was_open_as {
+        if let Some(key) = old_key {
             self.open.remove(&key);
         }
-        opens_as.map_or(0, |key| {
+        new_key.map_or(0, |key| {
             self.open.insert(key, name.to_owned());
             members
         })
@@ -140,14 +140,14 @@ impl Fifo {
 
 /// A map whose entries expire after the window.
 #[derive(Debug, Serialize, Deserialize)]
-struct Remembered<T> {
-    by_id: BTreeMap<String, (Moment, T)>,
+struct ExpiringMap<T> {
+    by_id: BTreeMap<String, (Timestamp, T)>,
     /// The insertion times, oldest first. An entry is stale if its time differs from the one in
     /// `by_id`.
-    ages: VecDeque<(Moment, String)>,
+    ages: VecDeque<(Timestamp, String)>,
 }
 
-impl<T> Default for Remembered<T> {
+impl<T> Default for ExpiringMap<T> {
     fn default() -> Self {
         Self {
             by_id: BTreeMap::new(),
@@ -156,27 +156,27 @@ impl<T> Default for Remembered<T> {
     }
 }
 
-impl<T> Remembered<T> {
-    fn get(&mut self, id: &str, now: Moment) -> Option<&T> {
-        self.drop_old(now);
-        self.by_id.get(id).map(|(_, what)| what)
+impl<T> ExpiringMap<T> {
+    fn get(&mut self, id: &str, now: Timestamp) -> Option<&T> {
+        self.remove_expired(now);
+        self.by_id.get(id).map(|(_, value)| value)
     }
 
-    fn put(&mut self, id: String, what: T, now: Moment) {
-        self.drop_old(now);
+    fn put(&mut self, id: String, value: T, now: Timestamp) {
+        self.remove_expired(now);
         self.ages.push_back((now, id.clone()));
-        self.by_id.insert(id, (now, what));
+        self.by_id.insert(id, (now, value));
     }
 
-    fn forget(&mut self, which: impl Fn(&T) -> bool) -> bool {
+    fn forget(&mut self, predicate: impl Fn(&T) -> bool) -> bool {
         let before = self.by_id.len();
-        self.by_id.retain(|_, (_, what)| !which(what));
+        self.by_id.retain(|_, (_, value)| !predicate(value));
         self.by_id.len() < before
     }
 
-    fn drop_old(&mut self, now: Moment) {
+    fn remove_expired(&mut self, now: Timestamp) {
         while let Some((at, id)) = self.ages.front() {
-            if at.plus(WINDOW) > now {
+            if at.plus(DEDUPLICATION_WINDOW) > now {
                 return;
             }
             if self.by_id.get(id).is_some_and(|(since, _)| since == at) {

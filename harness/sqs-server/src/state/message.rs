@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::super::content::{self, Content};
-use super::super::moment::Moment;
+use super::super::time::Timestamp;
 use super::fifo::Sent;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -14,17 +14,17 @@ pub(crate) struct Message {
     pub(crate) id: Uuid,
     #[serde(with = "content::shared")]
     pub(crate) content: Arc<Content>,
-    pub(crate) sent: Moment,
-    pub(crate) first_received: Option<Moment>,
+    pub(crate) sent: Timestamp,
+    pub(crate) first_received: Option<Timestamp>,
     /// The total number of receives, including those before a move to a dead-letter queue.
     pub(crate) receives: u32,
     /// The number of receives before the message entered this queue.
     pub(super) receives_before: u32,
     /// The time of the last receive.
     #[serde(rename = "taken")]
-    pub(super) taken: Moment,
+    pub(super) last_received: Timestamp,
     #[serde(rename = "standing")]
-    pub(super) standing: Standing,
+    pub(super) state: MessageState,
     /// The ARN of the source queue, if the message was dead-lettered.
     pub(crate) source: Option<String>,
     /// `MessageDeduplicationId`, either explicit or derived from the body. FIFO queues only.
@@ -37,17 +37,17 @@ pub(crate) struct Message {
 
 /// The delivery state of a message, which determines the queue index that holds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Standing {
+pub(super) enum MessageState {
     /// Cannot be received before this time.
-    Delayed(Moment),
+    Delayed(Timestamp),
     /// Can be received. The number is its position in the delivery order.
     Visible(u64),
     /// Received, and invisible until this time.
-    InFlight(Moment),
+    InFlight(Timestamp),
 }
 
 impl Message {
-    pub(super) fn new(id: Uuid, content: Arc<Content>, sent: Moment) -> Self {
+    pub(super) fn new(id: Uuid, content: Arc<Content>, sent: Timestamp) -> Self {
         Self {
             id,
             content,
@@ -55,8 +55,8 @@ impl Message {
             first_received: None,
             receives: 0,
             receives_before: 0,
-            taken: sent,
-            standing: Standing::Visible(0),
+            last_received: sent,
+            state: MessageState::Visible(0),
             source: None,
             deduplication: None,
             sequence: None,

@@ -5,20 +5,20 @@
 //! visibility timeout or retention period, are applied in chronological order. The result does not
 //! depend on when they are applied, which keeps replays exact.
 
+mod config;
+mod counts;
 mod fifo;
 #[cfg(test)]
-mod fifo_rules;
+mod fifo_tests;
 mod message;
+mod move_task;
 mod naming;
 mod outcome;
 #[cfg(test)]
 mod properties;
 mod queue;
 #[cfg(test)]
-mod rules;
-mod tally;
-mod terms;
-mod transfer;
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,32 +28,32 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use self::naming::{check_name, is_fifo};
+use crate::api_error::{ApiError, ErrorCode};
 use crate::content::Content;
-use crate::moment::Moment;
 use crate::receipt::Receipt;
-use crate::refusal::{Code, Refusal};
 use crate::settings::{Permission, Settings};
+use crate::time::Timestamp;
 
+pub(crate) use config::ServerConfig;
 pub(crate) use fifo::Sent;
 pub(crate) use message::Message;
+pub(crate) use move_task::{MoveTask, Status};
 pub(crate) use naming::check_tags;
-pub(crate) use outcome::{Deletion, Delivery, NotChanged};
+pub(crate) use outcome::{Deletion, Delivery, VisibilityError};
 pub(crate) use queue::Queue;
-pub(crate) use terms::Terms;
-pub(crate) use transfer::{Status, Transfer};
 
 /// How long SQS blocks another purge after a purge, or reuse of a name after a deletion.
-const COOL_DOWN: Duration = Duration::from_mins(1);
+const COOLDOWN: Duration = Duration::from_mins(1);
 
 /// The state of all queues.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct QueueStore {
     #[serde(rename = "terms")]
-    pub(crate) terms: Terms,
+    pub(crate) config: ServerConfig,
     queues: BTreeMap<String, Queue>,
     /// The names of recently deleted queues, with the time of deletion.
-    deleted: BTreeMap<String, Moment>,
-    transfers: Vec<Transfer>,
+    deleted: BTreeMap<String, Timestamp>,
+    transfers: Vec<MoveTask>,
     next_queue: u64,
     /// The queues that operations have touched since the last `take_touched`.
     #[serde(skip)]
@@ -73,12 +73,12 @@ pub(crate) struct Outgoing {
 
 /// The parameters of one receive.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Asked<'a> {
+pub(crate) struct ReceiveRequest<'a> {
     pub(crate) max: usize,
     pub(crate) visibility: Option<u32>,
     /// Whether this is a long poll. At the in-flight limit, a long poll gets an empty result
     /// instead of an error.
-    pub(crate) patient: bool,
+    pub(crate) is_long_poll: bool,
     /// `ReceiveRequestAttemptId`. Standard queues ignore it.
     pub(crate) attempt: Option<&'a str>,
 }
@@ -92,9 +92,9 @@ pub(crate) struct Received {
 }
 
 impl QueueStore {
-    pub(crate) fn new(terms: Terms) -> Self {
+    pub(crate) fn new(config: ServerConfig) -> Self {
         Self {
-            terms,
+            config,
             queues: BTreeMap::new(),
             deleted: BTreeMap::new(),
             transfers: Vec::new(),
@@ -106,12 +106,12 @@ impl QueueStore {
     /// Rebuilds the indexes after the state was read from a journal.
     pub(crate) fn restore(&mut self) {
         for queue in self.queues.values_mut() {
-            queue.index();
+            queue.rebuild_indexes();
         }
     }
 
-    pub(crate) fn agree(&mut self, terms: Terms) {
-        self.terms = terms;
+    pub(crate) fn set_config(&mut self, config: ServerConfig) {
+        self.config = config;
     }
 
     #[cfg(test)]
@@ -127,12 +127,14 @@ impl QueueStore {
             .map(|(_, queue)| queue)
     }
 
-    pub(crate) fn queue(&self, name: &str) -> Result<&Queue, Refusal> {
-        self.queues.get(name).ok_or_else(Refusal::no_queue)
+    pub(crate) fn queue(&self, name: &str) -> Result<&Queue, ApiError> {
+        self.queues.get(name).ok_or_else(ApiError::queue_not_found)
     }
 
-    fn queue_mut(&mut self, name: &str) -> Result<&mut Queue, Refusal> {
-        self.queues.get_mut(name).ok_or_else(Refusal::no_queue)
+    fn queue_mut(&mut self, name: &str) -> Result<&mut Queue, ApiError> {
+        self.queues
+            .get_mut(name)
+            .ok_or_else(ApiError::queue_not_found)
     }
 
     #[cfg(test)]
@@ -144,9 +146,9 @@ impl QueueStore {
     }
 
     /// Advances time in one queue and in all move tasks.
-    pub(crate) fn advance(&mut self, name: &str, now: Moment) {
+    pub(crate) fn advance(&mut self, name: &str, now: Timestamp) {
         // Advance the tasks first, because each of their steps has its own time, up to `now`.
-        self.advance_transfers(now);
+        self.advance_move_tasks(now);
         if let Some(queue) = self.queues.get_mut(name) {
             queue.advance(now);
             touch(&mut self.touched, name);
@@ -154,39 +156,39 @@ impl QueueStore {
     }
 
     /// Advances time in all queues and move tasks.
-    pub(crate) fn advance_all(&mut self, now: Moment) {
-        self.advance_transfers(now);
+    pub(crate) fn advance_all(&mut self, now: Timestamp) {
+        self.advance_move_tasks(now);
         for (name, queue) in &mut self.queues {
             queue.advance(now);
-            if queue.fresh > 0 {
+            if queue.newly_visible > 0 {
                 touch(&mut self.touched, name);
             }
         }
     }
 
     /// Returns the next time at which a message may become visible in this queue without a call.
-    pub(crate) fn next_due(&self, name: &str) -> Option<Moment> {
+    pub(crate) fn next_due(&self, name: &str) -> Option<Timestamp> {
         let queue = self.queues.get(name).and_then(Queue::next_due);
-        queue.into_iter().chain(self.transfer_due()).min()
+        queue.into_iter().chain(self.next_move_due()).min()
     }
 
     /// Returns the next time at which a move task may move a message.
-    pub(crate) fn transfer_due(&self) -> Option<Moment> {
-        self.transfers.iter().filter_map(Transfer::next_due).min()
+    pub(crate) fn next_move_due(&self) -> Option<Timestamp> {
+        self.transfers.iter().filter_map(MoveTask::next_due).min()
     }
 
     /// Returns the queues that were touched since the last call.
     pub(crate) fn take_touched(&mut self) -> Vec<Touched> {
         let touched = std::mem::take(&mut self.touched);
-        let look = |name: String| {
+        let summarize = |name: String| {
             let queue = self.queues.get_mut(&name)?;
             Some(Touched {
                 number: queue.number,
-                fresh: std::mem::take(&mut queue.fresh),
+                newly_visible: std::mem::take(&mut queue.newly_visible),
                 due: queue.next_due(),
             })
         };
-        touched.into_iter().filter_map(look).collect()
+        touched.into_iter().filter_map(summarize).collect()
     }
 
     /// Creates a queue, unless one exists with the same attributes. Returns `true` if the queue is
@@ -196,8 +198,8 @@ impl QueueStore {
         name: &str,
         attributes: &BTreeMap<String, String>,
         tags: &BTreeMap<String, String>,
-        now: Moment,
-    ) -> Result<bool, Refusal> {
+        now: Timestamp,
+    ) -> Result<bool, ApiError> {
         let fifo = is_fifo(attributes);
         check_name(name, fifo)?;
         if let Some(queue) = self.queues.get(name) {
@@ -205,25 +207,25 @@ impl QueueStore {
             return if same {
                 Ok(false)
             } else {
-                Err(Refusal::new(
-                    Code::QueueNameExists,
+                Err(ApiError::new(
+                    ErrorCode::QueueNameExists,
                     "A queue already exists with the same name and a different value for one or more attributes.",
                 ))
             };
         }
-        let settings = Settings::of_type(fifo).with(attributes)?;
+        let settings = Settings::defaults(fifo).with(attributes)?;
         self.check_redrive(name, &settings)?;
         if let Some(deleted) = self.deleted.get(name)
-            && now.since(*deleted) < COOL_DOWN
-            && !self.terms.recreate_at_once
+            && now.since(*deleted) < COOLDOWN
+            && !self.config.recreate_at_once
         {
-            return Err(Refusal::new(
-                Code::QueueDeletedRecently,
+            return Err(ApiError::new(
+                ErrorCode::QueueDeletedRecently,
                 "You must wait 60 seconds after deleting a queue before you can create another with the same name.",
             ));
         }
         self.deleted
-            .retain(|_, deleted| now.since(*deleted) < COOL_DOWN);
+            .retain(|_, deleted| now.since(*deleted) < COOLDOWN);
         self.deleted.remove(name);
         let queue = Queue::new(self.next_queue, name, settings, tags.clone(), now);
         self.next_queue += 1;
@@ -232,8 +234,11 @@ impl QueueStore {
     }
 
     /// Deletes a queue with all its messages, and returns its number.
-    pub(crate) fn delete_queue(&mut self, name: &str, now: Moment) -> Result<u64, Refusal> {
-        let queue = self.queues.remove(name).ok_or_else(Refusal::no_queue)?;
+    pub(crate) fn delete_queue(&mut self, name: &str, now: Timestamp) -> Result<u64, ApiError> {
+        let queue = self
+            .queues
+            .remove(name)
+            .ok_or_else(ApiError::queue_not_found)?;
         self.deleted.insert(name.to_owned(), now);
         Ok(queue.number)
     }
@@ -242,8 +247,8 @@ impl QueueStore {
         &mut self,
         name: &str,
         attributes: &BTreeMap<String, String>,
-        now: Moment,
-    ) -> Result<(), Refusal> {
+        now: Timestamp,
+    ) -> Result<(), ApiError> {
         self.advance(name, now);
         let settings = self.queue(name)?.settings.with(attributes)?;
         if attributes.contains_key("RedrivePolicy") {
@@ -253,21 +258,24 @@ impl QueueStore {
         queue.settings = settings;
         queue.modified = now;
         if queue.fifo.is_some() && attributes.contains_key("DelaySeconds") {
-            queue.delay_anew();
+            queue.reapply_delay();
             self.advance(name, now);
         }
         Ok(())
     }
 
-    pub(crate) fn purge(&mut self, name: &str, now: Moment) -> Result<(), Refusal> {
+    pub(crate) fn purge(&mut self, name: &str, now: Timestamp) -> Result<(), ApiError> {
         self.advance(name, now);
-        let queue = self.queues.get_mut(name).ok_or_else(Refusal::no_queue)?;
+        let queue = self
+            .queues
+            .get_mut(name)
+            .ok_or_else(ApiError::queue_not_found)?;
         if queue
             .purged
-            .is_some_and(|purged| now.since(purged) < COOL_DOWN)
+            .is_some_and(|purged| now.since(purged) < COOLDOWN)
         {
-            return Err(Refusal::new(
-                Code::PurgeQueueInProgress,
+            return Err(ApiError::new(
+                ErrorCode::PurgeQueueInProgress,
                 format!("Only one PurgeQueue operation on {name} is allowed every 60 seconds."),
             ));
         }
@@ -279,10 +287,13 @@ impl QueueStore {
         &mut self,
         name: &str,
         outgoing: &[Outgoing],
-        now: Moment,
-    ) -> Result<Vec<Sent>, Refusal> {
+        now: Timestamp,
+    ) -> Result<Vec<Sent>, ApiError> {
         self.advance(name, now);
-        let queue = self.queues.get_mut(name).ok_or_else(Refusal::no_queue)?;
+        let queue = self
+            .queues
+            .get_mut(name)
+            .ok_or_else(ApiError::queue_not_found)?;
         let messages = outgoing.iter();
         let sent = messages.map(|message| queue.send(message, now));
         Ok(sent.collect())
@@ -291,19 +302,19 @@ impl QueueStore {
     pub(crate) fn receive(
         &mut self,
         name: &str,
-        asked: Asked<'_>,
-        now: Moment,
-    ) -> Result<Received, Refusal> {
-        let Asked {
+        request: ReceiveRequest<'_>,
+        now: Timestamp,
+    ) -> Result<Received, ApiError> {
+        let ReceiveRequest {
             max,
             visibility,
-            patient,
+            is_long_poll,
             attempt,
-        } = asked;
+        } = request;
         self.advance(name, now);
         if let Some(id) = attempt
             && let Some(queue) = self.queues.get_mut(name)
-            && let Some(deliveries) = queue.attempt_again(id, visibility, now)
+            && let Some(deliveries) = queue.repeat_attempt(id, visibility, now)
         {
             return Ok(Received {
                 deliveries,
@@ -313,29 +324,35 @@ impl QueueStore {
         let queue = self.queue(name)?;
         let target = self.dead_letter_queue(queue);
         let limit = target.as_ref().map(|(_, limit)| *limit);
-        let room = self.terms.in_flight_limit.saturating_sub(queue.in_flight());
-        if room == 0 {
-            return if patient || queue.fifo.is_some() {
+        let capacity = self
+            .config
+            .in_flight_limit
+            .saturating_sub(queue.in_flight());
+        if capacity == 0 {
+            return if is_long_poll || queue.fifo.is_some() {
                 Ok(Received::default())
             } else {
-                Err(Refusal::new(
-                    Code::OverLimit,
+                Err(ApiError::new(
+                    ErrorCode::OverLimit,
                     format!(
                         "Too many messages in flight: the limit is {}.",
-                        self.terms.in_flight_limit
+                        self.config.in_flight_limit
                     ),
                 ))
             };
         }
-        let queue = self.queues.get_mut(name).ok_or_else(Refusal::no_queue)?;
-        let arn = self.terms.arn(name);
-        let (deliveries, dead) = queue.receive(max.min(room), visibility, limit, now);
+        let queue = self
+            .queues
+            .get_mut(name)
+            .ok_or_else(ApiError::queue_not_found)?;
+        let arn = self.config.arn(name);
+        let (deliveries, dead) = queue.receive(max.min(capacity), visibility, limit, now);
         if let Some(id) = attempt {
             queue.remember_attempt(id.to_owned(), &deliveries, now);
         }
         let dead_lettered = !dead.is_empty();
         if let Some((target, _)) = target {
-            self.bury(&target, &arn, dead, now);
+            self.dead_letter(&target, &arn, dead, now);
         }
         Ok(Received {
             deliveries,
@@ -347,16 +364,16 @@ impl QueueStore {
         &mut self,
         name: &str,
         receipt: Receipt,
-        now: Moment,
-    ) -> Result<Deletion, Refusal> {
+        now: Timestamp,
+    ) -> Result<Deletion, ApiError> {
         self.advance(name, now);
-        let stale_deletes = self.terms.stale_handle_deletes;
-        let limit = self.terms.in_flight_limit;
-        let queue = self.addressed(name, receipt)?;
+        let stale_deletes = self.config.stale_handle_deletes;
+        let limit = self.config.in_flight_limit;
+        let queue = self.queue_for_receipt(name, receipt)?;
         let was_full = queue.in_flight() >= limit;
         let deletion = queue.delete(receipt, stale_deletes);
         if deletion == Deletion::Expired {
-            return Err(Refusal::value(
+            return Err(ApiError::invalid_value(
                 receipt,
                 "ReceiptHandle",
                 "The receipt handle has expired.",
@@ -364,7 +381,7 @@ impl QueueStore {
         }
         if was_full && queue.in_flight() < limit {
             // Wake a long poll that got nothing because of the in-flight limit.
-            queue.fresh += 1;
+            queue.newly_visible += 1;
         }
         Ok(deletion)
     }
@@ -374,23 +391,23 @@ impl QueueStore {
         name: &str,
         receipt: Receipt,
         seconds: u32,
-        now: Moment,
-    ) -> Result<(), Refusal> {
+        now: Timestamp,
+    ) -> Result<(), ApiError> {
         self.advance(name, now);
-        let queue = self.addressed(name, receipt)?;
+        let queue = self.queue_for_receipt(name, receipt)?;
         queue
             .change_visibility(receipt, seconds, now)
             .map_err(|reason| match reason {
-                NotChanged::Gone | NotChanged::Stale => Refusal::value(
+                VisibilityError::Gone | VisibilityError::Stale => ApiError::invalid_value(
                     receipt,
                     "ReceiptHandle",
                     "Message does not exist or is not available for visibility timeout change.",
                 ),
-                NotChanged::NotInFlight => Refusal::new(
-                    Code::MessageNotInflight,
+                VisibilityError::NotInFlight => ApiError::new(
+                    ErrorCode::MessageNotInflight,
                     "The specified message isn't in flight.",
                 ),
-                NotChanged::TooLong => Refusal::value(
+                VisibilityError::TooLong => ApiError::invalid_value(
                     seconds,
                     "VisibilityTimeout",
                     "Total VisibilityTimeout for the message is beyond the limit [43200 seconds].",
@@ -400,8 +417,8 @@ impl QueueStore {
 
     /// Ends the delay of a message. Returns the name of its queue, or `None` if the message is not
     /// delayed.
-    pub(crate) fn make_due(&mut self, id: Uuid, now: Moment) -> Option<String> {
-        let delayed = |(_, queue): &(&String, &Queue)| queue.delays(id);
+    pub(crate) fn make_due(&mut self, id: Uuid, now: Timestamp) -> Option<String> {
+        let delayed = |(_, queue): &(&String, &Queue)| queue.is_delayed(id);
         let name = self
             .queues
             .iter()
@@ -420,10 +437,13 @@ impl QueueStore {
     }
 
     /// Returns the named queue after checking that the receipt belongs to it.
-    fn addressed(&mut self, name: &str, receipt: Receipt) -> Result<&mut Queue, Refusal> {
-        let queue = self.queues.get_mut(name).ok_or_else(Refusal::no_queue)?;
+    fn queue_for_receipt(&mut self, name: &str, receipt: Receipt) -> Result<&mut Queue, ApiError> {
+        let queue = self
+            .queues
+            .get_mut(name)
+            .ok_or_else(ApiError::queue_not_found)?;
         if queue.number != receipt.queue {
-            return Err(Refusal::bad_handle());
+            return Err(ApiError::invalid_handle());
         }
         Ok(queue)
     }
@@ -432,7 +452,7 @@ impl QueueStore {
         &mut self,
         name: &str,
         tags: &BTreeMap<String, String>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let queue = self.queue_mut(name)?;
         let mut all = queue.tags.clone();
         all.extend(tags.clone());
@@ -441,44 +461,44 @@ impl QueueStore {
         Ok(())
     }
 
-    pub(crate) fn untag(&mut self, name: &str, keys: &[String]) -> Result<(), Refusal> {
+    pub(crate) fn untag(&mut self, name: &str, keys: &[String]) -> Result<(), ApiError> {
         let queue = self.queue_mut(name)?;
         queue.tags.retain(|key, _| !keys.contains(key));
         Ok(())
     }
 
     /// Starts a move task. Without a rate, the task finishes before this returns.
-    pub(crate) fn start_transfer(
+    pub(crate) fn start_move_task(
         &mut self,
         id: Uuid,
         source_arn: &str,
         destination_arn: Option<&str>,
         rate: Option<u32>,
-        now: Moment,
-    ) -> Result<(), Refusal> {
+        now: Timestamp,
+    ) -> Result<(), ApiError> {
         self.advance_all(now);
-        let source = self.transfer_source(source_arn)?.to_owned();
+        let source = self.resolve_arn(source_arn)?.to_owned();
         if self.dead_letter_sources(&source, "").next().is_none() {
-            return Err(Refusal::new(
-                Code::InvalidParameterValue,
+            return Err(ApiError::new(
+                ErrorCode::InvalidParameterValue,
                 "Source queue must be configured as a Dead Letter Queue.",
             ));
         }
         let destination = match destination_arn {
             None => None,
-            Some(arn) => Some(self.transfer_source(arn)?.to_owned()),
+            Some(arn) => Some(self.resolve_arn(arn)?.to_owned()),
         };
         if destination.as_deref() == Some(source.as_str()) {
-            return Err(Refusal::new(
-                Code::InvalidParameterValue,
+            return Err(ApiError::new(
+                ErrorCode::InvalidParameterValue,
                 "Source queue arn and destination queue arn cannot be the same.",
             ));
         }
         if let Some(destination) = &destination
             && self.queue(destination)?.fifo.is_some() != self.queue(&source)?.fifo.is_some()
         {
-            return Err(Refusal::new(
-                Code::InvalidParameterValue,
+            return Err(ApiError::new(
+                ErrorCode::InvalidParameterValue,
                 "Source queue and destination queue must be of the same type.",
             ));
         }
@@ -487,13 +507,13 @@ impl QueueStore {
             .iter()
             .any(|task| task.source == source && task.status == Status::Running)
         {
-            return Err(Refusal::new(
-                Code::UnsupportedOperation,
+            return Err(ApiError::new(
+                ErrorCode::UnsupportedOperation,
                 "There is already a task running. Only one active task is allowed for a source queue arn at a given time.",
             ));
         }
         let to_move = self.queue(&source)?.counts().visible;
-        self.transfers.push(Transfer {
+        self.transfers.push(MoveTask {
             id,
             source,
             destination,
@@ -504,21 +524,21 @@ impl QueueStore {
             status: Status::Running,
             failure: None,
         });
-        self.advance_transfers(now);
+        self.advance_move_tasks(now);
         Ok(())
     }
 
     /// Cancels a running move task and returns the number of messages that it moved.
-    pub(crate) fn cancel_transfer(&mut self, id: Uuid, now: Moment) -> Result<u64, Refusal> {
+    pub(crate) fn cancel_move_task(&mut self, id: Uuid, now: Timestamp) -> Result<u64, ApiError> {
         self.advance_all(now);
         let task = self
             .transfers
             .iter_mut()
             .find(|task| task.id == id)
-            .ok_or_else(|| Refusal::new(Code::ResourceNotFound, "Task does not exist."))?;
+            .ok_or_else(|| ApiError::new(ErrorCode::ResourceNotFound, "Task does not exist."))?;
         if task.status != Status::Running {
-            return Err(Refusal::new(
-                Code::UnsupportedOperation,
+            return Err(ApiError::new(
+                ErrorCode::UnsupportedOperation,
                 format!(
                     "Only a running task can be cancelled; this one is {}.",
                     task.status.as_str()
@@ -530,8 +550,8 @@ impl QueueStore {
     }
 
     /// Returns the move tasks of a source queue, newest first.
-    pub(crate) fn transfers_of(&self, source_arn: &str) -> Result<Vec<&Transfer>, Refusal> {
-        let source = self.transfer_source(source_arn)?;
+    pub(crate) fn move_tasks_of(&self, source_arn: &str) -> Result<Vec<&MoveTask>, ApiError> {
+        let source = self.resolve_arn(source_arn)?;
         Ok(self
             .transfers
             .iter()
@@ -540,20 +560,20 @@ impl QueueStore {
             .collect())
     }
 
-    fn transfer_source<'a>(&self, arn: &'a str) -> Result<&'a str, Refusal> {
-        self.terms
-            .name_in(arn)
+    fn resolve_arn<'a>(&self, arn: &'a str) -> Result<&'a str, ApiError> {
+        self.config
+            .queue_name(arn)
             .filter(|name| self.queues.contains_key(*name))
             .ok_or_else(|| {
-                Refusal::new(
-                    Code::ResourceNotFound,
+                ApiError::new(
+                    ErrorCode::ResourceNotFound,
                     "The resource that you specified for the SourceArn or DestinationArn parameter doesn't exist.",
                 )
             })
     }
 
     /// Moves the messages that running tasks are due to have moved by now.
-    fn advance_transfers(&mut self, now: Moment) {
+    fn advance_move_tasks(&mut self, now: Timestamp) {
         if self
             .transfers
             .iter()
@@ -575,14 +595,14 @@ impl QueueStore {
             .map(|task| {
                 let seen = kept.entry(task.source.clone()).or_default();
                 *seen += 1;
-                *seen <= REMEMBERED || task.status == Status::Running
+                *seen <= MAX_FINISHED_TASKS || task.status == Status::Running
             })
             .collect();
         transfers.retain(|_| keep.pop().unwrap_or(true));
         self.transfers = transfers;
     }
 
-    fn step(&mut self, task: &mut Transfer, now: Moment) {
+    fn step(&mut self, task: &mut MoveTask, now: Timestamp) {
         let due = task.next_due().unwrap_or(now).min(now);
         let Some(source) = self.queues.get_mut(&task.source) else {
             fail(task, "AWS.SimpleQueueService.NonExistentQueue");
@@ -595,7 +615,7 @@ impl QueueStore {
         };
         let destination = match (&task.destination, &front.source) {
             (Some(name), _) => name.clone(),
-            (None, Some(arn)) => match self.terms.name_in(arn) {
+            (None, Some(arn)) => match self.config.queue_name(arn) {
                 Some(name) => name.to_owned(),
                 None => return fail(task, "CouldNotDetermineMessageSource"),
             },
@@ -610,10 +630,10 @@ impl QueueStore {
             .and_then(Queue::take_front);
         if let (Some(message), Some(queue)) = (taken, self.queues.get_mut(&destination)) {
             // A moved message counts as new, with its own ID and send time.
-            let id = derived(task.id, message.id);
+            let id = derive_id(task.id, message.id);
             queue.advance(due);
             let deduplication = message.deduplication;
-            queue.adopt(Message {
+            queue.add_moved(Message {
                 deduplication,
                 ..Message::new(id, message.content, due)
             });
@@ -628,14 +648,14 @@ impl QueueStore {
     /// Returns the name and receive limit of a queue's dead-letter queue, if that queue exists.
     fn dead_letter_queue(&self, queue: &Queue) -> Option<(String, u32)> {
         let redrive = queue.settings.redrive.as_ref()?;
-        let name = self.terms.name_in(&redrive.dead_letter_target_arn)?;
+        let name = self.config.queue_name(&redrive.dead_letter_target_arn)?;
         self.queues
             .contains_key(name)
             .then(|| (name.to_owned(), redrive.max_receive_count))
     }
 
     /// Adds messages to a dead-letter queue and records their source.
-    fn bury(&mut self, target: &str, source: &str, dead: Vec<Message>, now: Moment) {
+    fn dead_letter(&mut self, target: &str, source: &str, dead: Vec<Message>, now: Timestamp) {
         let Some(queue) = self.queues.get_mut(target) else {
             return;
         };
@@ -645,7 +665,7 @@ impl QueueStore {
         }
         for mut message in dead {
             message.source = Some(source.to_owned());
-            queue.adopt(message);
+            queue.add_moved(message);
         }
     }
 
@@ -655,7 +675,7 @@ impl QueueStore {
         name: &str,
         after: &str,
     ) -> impl Iterator<Item = &'a Queue> {
-        let arn = self.terms.arn(name);
+        let arn = self.config.arn(name);
         self.queues_after(after).filter(move |queue| {
             queue
                 .settings
@@ -667,35 +687,35 @@ impl QueueStore {
 
     /// Rejects a redrive policy if its target is missing, has another type, or does not allow the
     /// source.
-    fn check_redrive(&self, source: &str, settings: &Settings) -> Result<(), Refusal> {
+    fn check_redrive(&self, source: &str, settings: &Settings) -> Result<(), ApiError> {
         let Some(redrive) = &settings.redrive else {
             return Ok(());
         };
         let arn = &redrive.dead_letter_target_arn;
-        let refuse = |reason: &str| Err(Refusal::value(arn, "RedrivePolicy", reason));
-        let Some(name) = self.terms.name_in(arn) else {
-            return refuse(
+        let invalid = |reason: &str| Err(ApiError::invalid_value(arn, "RedrivePolicy", reason));
+        let Some(name) = self.config.queue_name(arn) else {
+            return invalid(
                 "Invalid value for deadLetterTargetArn: it must be the ARN of a queue of the same account and region.",
             );
         };
         let Some(target) = self.queues.get(name) else {
-            return refuse("Dead letter target does not exist.");
+            return invalid("Dead letter target does not exist.");
         };
         if target.settings.fifo.is_some() != settings.fifo.is_some() {
-            return refuse("Dead-letter queue must be same type of queue as the source.");
+            return invalid("Dead-letter queue must be same type of queue as the source.");
         }
         let allowed = match &target.settings.redrive_allow {
             None => true,
             Some(allow) => match allow.redrive_permission {
                 Permission::AllowAll => true,
                 Permission::DenyAll => false,
-                Permission::ByQueue => allow.source_queue_arns.contains(&self.terms.arn(source)),
+                Permission::ByQueue => allow.source_queue_arns.contains(&self.config.arn(source)),
             },
         };
         if allowed {
             Ok(())
         } else {
-            refuse(
+            invalid(
                 "The RedriveAllowPolicy of the dead letter target does not allow this source queue.",
             )
         }
@@ -707,9 +727,9 @@ impl QueueStore {
 pub(crate) struct Touched {
     pub(crate) number: u64,
     /// The number of messages that became available.
-    pub(crate) fresh: usize,
+    pub(crate) newly_visible: usize,
     /// The next time at which a delay or visibility timeout ends.
-    pub(crate) due: Option<Moment>,
+    pub(crate) due: Option<Timestamp>,
 }
 
 fn touch(touched: &mut BTreeSet<String>, name: &str) {
@@ -719,19 +739,19 @@ fn touch(touched: &mut BTreeSet<String>, name: &str) {
 }
 
 /// The maximum number of finished move tasks to keep per source.
-const REMEMBERED: usize = 10;
+const MAX_FINISHED_TASKS: usize = 10;
 
-fn fail(task: &mut Transfer, reason: &str) {
+fn fail(task: &mut MoveTask, reason: &str) {
     task.status = Status::Failed;
     task.failure = Some(reason.to_owned());
 }
 
 /// Derives the ID of a moved message deterministically, so that a replay produces the same ID.
-fn derived(task: Uuid, message: Uuid) -> Uuid {
+fn derive_id(task: Uuid, message: Uuid) -> Uuid {
     use md5::{Digest as _, Md5};
-    let sum = Md5::new()
+    let digest = Md5::new()
         .chain_update(task.as_bytes())
         .chain_update(message.as_bytes())
         .finalize();
-    uuid::Builder::from_random_bytes(sum.into()).into_uuid()
+    uuid::Builder::from_random_bytes(digest.into()).into_uuid()
 }

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::refusal::{Code, Refusal};
+use crate::api_error::{ApiError, ErrorCode};
 
 /// Returns `true` if the attributes request a FIFO queue.
 pub(super) fn is_fifo(attributes: &BTreeMap<String, String>) -> bool {
-    let asked = attributes.get("FifoQueue");
-    asked.is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    let requested = attributes.get("FifoQueue");
+    requested.is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
-pub(super) fn check_name(name: &str, fifo: bool) -> Result<(), Refusal> {
+pub(super) fn check_name(name: &str, fifo: bool) -> Result<(), ApiError> {
     let stem = match name.strip_suffix(".fifo") {
         Some(stem) if fifo => stem,
         _ if fifo => "",
@@ -25,26 +25,26 @@ pub(super) fn check_name(name: &str, fifo: bool) -> Result<(), Refusal> {
         return Ok(());
     }
     let ending = if fifo { ", end with .fifo suffix" } else { "" };
-    Err(Refusal::new(
-        Code::InvalidParameterValue,
+    Err(ApiError::new(
+        ErrorCode::InvalidParameterValue,
         format!(
             "The name of this queue can only include alphanumeric characters, hyphens, or underscores{ending} and be 1 to 80 in length."
         ),
     ))
 }
 
-pub(crate) fn check_tags(tags: &BTreeMap<String, String>) -> Result<(), Refusal> {
-    let refuse = |reason: &str| Err(Refusal::new(Code::InvalidParameterValue, reason));
+pub(crate) fn check_tags(tags: &BTreeMap<String, String>) -> Result<(), ApiError> {
+    let invalid = |reason: &str| Err(ApiError::new(ErrorCode::InvalidParameterValue, reason));
     if tags.len() > 50 {
-        return refuse("A queue has at most 50 tags.");
+        return invalid("A queue has at most 50 tags.");
     }
     for (key, value) in tags {
         let length = key.chars().count();
         if !(1..=128).contains(&length) || value.chars().count() > 256 {
-            return refuse("A tag's key has 1 to 128 characters and its value at most 256.");
+            return invalid("A tag's key has 1 to 128 characters and its value at most 256.");
         }
         if key.to_ascii_lowercase().starts_with("aws:") {
-            return refuse("A tag's key must not start with aws:.");
+            return invalid("A tag's key must not start with aws:.");
         }
     }
     Ok(())

@@ -27,7 +27,7 @@ pub(crate) enum Deletion {
 impl Deletion {
     /// Returns the value for the deletions header, which tells the harness what a successful
     /// response actually did.
-    pub(crate) fn word(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Deleted => "deleted",
             Self::Gone => "gone",
@@ -38,7 +38,7 @@ impl Deletion {
 
 /// The reason why a visibility change failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NotChanged {
+pub(crate) enum VisibilityError {
     Gone,
     Stale,
     NotInFlight,

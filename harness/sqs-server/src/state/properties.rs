@@ -7,12 +7,12 @@ use std::time::Duration;
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use super::rules::{asked, at, outgoing, terms};
+use super::tests::{at, config, outgoing, receive_request};
 use super::*;
 
 #[derive(Clone, Debug)]
 enum Step {
-    Pass(u32),
+    Wait(u32),
     Send {
         dead: bool,
         delay: Option<u32>,
@@ -28,23 +28,23 @@ enum Step {
     Move {
         rate: Option<u32>,
     },
-    Look,
+    Read,
 }
 
 fn step() -> impl Strategy<Value = Step> {
     let visibility = || prop_oneof![Just(None), (0_u32..20).prop_map(Some)];
     prop_oneof![
-        3 => (0_u32..20_000).prop_map(Step::Pass),
+        3 => (0_u32..20_000).prop_map(Step::Wait),
         4 => (prop::bool::weighted(0.1), prop_oneof![Just(None), (0_u32..10).prop_map(Some)])
             .prop_map(|(dead, delay)| Step::Send { dead, delay }),
         5 => (prop::bool::weighted(0.2), 1_usize..=10, visibility())
             .prop_map(|(dead, max, visibility)| Step::Receive { dead, max, visibility }),
         3 => any::<usize>().prop_map(Step::Delete),
-        2 => (any::<usize>(), 0_u32..30).prop_map(|(which, seconds)| Step::Change(which, seconds)),
-        1 => any::<usize>().prop_map(|which| Step::Change(which, 0)),
+        2 => (any::<usize>(), 0_u32..30).prop_map(|(index, seconds)| Step::Change(index, seconds)),
+        1 => any::<usize>().prop_map(|index| Step::Change(index, 0)),
         1 => Just(Step::Purge),
         1 => prop_oneof![Just(None), (1_u32..5).prop_map(Some)].prop_map(|rate| Step::Move { rate }),
-        2 => Just(Step::Look),
+        2 => Just(Step::Read),
     ]
 }
 
@@ -52,8 +52,8 @@ fn name(dead: bool) -> &'static str {
     if dead { "dead" } else { "q" }
 }
 
-fn fresh() -> QueueStore {
-    let mut state = QueueStore::new(terms());
+fn initial_state() -> QueueStore {
+    let mut state = QueueStore::new(config());
     let attributes = |pairs: &[(&str, &str)]| {
         pairs
             .iter()
@@ -64,7 +64,7 @@ fn fresh() -> QueueStore {
     state.create("dead", &none, &none, at(0)).unwrap();
     let policy = format!(
         r#"{{"deadLetterTargetArn":"{}","maxReceiveCount":2}}"#,
-        state.terms.arn("dead")
+        state.config.arn("dead")
     );
     let settings = attributes(&[
         ("RedrivePolicy", &policy),
@@ -76,16 +76,16 @@ fn fresh() -> QueueStore {
 }
 
 /// Runs the steps. Read steps are skipped unless `with_reads` is set, just as a journal omits them.
-fn run(steps: &[Step], looks: bool) -> QueueStore {
-    let mut state = fresh();
+fn run(steps: &[Step], with_reads: bool) -> QueueStore {
+    let mut state = initial_state();
     let mut now = at(0);
     let mut receipts: Vec<(Receipt, Uuid)> = Vec::new();
     // The end of each in-flight message's visibility timeout.
-    let mut held: BTreeMap<Uuid, Moment> = BTreeMap::new();
+    let mut in_flight_until: BTreeMap<Uuid, Timestamp> = BTreeMap::new();
     for (number, step) in (1_u128..).zip(steps) {
-        let pick = |which: usize| receipts.get(which % receipts.len().max(1)).copied();
+        let pick = |index: usize| receipts.get(index % receipts.len().max(1)).copied();
         match step {
-            Step::Pass(millis) => now = now.plus(Duration::from_millis(u64::from(*millis))),
+            Step::Wait(millis) => now = now.plus(Duration::from_millis(u64::from(*millis))),
             Step::Send { dead, delay } => {
                 let message = outgoing(number, "x", *delay);
                 state.send(name(*dead), &[message], now).unwrap();
@@ -96,12 +96,13 @@ fn run(steps: &[Step], looks: bool) -> QueueStore {
                 visibility,
             } => {
                 let received = state
-                    .receive(name(*dead), asked(*max, *visibility), now)
+                    .receive(name(*dead), receive_request(*max, *visibility), now)
                     .unwrap();
                 let seconds = visibility.unwrap_or(if *dead { 30 } else { 5 });
                 for delivery in received.deliveries {
                     let id = delivery.message.id;
-                    let until = held.insert(id, now.plus(Duration::from_secs(seconds.into())));
+                    let until =
+                        in_flight_until.insert(id, now.plus(Duration::from_secs(seconds.into())));
                     assert!(
                         until.is_none_or(|until| until <= now),
                         "{id} is in flight twice"
@@ -109,18 +110,19 @@ fn run(steps: &[Step], looks: bool) -> QueueStore {
                     receipts.push((delivery.receipt, id));
                 }
             }
-            Step::Delete(which) => {
-                if let Some((receipt, _)) = pick(*which) {
+            Step::Delete(index) => {
+                if let Some((receipt, _)) = pick(*index) {
                     let queue = state.name_of(receipt.queue).unwrap().to_owned();
                     state.delete(&queue, receipt, now).unwrap();
                 }
             }
-            Step::Change(which, seconds) => {
-                if let Some((receipt, id)) = pick(*which) {
+            Step::Change(index, seconds) => {
+                if let Some((receipt, id)) = pick(*index) {
                     let queue = state.name_of(receipt.queue).unwrap().to_owned();
                     let changed = state.change_visibility(&queue, receipt, *seconds, now);
                     if changed.is_ok() {
-                        held.insert(id, now.plus(Duration::from_secs(u64::from(*seconds))));
+                        in_flight_until
+                            .insert(id, now.plus(Duration::from_secs(u64::from(*seconds))));
                     }
                 }
             }
@@ -128,23 +130,23 @@ fn run(steps: &[Step], looks: bool) -> QueueStore {
                 let _ = state.purge("q", now);
             }
             Step::Move { rate } => {
-                let dead = state.terms.arn("dead");
+                let dead = state.config.arn("dead");
                 let id = Uuid::from_u128(number << 64);
-                let _ = state.start_transfer(id, &dead, None, *rate, now);
+                let _ = state.start_move_task(id, &dead, None, *rate, now);
             }
-            Step::Look if looks => state.advance_all(now),
-            Step::Look => {}
+            Step::Read if with_reads => state.advance_all(now),
+            Step::Read => {}
         }
         for queue in state.queues() {
-            let t = queue.tally;
+            let totals = queue.tally;
             assert_eq!(
-                t.sent + t.moved_in,
-                queue.counts().all()
-                    + t.deleted
-                    + t.expired
-                    + t.purged
-                    + t.dead_lettered
-                    + t.moved_out,
+                totals.sent + totals.moved_in,
+                queue.counts().total()
+                    + totals.deleted
+                    + totals.expired
+                    + totals.purged
+                    + totals.dead_lettered
+                    + totals.moved_out,
                 "the message counts of {} do not add up after {step:?}",
                 queue.name
             );

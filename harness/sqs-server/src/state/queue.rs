@@ -8,27 +8,27 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::Outgoing;
+use super::counts::{Counts, LifetimeTotals};
 use super::fifo::{Fifo, Sent};
-use super::message::{Message, Standing};
-use super::outcome::{Deletion, Delivery, NotChanged};
-use super::tally::{Counts, Tally};
-use crate::moment::Moment;
+use super::message::{Message, MessageState};
+use super::outcome::{Deletion, Delivery, VisibilityError};
 use crate::receipt::Receipt;
 use crate::settings::Settings;
+use crate::time::Timestamp;
 
 /// The maximum time that a message can stay invisible after a receive.
-const MAX_HIDDEN: Duration = Duration::from_hours(12);
+const MAX_VISIBILITY_TIMEOUT: Duration = Duration::from_hours(12);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Queue {
     pub(crate) number: u64,
     pub(crate) name: String,
-    pub(crate) created: Moment,
-    pub(crate) modified: Moment,
+    pub(crate) created: Timestamp,
+    pub(crate) modified: Timestamp,
     pub(crate) settings: Settings,
     pub(crate) tags: BTreeMap<String, String>,
-    pub(super) purged: Option<Moment>,
-    pub(crate) tally: Tally,
+    pub(super) purged: Option<Timestamp>,
+    pub(crate) tally: LifetimeTotals,
     pub(super) messages: BTreeMap<u64, Message>,
     /// The ordering and deduplication state, if this is a FIFO queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -41,14 +41,14 @@ pub(crate) struct Queue {
     #[serde(skip)]
     visible: BTreeMap<u64, u64>,
     #[serde(skip)]
-    timers: BTreeSet<(Moment, u64)>,
+    timers: BTreeSet<(Timestamp, u64)>,
     #[serde(skip)]
-    ages: BTreeSet<(Moment, u64)>,
+    ages: BTreeSet<(Timestamp, u64)>,
     #[serde(skip)]
     in_flight: usize,
     /// The number of messages that became visible since long polls were last woken.
     #[serde(skip)]
-    pub(super) fresh: usize,
+    pub(super) newly_visible: usize,
 }
 
 impl Queue {
@@ -57,7 +57,7 @@ impl Queue {
         name: &str,
         settings: Settings,
         tags: BTreeMap<String, String>,
-        now: Moment,
+        now: Timestamp,
     ) -> Self {
         Self {
             number,
@@ -68,7 +68,7 @@ impl Queue {
             settings,
             tags,
             purged: None,
-            tally: Tally::default(),
+            tally: LifetimeTotals::default(),
             messages: BTreeMap::new(),
             moved: BTreeSet::new(),
             next_message: 1,
@@ -77,36 +77,36 @@ impl Queue {
             timers: BTreeSet::new(),
             ages: BTreeSet::new(),
             in_flight: 0,
-            fresh: 0,
+            newly_visible: 0,
         }
     }
 
     /// Rebuilds the indexes after the queue was read from a journal.
-    pub(super) fn index(&mut self) {
+    pub(super) fn rebuild_indexes(&mut self) {
         for (&key, message) in &self.messages {
             if let Some(fifo) = &mut self.fifo {
-                fifo.enter(message.group(), key);
+                fifo.add_member(message.group(), key);
             }
             self.ages.insert((message.sent, key));
-            match message.standing {
-                Standing::Visible(ticket) => {
+            match message.state {
+                MessageState::Visible(ticket) => {
                     self.visible.insert(ticket, key);
                 }
-                Standing::Delayed(until) => {
+                MessageState::Delayed(until) => {
                     self.timers.insert((until, key));
                 }
-                Standing::InFlight(until) => {
+                MessageState::InFlight(until) => {
                     self.timers.insert((until, key));
                     self.in_flight += 1;
                     if let Some(fifo) = &mut self.fifo {
-                        fifo.went_in_flight(message.group());
+                        fifo.increment_in_flight(message.group());
                     }
                 }
             }
         }
         let keys: Vec<u64> = self.messages.keys().copied().collect();
         for key in keys {
-            self.regroup(key);
+            self.refresh_group_of(key);
         }
     }
 
@@ -124,12 +124,12 @@ impl Queue {
     }
 
     /// Returns the next time at which a delay or visibility timeout ends.
-    pub(crate) fn next_due(&self) -> Option<Moment> {
+    pub(crate) fn next_due(&self) -> Option<Timestamp> {
         self.timers.first().map(|(due, _)| *due)
     }
 
     /// Advances time. Delays, visibility timeouts and retention periods end in chronological order.
-    pub(super) fn advance(&mut self, now: Moment) {
+    pub(super) fn advance(&mut self, now: Timestamp) {
         let retention = self.settings.retention();
         loop {
             let timer = self.timers.first().copied();
@@ -146,9 +146,9 @@ impl Queue {
                 return;
             };
             if timer_is_next {
-                self.show(key);
+                self.make_visible(key);
             } else {
-                self.take(key);
+                self.remove(key);
                 self.tally.expired += 1;
             }
         }
@@ -156,7 +156,7 @@ impl Queue {
 
     /// Adds a message and returns its identifiers. A FIFO queue drops a duplicate and returns the
     /// identifiers of the original.
-    pub(super) fn send(&mut self, outgoing: &Outgoing, now: Moment) -> Sent {
+    pub(super) fn send(&mut self, outgoing: &Outgoing, now: Timestamp) -> Sent {
         let mut message = Message::new(outgoing.id, Arc::clone(&outgoing.content), now);
         if let Some(fifo) = &mut self.fifo {
             let id = outgoing.deduplication.clone().unwrap_or_default();
@@ -169,7 +169,7 @@ impl Queue {
             if let Some(sent) = fifo.sent_before(&scoped, now) {
                 return sent;
             }
-            message.sequence = Some(fifo.number());
+            message.sequence = Some(fifo.next_sequence());
             message.deduplication = Some(id);
             let sent = message.as_sent();
             fifo.remember_sent(scoped, sent, now);
@@ -179,22 +179,22 @@ impl Queue {
         let key = self.insert(message);
         if delay > 0 {
             let until = now.plus(Duration::from_secs(u64::from(delay)));
-            self.hide(key, Standing::Delayed(until));
+            self.make_invisible(key, MessageState::Delayed(until));
         } else {
-            self.show(key);
+            self.make_visible(key);
         }
         self.tally.sent += 1;
         sent
     }
 
     /// Adds a message that was removed from another queue.
-    pub(super) fn adopt(&mut self, mut message: Message) {
+    pub(super) fn add_moved(&mut self, mut message: Message) {
         message.receives_before = message.receives;
         if let Some(fifo) = &mut self.fifo {
-            message.sequence = Some(fifo.number());
+            message.sequence = Some(fifo.next_sequence());
         }
         let key = self.insert(message);
-        self.show(key);
+        self.make_visible(key);
         self.tally.moved_in += 1;
     }
 
@@ -205,39 +205,40 @@ impl Queue {
         max: usize,
         visibility: Option<u32>,
         limit: Option<u32>,
-        now: Moment,
+        now: Timestamp,
     ) -> (Vec<Delivery>, Vec<Message>) {
-        let hidden = Duration::from_secs(u64::from(visibility.unwrap_or(self.settings.visibility)));
-        let mut round = Round::default();
-        while round.deliveries.len() < max {
+        let timeout =
+            Duration::from_secs(u64::from(visibility.unwrap_or(self.settings.visibility)));
+        let mut batch = ReceiveBatch::default();
+        while batch.deliveries.len() < max {
             let next = match &self.fifo {
                 None => self.visible.first_key_value().map(|(_, key)| *key),
-                Some(_) => self.next_in_order(&mut round),
+                Some(_) => self.next_in_order(&mut batch),
             };
             let Some(key) = next else { break };
             let exhausted =
                 |message: &Message| limit.is_some_and(|limit| message.receives_here() >= limit);
             if self.messages.get(&key).is_some_and(exhausted) {
-                round.dead.extend(self.hand_over(key));
+                batch.dead.extend(self.move_out(key));
                 self.tally.dead_lettered += 1;
             } else {
-                self.hand_out(key, hidden, now, &mut round);
+                self.deliver(key, timeout, now, &mut batch);
             }
         }
         // Do this last, so that one receive never returns a message twice.
-        for key in round.on_show_again {
-            self.show(key);
+        for key in batch.visible_again {
+            self.make_visible(key);
         }
-        (round.deliveries, round.dead)
+        (batch.deliveries, batch.dead)
     }
 
-    fn hand_out(&mut self, key: u64, hidden: Duration, now: Moment, round: &mut Round) {
+    fn deliver(&mut self, key: u64, timeout: Duration, now: Timestamp, batch: &mut ReceiveBatch) {
         let Some(message) = self.messages.get_mut(&key) else {
             return;
         };
         message.receives += 1;
         message.first_received.get_or_insert(now);
-        message.taken = now;
+        message.last_received = now;
         let receipt = Receipt {
             queue: self.number,
             message: key,
@@ -247,14 +248,14 @@ impl Queue {
             receipt,
             message: message.clone(),
         };
-        if hidden.is_zero() {
-            round.on_show_again.push(key);
-            self.lift(key);
+        if timeout.is_zero() {
+            batch.visible_again.push(key);
+            self.unindex(key);
         } else {
-            self.hide(key, Standing::InFlight(now.plus(hidden)));
+            self.make_invisible(key, MessageState::InFlight(now.plus(timeout)));
         }
         self.tally.received += 1;
-        round.deliveries.push(delivery);
+        batch.deliveries.push(delivery);
     }
 
     /// Deletes the message that a receipt refers to.
@@ -268,14 +269,14 @@ impl Queue {
             };
         };
         if self.fifo.is_some() {
-            let held = matches!(message.standing, Standing::InFlight(_));
-            if receipt.receive != message.receives || !held {
+            let in_flight = matches!(message.state, MessageState::InFlight(_));
+            if receipt.receive != message.receives || !in_flight {
                 return Deletion::Expired;
             }
         } else if receipt.receive < message.receives && !stale_deletes {
             return Deletion::Stale;
         }
-        self.take(key);
+        self.remove(key);
         self.tally.deleted += 1;
         Deletion::Deleted
     }
@@ -285,24 +286,24 @@ impl Queue {
         &mut self,
         receipt: Receipt,
         seconds: u32,
-        now: Moment,
-    ) -> Result<(), NotChanged> {
+        now: Timestamp,
+    ) -> Result<(), VisibilityError> {
         let key = receipt.message;
-        let message = self.messages.get(&key).ok_or(NotChanged::Gone)?;
+        let message = self.messages.get(&key).ok_or(VisibilityError::Gone)?;
         if receipt.receive < message.receives {
-            return Err(NotChanged::Stale);
+            return Err(VisibilityError::Stale);
         }
-        if !matches!(message.standing, Standing::InFlight(_)) {
-            return Err(NotChanged::NotInFlight);
+        if !matches!(message.state, MessageState::InFlight(_)) {
+            return Err(VisibilityError::NotInFlight);
         }
         let until = now.plus(Duration::from_secs(u64::from(seconds)));
-        if until.since(message.taken) > MAX_HIDDEN {
-            return Err(NotChanged::TooLong);
+        if until.since(message.last_received) > MAX_VISIBILITY_TIMEOUT {
+            return Err(VisibilityError::TooLong);
         }
         if seconds == 0 {
-            self.show(key);
+            self.make_visible(key);
         } else {
-            self.hide(key, Standing::InFlight(until));
+            self.make_invisible(key, MessageState::InFlight(until));
         }
         Ok(())
     }
@@ -314,24 +315,24 @@ impl Queue {
     }
 
     /// Returns `true` if the message is in this queue and delayed.
-    pub(super) fn delays(&self, id: Uuid) -> bool {
+    pub(super) fn is_delayed(&self, id: Uuid) -> bool {
         let found = self.find(id);
-        found.is_some_and(|(_, message)| matches!(message.standing, Standing::Delayed(_)))
+        found.is_some_and(|(_, message)| matches!(message.state, MessageState::Delayed(_)))
     }
 
     /// Ends the delay of a message. Returns `false` if it is not delayed.
     pub(super) fn make_due(&mut self, id: Uuid) -> bool {
-        let Some((key, _)) = self.find(id).filter(|_| self.delays(id)) else {
+        let Some((key, _)) = self.find(id).filter(|_| self.is_delayed(id)) else {
             return false;
         };
-        self.show(key);
+        self.make_visible(key);
         true
     }
 
-    pub(super) fn purge(&mut self, now: Moment) {
+    pub(super) fn purge(&mut self, now: Timestamp) {
         let keys: Vec<u64> = self.messages.keys().copied().collect();
         for key in keys {
-            self.take(key);
+            self.remove(key);
             self.tally.purged += 1;
         }
         self.purged = Some(now);
@@ -347,56 +348,56 @@ impl Queue {
     pub(super) fn take_front(&mut self) -> Option<Message> {
         let (_, &key) = self.visible.first_key_value()?;
         self.tally.moved_out += 1;
-        self.hand_over(key)
+        self.move_out(key)
     }
 
     /// Removes a message in order to move it to another queue.
-    fn hand_over(&mut self, key: u64) -> Option<Message> {
+    fn move_out(&mut self, key: u64) -> Option<Message> {
         self.moved.insert(key);
-        self.take(key)
+        self.remove(key)
     }
 
     fn insert(&mut self, mut message: Message) -> u64 {
         let key = self.next_message;
         self.next_message += 1;
         if let Some(fifo) = &mut self.fifo {
-            fifo.enter(message.group(), key);
+            fifo.add_member(message.group(), key);
         }
         self.ages.insert((message.sent, key));
         // This is a placeholder until the caller sets the real state.
-        message.standing = Standing::Visible(self.next_ticket);
+        message.state = MessageState::Visible(self.next_ticket);
         self.messages.insert(key, message);
         key
     }
 
-    fn take(&mut self, key: u64) -> Option<Message> {
-        self.lift(key);
+    fn remove(&mut self, key: u64) -> Option<Message> {
+        self.unindex(key);
         let message = self.messages.remove(&key)?;
         self.ages.remove(&(message.sent, key));
         if let Some(fifo) = &mut self.fifo {
-            fifo.leave(message.group(), key);
-            self.fresh += Self::refreshed(fifo, message.group(), &self.messages);
+            fifo.remove_member(message.group(), key);
+            self.newly_visible += Self::refresh_group(fifo, message.group(), &self.messages);
         }
         Some(message)
     }
 
     /// Removes a message from the index for its current state.
-    fn lift(&mut self, key: u64) {
+    fn unindex(&mut self, key: u64) {
         let Some(message) = self.messages.get(&key) else {
             return;
         };
-        match message.standing {
-            Standing::Visible(ticket) => {
+        match message.state {
+            MessageState::Visible(ticket) => {
                 self.visible.remove(&ticket);
             }
-            Standing::Delayed(until) => {
+            MessageState::Delayed(until) => {
                 self.timers.remove(&(until, key));
             }
-            Standing::InFlight(until) => {
+            MessageState::InFlight(until) => {
                 if self.timers.remove(&(until, key)) {
                     self.in_flight -= 1;
                     if let Some(fifo) = &mut self.fifo {
-                        fifo.came_back(message.group());
+                        fifo.decrement_in_flight(message.group());
                     }
                 }
             }
@@ -405,8 +406,8 @@ impl Queue {
 
     /// Makes a message visible at the back of the queue, or at its original position in a FIFO
     /// queue.
-    pub(super) fn show(&mut self, key: u64) {
-        self.lift(key);
+    pub(super) fn make_visible(&mut self, key: u64) {
+        self.unindex(key);
         let Some(message) = self.messages.get_mut(&key) else {
             return;
         };
@@ -416,98 +417,98 @@ impl Queue {
             self.next_ticket += 1;
             self.next_ticket - 1
         };
-        message.standing = Standing::Visible(ticket);
+        message.state = MessageState::Visible(ticket);
         self.visible.insert(ticket, key);
-        self.fresh += 1;
-        self.regroup(key);
+        self.newly_visible += 1;
+        self.refresh_group_of(key);
     }
 
-    pub(super) fn hide(&mut self, key: u64, standing: Standing) {
-        self.lift(key);
-        let (Standing::Delayed(until) | Standing::InFlight(until)) = standing else {
+    pub(super) fn make_invisible(&mut self, key: u64, state: MessageState) {
+        self.unindex(key);
+        let (MessageState::Delayed(until) | MessageState::InFlight(until)) = state else {
             return;
         };
         let Some(message) = self.messages.get_mut(&key) else {
             return;
         };
-        message.standing = standing;
+        message.state = state;
         self.timers.insert((until, key));
-        if matches!(standing, Standing::InFlight(_)) {
+        if matches!(state, MessageState::InFlight(_)) {
             self.in_flight += 1;
             if let Some(fifo) = &mut self.fifo {
-                fifo.went_in_flight(message.group());
+                fifo.increment_in_flight(message.group());
             }
         }
-        self.regroup(key);
+        self.refresh_group_of(key);
     }
 
     /// Returns the next FIFO message to deliver. It continues with the current group as long as
     /// possible, and then moves to the open group that has waited longest.
-    pub(super) fn next_in_order(&self, round: &mut Round) -> Option<u64> {
+    pub(super) fn next_in_order(&self, batch: &mut ReceiveBatch) -> Option<u64> {
         loop {
             let fifo = self.fifo.as_ref()?;
-            if let Some((group, last)) = &mut round.in_hand
+            if let Some((group, last)) = &mut batch.current_group
                 && let Some(key) = fifo.member_after(group, *last)
                 // A message that is not visible yet blocks the rest of its group.
-                && is_on_show(&self.messages, key)
+                && is_visible(&self.messages, key)
             {
                 *last = key;
                 return Some(key);
             }
-            let (first, group) = fifo.open_after(round.after)?;
-            round.after = first;
-            round.in_hand = round
-                .done
+            let (first, group) = fifo.open_after(batch.after)?;
+            batch.after = first;
+            batch.current_group = batch
+                .visited
                 .insert(group.to_owned())
                 .then(|| (group.to_owned(), 0));
         }
     }
 
     /// Updates whether a message's group is open.
-    pub(super) fn regroup(&mut self, key: u64) {
+    pub(super) fn refresh_group_of(&mut self, key: u64) {
         if let (Some(fifo), Some(message)) = (&mut self.fifo, self.messages.get(&key)) {
-            self.fresh += Self::refreshed(fifo, message.group(), &self.messages);
+            self.newly_visible += Self::refresh_group(fifo, message.group(), &self.messages);
         }
     }
 
-    pub(super) fn refreshed(
+    pub(super) fn refresh_group(
         fifo: &mut Fifo,
         group: &str,
         messages: &BTreeMap<u64, Message>,
     ) -> usize {
-        fifo.refresh(group, |key| is_on_show(messages, key))
+        fifo.refresh(group, |key| is_visible(messages, key))
     }
 
     /// Repeats the deliveries of an earlier receive with this attempt ID, and restarts their
     /// visibility timeouts. Returns `None` unless all of them are still in flight under the same
     /// handles.
-    pub(super) fn attempt_again(
+    pub(super) fn repeat_attempt(
         &mut self,
         id: &str,
         visibility: Option<u32>,
-        now: Moment,
+        now: Timestamp,
     ) -> Option<Vec<Delivery>> {
         let receipts = self.fifo.as_mut()?.attempt(id, now)?;
-        let held = |receipt: &Receipt| {
+        let repeat = |receipt: &Receipt| {
             let message = self.messages.get(&receipt.message)?;
-            let is_held = message.receives == receipt.receive
-                && matches!(message.standing, Standing::InFlight(_));
-            is_held.then(|| Delivery {
+            let is_in_flight = message.receives == receipt.receive
+                && matches!(message.state, MessageState::InFlight(_));
+            is_in_flight.then(|| Delivery {
                 receipt: *receipt,
                 message: message.clone(),
             })
         };
-        let deliveries: Vec<Delivery> = receipts.iter().map(held).collect::<Option<_>>()?;
+        let deliveries: Vec<Delivery> = receipts.iter().map(repeat).collect::<Option<_>>()?;
         let seconds = visibility.unwrap_or(self.settings.visibility);
         let until = now.plus(Duration::from_secs(u64::from(seconds)));
         for receipt in receipts {
-            self.hide(receipt.message, Standing::InFlight(until));
+            self.make_invisible(receipt.message, MessageState::InFlight(until));
         }
         Some(deliveries)
     }
 
     /// Records the deliveries of a receive attempt.
-    pub(super) fn remember_attempt(&mut self, id: String, deliveries: &[Delivery], now: Moment) {
+    pub(super) fn remember_attempt(&mut self, id: String, deliveries: &[Delivery], now: Timestamp) {
         if let Some(fifo) = self.fifo.as_mut().filter(|_| !deliveries.is_empty()) {
             let receipts = deliveries.iter().map(|delivery| delivery.receipt);
             fifo.remember_attempt(id, receipts.collect(), now);
@@ -516,14 +517,14 @@ impl Queue {
 
     /// Applies the queue's current delay to all delayed messages, counted from their send times. In
     /// a FIFO queue, a new delay is retroactive.
-    pub(super) fn delay_anew(&mut self) {
+    pub(super) fn reapply_delay(&mut self) {
         let delay = Duration::from_secs(u64::from(self.settings.delay));
         let delayed = |(key, message): (&u64, &Message)| {
-            matches!(message.standing, Standing::Delayed(_)).then_some((*key, message.sent))
+            matches!(message.state, MessageState::Delayed(_)).then_some((*key, message.sent))
         };
-        let delayed: Vec<(u64, Moment)> = self.messages.iter().filter_map(delayed).collect();
+        let delayed: Vec<(u64, Timestamp)> = self.messages.iter().filter_map(delayed).collect();
         for (key, sent) in delayed {
-            self.hide(key, Standing::Delayed(sent.plus(delay)));
+            self.make_invisible(key, MessageState::Delayed(sent.plus(delay)));
         }
     }
 
@@ -536,20 +537,20 @@ impl Queue {
 
 /// The state of a receive in progress.
 #[derive(Default)]
-pub(super) struct Round {
+pub(super) struct ReceiveBatch {
     pub(super) deliveries: Vec<Delivery>,
     pub(super) dead: Vec<Message>,
     /// Messages that were delivered with a visibility timeout of zero.
-    pub(super) on_show_again: Vec<u64>,
+    pub(super) visible_again: Vec<u64>,
     /// The current group and the last message taken from it.
-    in_hand: Option<(String, u64)>,
+    current_group: Option<(String, u64)>,
     /// The groups that this receive has already visited.
-    done: BTreeSet<String>,
+    visited: BTreeSet<String>,
     /// The first message of the most recently visited group.
     after: u64,
 }
 
-fn is_on_show(messages: &BTreeMap<u64, Message>, key: u64) -> bool {
+fn is_visible(messages: &BTreeMap<u64, Message>, key: u64) -> bool {
     let message = messages.get(&key);
-    message.is_some_and(|message| matches!(message.standing, Standing::Visible(_)))
+    message.is_some_and(|message| matches!(message.state, MessageState::Visible(_)))
 }

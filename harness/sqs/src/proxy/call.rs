@@ -1,12 +1,12 @@
 //! SQS requests and replies as the proxy records them.
 
 use bytes::Bytes;
-use rehearsal_core::boundary::Said;
+use rehearsal_core::call::Payload;
 use rehearsal_core::redact::Redactor;
-use rehearsal_proxy::call::{Answers, Asks, Batch, Repeater};
-use rehearsal_proxy::http::connection::AGAIN;
-use rehearsal_proxy::protocol::ORDERED;
-use rehearsal_proxy::tap::Reply;
+use rehearsal_proxy::call::{Batch, ProtocolRequest, ProtocolResponse, Repeater};
+use rehearsal_proxy::http::connection::REPLAY_PREFIX;
+use rehearsal_proxy::intercept::Reply;
+use rehearsal_proxy::protocol::INJECTED_ERROR_TEXT;
 use serde_json::Value;
 
 /// An SQS request.
@@ -50,11 +50,11 @@ pub enum Deletion {
 }
 
 /// Returns `true` for error codes that SQS attributes to the server.
-pub(super) fn is_the_queues_fault(code: &str) -> bool {
+pub(super) fn is_server_error(code: &str) -> bool {
     ["InternalError", "InternalFailure", "ServiceUnavailable"].contains(&code)
 }
 
-impl Asks for SqsRequest {
+impl ProtocolRequest for SqsRequest {
     fn describe(&self) -> String {
         match &self.queue {
             Some(queue) => format!("{} {queue}", self.action),
@@ -78,8 +78,8 @@ impl Asks for SqsRequest {
         }
     }
 
-    fn said(&self) -> Said {
-        Said {
+    fn payload(&self) -> Payload {
+        Payload {
             statements: None,
             content: self.body.to_string().into_bytes(),
         }
@@ -94,50 +94,50 @@ impl Asks for SqsRequest {
             .collect()
     }
 
-    fn is_only(&self, only: &str) -> bool {
+    fn matches_filter(&self, only: &str) -> bool {
         self.action == only || self.action.strip_suffix("Batch") == Some(only)
     }
 
     /// Builds an error reply. A numeric `code` is an HTTP status, which is mapped to the matching
     /// SQS error.
-    fn refusal(&self, code: &str) -> Result<Reply, String> {
+    fn error_reply(&self, code: &str) -> Result<Reply, String> {
         let (status, error) = match (code.parse::<u16>(), code) {
             (Ok(status), _) if status >= 500 => (status, "InternalFailure"),
             (Ok(status), _) => (status, "RequestThrottled"),
             (_, "ServiceUnavailable") => (503, code),
-            (_, code) if is_the_queues_fault(code) => (500, code),
+            (_, code) if is_server_error(code) => (500, code),
             (_, code) => (400, code),
         };
         Ok(Reply::new(SqsReply {
             status,
             error: Some(error.to_owned()),
-            body: serde_json::json!({ "message": format!("{ORDERED} {code}") }),
+            body: serde_json::json!({ "message": format!("{INJECTED_ERROR_TEXT} {code}") }),
             deletions: Vec::new(),
         }))
     }
 
-    fn texts(&self) -> Vec<Bytes> {
+    fn searchable_texts(&self) -> Vec<Bytes> {
         vec![self.body.to_string().into()]
     }
 
-    fn invocation(&self) -> Option<&str> {
+    fn invocation_id(&self) -> Option<&str> {
         self.invocation.as_deref()
     }
 
-    fn pretended(&self) -> Result<Reply, String> {
-        super::pretence::pretended(self)
+    fn fake_success(&self) -> Result<Reply, String> {
+        super::mutation::fake_success_reply(self)
     }
 
-    fn hides(&self) -> Option<u64> {
+    fn visibility_timeout(&self) -> Option<u64> {
         self.body["VisibilityTimeout"].as_u64()
     }
 
-    fn may_change(&self) -> bool {
+    fn may_change_state(&self) -> bool {
         !self.action.starts_with("Get") && !self.action.starts_with("List")
     }
 
-    fn lengthened(&self, seconds: u64) -> Option<Result<Bytes, String>> {
-        Some(super::pretence::lengthened(self, seconds))
+    fn body_with_visibility_timeout(&self, seconds: u64) -> Option<Result<Bytes, String>> {
+        Some(super::mutation::with_visibility_timeout(self, seconds))
     }
 
     fn repeater(&self) -> Option<Repeater> {
@@ -145,7 +145,8 @@ impl Asks for SqsRequest {
     }
 
     fn is_repetition(&self) -> bool {
-        self.invocation().is_some_and(|id| id.starts_with(AGAIN))
+        self.invocation_id()
+            .is_some_and(|id| id.starts_with(REPLAY_PREFIX))
     }
 
     fn batch(&self) -> Option<&dyn Batch> {
@@ -156,8 +157,8 @@ impl Asks for SqsRequest {
 impl SqsReply {
     /// Returns `true` if the body only describes sent or delivered messages, which the history
     /// records separately.
-    fn is_told(&self) -> bool {
-        const TOLD: [&str; 5] = [
+    fn has_only_message_fields(&self) -> bool {
+        const MESSAGE_FIELDS: [&str; 5] = [
             "Messages",
             "MessageId",
             "MD5OfMessageBody",
@@ -165,13 +166,15 @@ impl SqsReply {
             "SequenceNumber",
         ];
         match &self.body {
-            Value::Object(members) => members.keys().all(|name| TOLD.contains(&name.as_str())),
+            Value::Object(members) => members
+                .keys()
+                .all(|name| MESSAGE_FIELDS.contains(&name.as_str())),
             body => body.is_null(),
         }
     }
 }
 
-impl Answers for SqsReply {
+impl ProtocolResponse for SqsReply {
     fn describe(&self) -> String {
         let messages = self.body.get("Messages").and_then(Value::as_array);
         match (&self.error, messages) {
@@ -186,7 +189,7 @@ impl Answers for SqsReply {
     }
 
     fn content(&self) -> Vec<u8> {
-        if self.is_success() && self.is_told() {
+        if self.is_success() && self.has_only_message_fields() {
             return Vec::new();
         }
         self.body.to_string().into_bytes()

@@ -1,17 +1,17 @@
 //! Derives the queue effects that an SQS reply confirms. Failed batch entries have no effects.
 
-use rehearsal_proxy::call::{IdCandidate, ProvenEffect};
+use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate};
 use serde_json::Value;
 
 use super::{Deletion, SqsReply, SqsRequest};
 
 /// Returns the effects that `reply` confirms. `ids` extracts the candidate IDs from a message.
-pub(super) fn proven(
+pub(super) fn confirmed_effects(
     request: &SqsRequest,
-    answer: &SqsReply,
+    reply: &SqsReply,
     ids: impl Fn(&Value) -> Vec<IdCandidate>,
-) -> Vec<ProvenEffect> {
-    if answer.error.is_some() || answer.status >= 300 {
+) -> Vec<ConfirmedEffect> {
+    if reply.error.is_some() || reply.status >= 300 {
         return Vec::new();
     }
     let queue = request.queue.clone().unwrap_or_default();
@@ -19,30 +19,30 @@ pub(super) fn proven(
     let text =
         |item: &Value, member: &str| item.get(member).and_then(Value::as_str).map(str::to_owned);
     match request.action.as_str() {
-        "SendMessage" => text(&answer.body, "MessageId")
-            .map(|message_id| ProvenEffect::Sent {
+        "SendMessage" => text(&reply.body, "MessageId")
+            .map(|message_id| ConfirmedEffect::Sent {
                 queue: queue.clone(),
                 message_id,
                 ids: ids(&request.body),
                 item: request.body.clone(),
             })
             .into_iter()
-            .chain(placed(&queue, &request.body, &answer.body))
+            .chain(fifo_position(&queue, &request.body, &reply.body))
             .collect(),
-        "SendMessageBatch" => accepted(&request.body, &answer.body)
+        "SendMessageBatch" => successful_entries(&request.body, &reply.body)
             .flat_map(|(entry, result)| {
-                let sent = text(result, "MessageId").map(|message_id| ProvenEffect::Sent {
+                let sent = text(result, "MessageId").map(|message_id| ConfirmedEffect::Sent {
                     queue: queue.clone(),
                     message_id,
                     ids: ids(entry),
                     item: entry.clone(),
                 });
-                sent.into_iter().chain(placed(&queue, entry, result))
+                sent.into_iter().chain(fifo_position(&queue, entry, result))
             })
             .collect(),
-        "ReceiveMessage" => items(&answer.body, "Messages")
+        "ReceiveMessage" => items(&reply.body, "Messages")
             .filter_map(|message| {
-                Some(ProvenEffect::Delivered {
+                Some(ConfirmedEffect::Delivered {
                     queue: queue.clone(),
                     message_id: text(message, "MessageId")?,
                     receipt: text(message, "ReceiptHandle")?,
@@ -52,25 +52,25 @@ pub(super) fn proven(
             })
             .collect(),
         "DeleteMessage" => text(&request.body, "ReceiptHandle")
-            .map(|receipt| ProvenEffect::Deleted {
+            .map(|receipt| ConfirmedEffect::Deleted {
                 receipt,
                 message_id: None,
-                kept: kept(answer, 0),
+                kept: was_kept(reply, 0),
             })
             .into_iter()
             .collect(),
-        "DeleteMessageBatch" => accepted(&request.body, &answer.body)
+        "DeleteMessageBatch" => successful_entries(&request.body, &reply.body)
             .enumerate()
-            .filter_map(|(place, (entry, _))| {
-                Some(ProvenEffect::Deleted {
+            .filter_map(|(index, (entry, _))| {
+                Some(ConfirmedEffect::Deleted {
                     receipt: text(entry, "ReceiptHandle")?,
                     message_id: None,
-                    kept: kept(answer, place),
+                    kept: was_kept(reply, index),
                 })
             })
             .collect(),
         "ChangeMessageVisibility" => visibility(&request.body).into_iter().collect(),
-        "ChangeMessageVisibilityBatch" => accepted(&request.body, &answer.body)
+        "ChangeMessageVisibilityBatch" => successful_entries(&request.body, &reply.body)
             .filter_map(|(entry, _)| visibility(entry))
             .collect(),
         _ => Vec::new(),
@@ -78,8 +78,8 @@ pub(super) fn proven(
 }
 
 /// Returns whether a message survived a successful deletion, or `None` if that is unknown.
-fn kept(answer: &SqsReply, place: usize) -> Option<bool> {
-    match answer.deletions.get(place)? {
+fn was_kept(reply: &SqsReply, index: usize) -> Option<bool> {
+    match reply.deletions.get(index)? {
         Deletion::Deleted => Some(false),
         Deletion::Kept => Some(true),
         // The message may have been deleted by an earlier call whose reply was lost.
@@ -88,9 +88,9 @@ fn kept(answer: &SqsReply, place: usize) -> Option<bool> {
 }
 
 /// Returns the position of a sent message in its group. Only FIFO queues return a sequence number.
-fn placed(queue: &str, sent: &Value, result: &Value) -> Option<ProvenEffect> {
+fn fifo_position(queue: &str, sent: &Value, result: &Value) -> Option<ConfirmedEffect> {
     let text = |item: &Value, member: &str| Some(item.get(member)?.as_str()?.to_owned());
-    Some(ProvenEffect::Placed {
+    Some(ConfirmedEffect::Sequenced {
         queue: queue.to_owned(),
         message_id: text(result, "MessageId")?,
         group: text(sent, "MessageGroupId")?,
@@ -98,8 +98,8 @@ fn placed(queue: &str, sent: &Value, result: &Value) -> Option<ProvenEffect> {
     })
 }
 
-fn visibility(item: &Value) -> Option<ProvenEffect> {
-    Some(ProvenEffect::VisibilityChanged {
+fn visibility(item: &Value) -> Option<ConfirmedEffect> {
+    Some(ConfirmedEffect::VisibilityChanged {
         receipt: item.get("ReceiptHandle")?.as_str()?.to_owned(),
         seconds: item.get("VisibilityTimeout")?.as_i64()?,
     })
@@ -113,11 +113,11 @@ fn items<'v>(body: &'v Value, member: &str) -> impl Iterator<Item = &'v Value> {
 }
 
 /// Returns the successful entries of a batch, each with its result.
-fn accepted<'v>(
+fn successful_entries<'v>(
     request: &'v Value,
-    answer: &'v Value,
+    reply: &'v Value,
 ) -> impl Iterator<Item = (&'v Value, &'v Value)> {
-    items(answer, "Successful").filter_map(move |result| {
+    items(reply, "Successful").filter_map(move |result| {
         let id = result.get("Id")?;
         let entry = items(request, "Entries").find(|entry| entry.get("Id") == Some(id))?;
         Some((entry, result))

@@ -1,6 +1,6 @@
 //! Reads and builds errors in the SQS JSON protocol.
 
-use rehearsal_proxy::http::dialect::Refusal;
+use rehearsal_proxy::http::dialect::Rejection;
 use rehearsal_proxy::http::message::ResponseMessage;
 use serde_json::{Map, Value, json};
 
@@ -8,7 +8,7 @@ use super::SqsReply;
 
 /// The legacy error codes for `x-amzn-query-error`. SDKs that used to speak the query protocol
 /// check that header first.
-const OLDER_NAMES: [(&str, &str); 12] = [
+const LEGACY_CODES: [(&str, &str); 12] = [
     (
         "BatchEntryIdsNotDistinct",
         "AWS.SimpleQueueService.BatchEntryIdsNotDistinct",
@@ -58,11 +58,12 @@ pub(super) fn name(message: &ResponseMessage, body: &Value) -> Option<String> {
     if message.status < 400 {
         return None;
     }
-    let shape = body.get("__type").and_then(Value::as_str);
-    let shape = shape.map(|shape| shape.rsplit('#').next().unwrap_or(shape));
+    let error_type = body.get("__type").and_then(Value::as_str);
+    let error_type =
+        error_type.map(|error_type| error_type.rsplit('#').next().unwrap_or(error_type));
     let header = message.headers.get("x-amzn-query-error");
-    let older = header.map(|header| header.split(';').next().unwrap_or(header));
-    shape.or(older).map(str::to_owned)
+    let legacy = header.map(|header| header.split(';').next().unwrap_or(header));
+    error_type.or(legacy).map(str::to_owned)
 }
 
 /// Returns the body and the `x-amzn-query-error` header for an injected error.
@@ -75,10 +76,10 @@ pub(super) fn body_and_header(name: &str, reply: &SqsReply) -> (String, Option<S
         .entry("__type")
         .or_insert_with(|| json!(format!("com.amazonaws.sqs#{name}")));
     members.entry("message").or_insert_with(|| json!(name));
-    let older = OLDER_NAMES
+    let legacy = LEGACY_CODES
         .iter()
-        .find(|(shape, _)| *shape == name)
-        .map_or(name, |(_, older)| older);
+        .find(|(error_type, _)| *error_type == name)
+        .map_or(name, |(_, legacy)| legacy);
     let at_fault = if reply.status >= 500 {
         "Receiver"
     } else {
@@ -86,21 +87,21 @@ pub(super) fn body_and_header(name: &str, reply: &SqsReply) -> (String, Option<S
     };
     (
         Value::Object(members).to_string(),
-        Some(format!("{older};{at_fault}")),
+        Some(format!("{legacy};{at_fault}")),
     )
 }
 
 /// Rejects a request in the query protocol, with an error in that protocol.
-pub(super) fn query_protocol() -> Refusal {
+pub(super) fn query_protocol() -> Rejection {
     let text = "the proxy only supports the SQS JSON protocol; use an SDK from 2024 or later";
     let body = format!(
         "<?xml version=\"1.0\"?>\n<ErrorResponse><Error><Type>Sender</Type>\
          <Code>UnsupportedOperation</Code><Message>{text}</Message></Error></ErrorResponse>\n"
     );
     let response = ResponseMessage::new(400, "text/xml", body);
-    Refusal {
+    Rejection {
         response: Box::new(ResponseMessage {
-            keeps_alive: false,
+            keep_alive: false,
             ..response
         }),
         reason: "rejected a request in the SQS query protocol".to_owned(),
@@ -108,27 +109,27 @@ pub(super) fn query_protocol() -> Refusal {
 }
 
 /// Rejects a request whose `x-amz-target` is not an SQS action.
-pub(super) fn unknown_target(target: &str) -> Refusal {
-    refusal(
+pub(super) fn unknown_target(target: &str) -> Rejection {
+    rejection(
         "UnknownOperationException",
         &format!("`{target}` is not an SQS action"),
     )
 }
 
 /// Rejects a request whose body is not JSON.
-pub(super) fn no_json(action: &str, fault: &serde_json::Error) -> Refusal {
-    refusal(
+pub(super) fn invalid_json(action: &str, error: &serde_json::Error) -> Rejection {
+    rejection(
         "SerializationException",
-        &format!("the body of this {action} request is not valid JSON: {fault}"),
+        &format!("the body of this {action} request is not valid JSON: {error}"),
     )
 }
 
-fn refusal(name: &str, text: &str) -> Refusal {
+fn rejection(name: &str, text: &str) -> Rejection {
     let body = json!({"__type": format!("com.amazon.coral.service#{name}"), "message": text});
     let response = ResponseMessage::new(400, super::MEDIA_TYPE, body.to_string());
-    Refusal {
+    Rejection {
         response: Box::new(ResponseMessage {
-            keeps_alive: false,
+            keep_alive: false,
             ..response
         }),
         reason: format!("rejected a request: {text}"),

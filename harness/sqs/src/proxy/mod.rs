@@ -14,14 +14,14 @@
 //! Requests to real AWS are signed again when they are forwarded.
 
 mod batch;
-mod bodies;
 mod call;
+mod correlation;
 mod effects;
 mod error;
+mod mutation;
 mod names;
-mod pretence;
+mod rewrite;
 mod signer;
-mod subject;
 
 use std::io;
 use std::sync::Arc;
@@ -29,52 +29,52 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde_json::Value;
 
-use self::bodies::{Audience, Origin, Rewriting, may_name_queues};
 pub use self::call::{Deletion, SqsReply, SqsRequest};
 pub use self::names::{QueueNames, Undeclared};
+use self::rewrite::{Audience, Origin, Rewriter, may_name_queues};
 pub use self::signer::Signer;
 use rehearsal_core::redact::redactor;
-pub use rehearsal_manifest::protocol::sqs::{FIFO_NAME, FIFO_QUEUE, Queue, SQS, SqsConfig};
+pub use rehearsal_manifest::protocol::sqs::{FIFO_QUEUE, FIFO_SUFFIX, Queue, SQS, SqsConfig};
 use rehearsal_process::sockets;
 use rehearsal_proxy::http::connection::serve;
-use rehearsal_proxy::http::dialect::{Dialect, Plain, Refusal};
+use rehearsal_proxy::http::dialect::{Dialect, Plain, Rejection};
 use rehearsal_proxy::http::message::{RequestMessage, ResponseMessage};
-use rehearsal_proxy::tap::{Call, Reply, Request, Tap, TapContext};
+use rehearsal_proxy::intercept::{Call, Proxy, ProxyContext, Reply, Request};
 use rehearsal_sqs_server::admin::DELETIONS;
 
 /// Opens a proxy in front of an SQS server.
 ///
 /// # Errors
 /// Fails if no port can be bound.
-pub async fn open(context: TapContext, names: Arc<QueueNames>) -> io::Result<Tap> {
+pub async fn open(context: ProxyContext, names: Arc<QueueNames>) -> io::Result<Proxy> {
     open_signing(context, names, None).await
 }
 
 /// Works like [`open`], but signs requests if `signer` is set.
 pub async fn open_signing(
-    context: TapContext,
+    context: ProxyContext,
     names: Arc<QueueNames>,
     signer: Option<Arc<Signer>>,
-) -> io::Result<Tap> {
-    Tap::open(context, move |stream, connection| {
+) -> io::Result<Proxy> {
+    Proxy::open(context, move |stream, connection| {
         let (names, signer) = (Arc::clone(&names), signer.clone());
         async move {
-            let own = match stream.local_addr() {
+            let proxy = match stream.local_addr() {
                 Ok(address) => address,
                 Err(error) => return format!("the client disconnected immediately: {error}"),
             };
-            if signer.is_some() && !sockets::is_trusted_peer(stream.peer_addr(), own).await {
+            if signer.is_some() && !sockets::is_trusted_peer(stream.peer_addr(), proxy).await {
                 return "refused to sign requests for another user".to_owned();
             }
             let dialect = SqsDialect {
-                own: if stream.is_encrypted() {
-                    Origin::https(own)
+                proxy: if stream.is_encrypted() {
+                    Origin::https(proxy)
                 } else {
-                    Origin::of(own)
+                    Origin::http(proxy)
                 },
-                dependency: match &connection.tap.tls.remote {
+                dependency: match &connection.proxy.tls.remote {
                     Some(remote) => Origin::https(&remote.host),
-                    None => Origin::of(connection.tap.upstream),
+                    None => Origin::http(connection.proxy.upstream),
                 },
                 names,
                 signer,
@@ -85,12 +85,12 @@ pub async fn open_signing(
     .await
 }
 
-const TARGET: &str = "AmazonSQS.";
+const TARGET_PREFIX: &str = "AmazonSQS.";
 const MEDIA_TYPE: &str = "application/x-amz-json-1.0";
 
 /// The HTTP dialect for the SQS JSON protocol.
 struct SqsDialect {
-    own: Origin,
+    proxy: Origin,
     dependency: Origin,
     names: Arc<QueueNames>,
     signer: Option<Arc<Signer>>,
@@ -98,50 +98,50 @@ struct SqsDialect {
 
 impl SqsDialect {
     fn to_server(&self, action: &str, body: &mut Bytes) -> serde_json::Result<Value> {
-        let rewriting = Rewriting {
-            reader: Audience::Server,
+        let rewriter = Rewriter {
+            audience: Audience::Server,
             origin: &self.dependency,
             names: &self.names,
         };
-        rewriting.request(action, body)
+        rewriter.rewrite_request(action, body)
     }
 
     fn to_system(&self, action: &str, body: &Bytes) -> Option<Bytes> {
-        let rewriting = Rewriting {
-            reader: Audience::System,
-            origin: &self.own,
+        let rewriter = Rewriter {
+            audience: Audience::System,
+            origin: &self.proxy,
             names: &self.names,
         };
-        rewriting.of(action, body)
+        rewriter.rewrite(action, body)
     }
 
     /// Records that a successful call used a queue.
-    fn note(&self, request: &SqsRequest, reply: &Value) {
+    fn record_usage(&self, request: &SqsRequest, reply: &Value) {
         let Some(queue) = &request.queue else { return };
-        let taken = match request.action.as_str() {
+        let received = match request.action.as_str() {
             "ReceiveMessage" => reply["Messages"].as_array().map_or(0, Vec::len),
             "CreateQueue" | "SendMessage" | "SendMessageBatch" => 0,
             _ => return,
         };
-        self.names.note(queue, taken);
+        self.names.record_usage(queue, received);
     }
 }
 
 impl Dialect for SqsDialect {
-    fn request(&self, message: &mut RequestMessage) -> Result<Request, Refusal> {
+    fn parse_request(&self, message: &mut RequestMessage) -> Result<Request, Rejection> {
         let Some(target) = message.headers.get("x-amz-target") else {
             return if is_query_protocol(message) {
                 Err(error::query_protocol())
             } else {
-                Plain.request(message)
+                Plain.parse_request(message)
             };
         };
-        let Some(action) = target.strip_prefix(TARGET).map(str::to_owned) else {
+        let Some(action) = target.strip_prefix(TARGET_PREFIX).map(str::to_owned) else {
             return Err(error::unknown_target(target));
         };
         let body = self
             .to_server(&action, &mut message.body)
-            .map_err(|fault| error::no_json(&action, &fault))?;
+            .map_err(|cause| error::invalid_json(&action, &cause))?;
         let header = |name| message.headers.get(name).map(str::to_owned);
         Ok(Request::new(SqsRequest {
             queue: queue_name(&body),
@@ -149,7 +149,7 @@ impl Dialect for SqsDialect {
             attempt: message
                 .headers
                 .get("amz-sdk-request")
-                .and_then(wire_attempt)
+                .and_then(parse_attempt)
                 .unwrap_or(1),
             action,
             body,
@@ -163,13 +163,13 @@ impl Dialect for SqsDialect {
         }
     }
 
-    fn reply(&self, call: &Call, message: &mut ResponseMessage) -> Reply {
+    fn parse_reply(&self, call: &Call, message: &mut ResponseMessage) -> Reply {
         // When AWS rejects a signature, it echoes the request, including the credentials.
         if self.signer.is_some() && message.status >= 300 {
             message.body = redactor().content(&message.body).into_owned().into();
         }
         let Some(request) = call.request.get::<SqsRequest>() else {
-            return Plain.reply(call, message);
+            return Plain.parse_reply(call, message);
         };
         let body = match std::str::from_utf8(&message.body) {
             Ok("") => Value::Null,
@@ -178,15 +178,15 @@ impl Dialect for SqsDialect {
         };
         let error = error::name(message, &body);
         if message.status < 300 {
-            self.note(request, &body);
+            self.record_usage(request, &body);
         }
         if may_name_queues(&body)
             && let Some(body) = self.to_system(&request.action, &message.body)
         {
             message.body = body;
         }
-        let words = message.headers.words(DELETIONS);
-        let deletions = words.filter_map(deletion).collect();
+        let words = message.headers.tokens(DELETIONS);
+        let deletions = words.filter_map(parse_deletion).collect();
         message.headers.remove(DELETIONS);
         Reply::new(SqsReply {
             status: message.status,
@@ -196,10 +196,10 @@ impl Dialect for SqsDialect {
         })
     }
 
-    fn answer(&self, reply: &Reply) -> Option<ResponseMessage> {
+    fn encode_reply(&self, reply: &Reply) -> Option<ResponseMessage> {
         match reply.get() {
             Some(reply) => Some(self.response(reply)),
-            None => Plain.answer(reply),
+            None => Plain.encode_reply(reply),
         }
     }
 
@@ -233,7 +233,7 @@ impl SqsDialect {
     }
 }
 
-fn deletion(word: &[u8]) -> Option<Deletion> {
+fn parse_deletion(word: &[u8]) -> Option<Deletion> {
     match word {
         b"deleted" => Some(Deletion::Deleted),
         b"kept" => Some(Deletion::Kept),
@@ -258,15 +258,15 @@ fn is_query_protocol(message: &RequestMessage) -> bool {
 
 fn queue_name(body: &Value) -> Option<String> {
     let url = body.get("QueueUrl").and_then(Value::as_str);
-    let of_url = url
+    let from_url = url
         .and_then(|url| url.rsplit('/').next())
         .filter(|name| !name.is_empty());
-    let name = of_url.or_else(|| body.get("QueueName").and_then(Value::as_str));
+    let name = from_url.or_else(|| body.get("QueueName").and_then(Value::as_str));
     name.map(str::to_owned)
 }
 
 /// Parses the attempt number from a header such as `attempt=2; max=3`.
-fn wire_attempt(header: &str) -> Option<u32> {
+fn parse_attempt(header: &str) -> Option<u32> {
     header
         .split(';')
         .find_map(|part| part.trim().strip_prefix("attempt=")?.parse().ok())

@@ -13,8 +13,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use sha2::{Digest as _, Sha256};
 
 /// The maximum length of a queue name.
-const LONGEST: usize = 80;
-const FIFO: &str = ".fifo";
+const MAX_NAME_LEN: usize = 80;
+const FIFO_SUFFIX: &str = ".fifo";
 
 /// The queue names of one scenario on one server.
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ pub struct QueueNames {
 #[derive(Debug, Default)]
 struct SeenNames {
     /// The system's name for each server-side name.
-    own: BTreeMap<String, String>,
+    system_names: BTreeMap<String, String>,
     declared: BTreeSet<String>,
     undeclared: BTreeMap<String, Undeclared>,
 }
@@ -36,12 +36,12 @@ struct SeenNames {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Undeclared {
     /// The number of messages that the system received from it.
-    pub taken: usize,
+    pub received: usize,
 }
 
 impl QueueNames {
     /// Creates a mapping in which server-side names start with `prefix` and a hyphen.
-    pub fn beginning_with(prefix: &str) -> Self {
+    pub fn with_prefix(prefix: &str) -> Self {
         Self {
             prefix: format!("{prefix}-"),
             seen: Mutex::default(),
@@ -59,32 +59,37 @@ impl QueueNames {
 
     /// Registers a queue from the manifest and returns its server-side name.
     pub fn declare(&self, name: &str) -> String {
-        let at_server = self.at_server(name);
-        self.seen().declared.insert(at_server.clone());
-        at_server
+        let server_name = self.server_name(name);
+        self.seen().declared.insert(server_name.clone());
+        server_name
     }
 
     /// Returns the server-side name of a queue. A name that already has the prefix is unchanged.
-    pub fn at_server(&self, name: &str) -> String {
+    pub fn server_name(&self, name: &str) -> String {
         if name.starts_with(&self.prefix) {
             return name.to_owned();
         }
-        let whole = [&self.prefix, name].concat();
-        let at_server = if whole.len() > LONGEST && name.len() <= LONGEST {
+        let prefixed = [&self.prefix, name].concat();
+        let server_name = if prefixed.len() > MAX_NAME_LEN && name.len() <= MAX_NAME_LEN {
             self.shortened(name)
         } else {
-            whole
+            prefixed
         };
         let mut seen = self.seen();
-        if !seen.own.contains_key(&at_server) {
-            seen.own.insert(at_server.clone(), name.to_owned());
+        if !seen.system_names.contains_key(&server_name) {
+            seen.system_names
+                .insert(server_name.clone(), name.to_owned());
         }
-        at_server
+        server_name
     }
 
     /// Shortens a name that would be too long with the prefix, using a hash to keep it unique.
     fn shortened(&self, name: &str) -> String {
-        let ending = if name.ends_with(FIFO) { FIFO } else { "" };
+        let suffix = if name.ends_with(FIFO_SUFFIX) {
+            FIFO_SUFFIX
+        } else {
+            ""
+        };
         let digest = Sha256::digest(name)
             .iter()
             .take(6)
@@ -92,31 +97,32 @@ impl QueueNames {
                 let _ = write!(text, "{byte:02x}");
                 text
             });
-        let room = LONGEST.saturating_sub(self.prefix.len() + 1 + digest.len() + ending.len());
-        let stem: String = name.chars().take(room).collect();
-        format!("{}{stem}-{digest}{ending}", self.prefix)
+        let max_stem_len =
+            MAX_NAME_LEN.saturating_sub(self.prefix.len() + 1 + digest.len() + suffix.len());
+        let stem: String = name.chars().take(max_stem_len).collect();
+        format!("{}{stem}-{digest}{suffix}", self.prefix)
     }
 
     /// Returns the system's name for a queue, or `None` if it belongs to another scenario.
-    pub fn of_system(&self, at_server: &str) -> Option<String> {
-        if let Some(name) = self.seen().own.get(at_server) {
+    pub fn system_name(&self, server_name: &str) -> Option<String> {
+        if let Some(name) = self.seen().system_names.get(server_name) {
             return Some(name.clone());
         }
-        let name = at_server.strip_prefix(&self.prefix)?;
+        let name = server_name.strip_prefix(&self.prefix)?;
         Some(name.to_owned())
     }
 
     /// Records that the system used the queue with this server-side name.
-    pub(super) fn note(&self, at_server: &str, taken: usize) {
+    pub(super) fn record_usage(&self, server_name: &str, received: usize) {
         if self.prefix.is_empty() {
             return;
         }
         let mut seen = self.seen();
-        if seen.declared.contains(at_server) {
+        if seen.declared.contains(server_name) {
             return;
         }
-        let name = at_server.to_owned();
-        seen.undeclared.entry(name).or_default().taken += taken;
+        let name = server_name.to_owned();
+        seen.undeclared.entry(name).or_default().received += received;
     }
 
     /// Returns the undeclared queues that the system created or used, by server-side name.
@@ -130,50 +136,53 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_goes_to_the_server_and_comes_back() {
-        let names = QueueNames::beginning_with("run-1");
+    fn names_round_trip() {
+        let names = QueueNames::with_prefix("run-1");
         for name in [
             "jobs",
             "jobs.fifo",
             &"x".repeat(80),
             &format!("{}.fifo", "y".repeat(75)),
         ] {
-            let at_server = names.at_server(name);
+            let server_name = names.server_name(name);
             assert!(
-                at_server.starts_with("run-1-") && at_server.len() <= 80,
-                "{at_server}"
+                server_name.starts_with("run-1-") && server_name.len() <= 80,
+                "{server_name}"
             );
-            assert_eq!(at_server.ends_with(FIFO), name.ends_with(FIFO));
-            assert_eq!(names.of_system(&at_server).as_deref(), Some(name));
-            assert_eq!(names.at_server(&at_server), at_server);
+            assert_eq!(
+                server_name.ends_with(FIFO_SUFFIX),
+                name.ends_with(FIFO_SUFFIX)
+            );
+            assert_eq!(names.system_name(&server_name).as_deref(), Some(name));
+            assert_eq!(names.server_name(&server_name), server_name);
         }
-        assert_eq!(names.of_system("run-2-jobs"), None);
-        assert_eq!(names.of_system("run-1-later").as_deref(), Some("later"));
+        assert_eq!(names.system_name("run-2-jobs"), None);
+        assert_eq!(names.system_name("run-1-later").as_deref(), Some("later"));
     }
 
     #[test]
-    fn what_is_too_long_anyway_is_the_server_s_to_refuse() {
-        let names = QueueNames::beginning_with("run-1");
-        assert!(names.at_server(&"x".repeat(81)).len() > 80);
+    fn overlong_name_is_not_shortened() {
+        let names = QueueNames::with_prefix("run-1");
+        assert!(names.server_name(&"x".repeat(81)).len() > 80);
     }
 
     #[test]
-    fn without_a_prefix_all_stays() {
+    fn empty_prefix_keeps_names() {
         let names = QueueNames::default();
-        assert_eq!(names.at_server("jobs"), "jobs");
-        assert_eq!(names.of_system("jobs").as_deref(), Some("jobs"));
-        names.note("jobs", 1);
+        assert_eq!(names.server_name("jobs"), "jobs");
+        assert_eq!(names.system_name("jobs").as_deref(), Some("jobs"));
+        names.record_usage("jobs", 1);
         assert!(names.undeclared().is_empty());
     }
 
     #[test]
-    fn only_what_is_not_declared_is_noted() {
-        let names = QueueNames::beginning_with("run-1");
+    fn records_only_undeclared_queues() {
+        let names = QueueNames::with_prefix("run-1");
         let jobs = names.declare("jobs");
-        names.note(&jobs, 3);
-        names.note("run-1-other", 0);
-        names.note("run-1-other", 2);
-        let expected = BTreeMap::from([("run-1-other".to_owned(), Undeclared { taken: 2 })]);
+        names.record_usage(&jobs, 3);
+        names.record_usage("run-1-other", 0);
+        names.record_usage("run-1-other", 2);
+        let expected = BTreeMap::from([("run-1-other".to_owned(), Undeclared { received: 2 })]);
         assert_eq!(names.undeclared(), expected);
     }
 }

@@ -16,7 +16,7 @@ use rehearsal_process::{Registry, Variables};
 use rehearsal_proxy::http::message::RequestMessage;
 
 /// The headers of the system's own signature, which are removed before signing.
-const STALE: [&str; 4] = [
+const SIGNATURE_HEADERS: [&str; 4] = [
     "authorization",
     "x-amz-date",
     "x-amz-security-token",
@@ -38,19 +38,19 @@ impl Signer {
     ) -> Result<Option<Arc<Self>>, &'static str> {
         let tls = &dependency.tls;
         let region = tls.verification.as_ref().and(tls.region.as_deref());
-        let signer = region.map(|region| Self::new(region, registry.ambient()).map(Arc::new));
+        let signer = region.map(|region| Self::new(region, registry.environment()).map(Arc::new));
         signer.transpose()
     }
 
     /// Reads the credentials from the harness's environment. An error contains the name of a
     /// missing variable.
-    pub fn new(region: &str, ambient: &Variables) -> Result<Self, &'static str> {
+    pub fn new(region: &str, environment: &Variables) -> Result<Self, &'static str> {
         let variable = |name: &'static str| {
-            let value = ambient.get(OsStr::new(name)).and_then(|it| it.to_str());
-            let is_sound = |it: &&str| !it.is_empty() && it.bytes().all(|b| b.is_ascii_graphic());
+            let value = environment.get(OsStr::new(name)).and_then(|it| it.to_str());
+            let is_valid = |it: &&str| !it.is_empty() && it.bytes().all(|b| b.is_ascii_graphic());
             value
                 .map(str::trim)
-                .filter(is_sound)
+                .filter(is_valid)
                 .map(str::to_owned)
                 .ok_or(name)
         };
@@ -74,7 +74,7 @@ impl Signer {
 
     /// Replaces the signature of a request. Its `Host` header must already name the real host.
     pub(super) fn sign(&self, request: &mut RequestMessage) {
-        for name in STALE {
+        for name in SIGNATURE_HEADERS {
             request.headers.remove(name);
         }
         // Reset the path, because it could name a queue outside this run.
@@ -95,7 +95,7 @@ impl Signer {
             .settings(SigningSettings::default())
             .build()
             .ok()?;
-        let headers = request.headers.recorded();
+        let headers = request.headers.to_strings();
         let signed = headers
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()))

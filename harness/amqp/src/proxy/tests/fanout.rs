@@ -7,12 +7,12 @@ use rehearsal_proxy::call::QueueEffect;
 
 use super::super::BrokerView;
 use super::super::message::AmqpMessage;
-use super::super::method::Fate;
-use super::super::routing::{Binding, BindingTarget, Change};
+use super::super::method::Settlement;
+use super::super::routing::{Binding, BindingTarget, TopologyChange};
 use super::super::view::Disconnector;
 
 #[test]
-fn each_queue_of_a_fanout_has_a_copy_that_only_its_own_acknowledgement_ends() {
+fn fanout_messages_are_acknowledged_per_queue() {
     let names = ["first", "second"];
     let listed = names.map(|name| {
         let queue = AmqpQueue {
@@ -26,7 +26,7 @@ fn each_queue_of_a_fanout_has_a_copy_that_only_its_own_acknowledgement_ends() {
     let view = BrokerView::new("broker", "/", listed.into());
     let mut queues = view.queues();
     for name in names {
-        queues.topology.apply(Change::Bind(Binding {
+        queues.topology.apply(TopologyChange::Bind(Binding {
             exchange: "amq.fanout".to_owned(),
             key: String::new(),
             arguments: Vec::new(),
@@ -35,13 +35,13 @@ fn each_queue_of_a_fanout_has_a_copy_that_only_its_own_acknowledgement_ends() {
     }
     let message = Arc::new(AmqpMessage::json("a"));
     let route = queues.topology.route("amq.fanout", "", &message.fields);
-    let copies = queues.publish(&route, &message);
-    let sent = [0, 1].map(|at| queues.item(copies[at]));
-    assert_ne!(sent[0].copy, sent[1].copy);
+    let indexes = queues.publish(&route, &message);
+    let sent = [0, 1].map(|at| queues.item(indexes[at]));
+    assert_ne!(sent[0].message_id, sent[1].message_id);
     for at in [1, 0] {
         let receipt = queues.deliver((names[at], ""), &message, false, &Disconnector::default());
         let receipt = receipt.unwrap();
-        let settled = queues.settle(&receipt, Fate::Done);
+        let settled = queues.settle(&receipt, Settlement::Acknowledged);
         assert_eq!(settled, [QueueEffect::Deleted(sent[at].clone(), receipt)]);
         assert_eq!(queues.ready(), at);
     }

@@ -4,20 +4,20 @@ use bytes::{Bytes, BytesMut};
 use rand::prelude::*;
 
 use super::super::field::{Writer, get};
-use super::super::frame::{self, AmqpCommand, AmqpCommands, HEARTBEAT, MalformedAmqp};
+use super::super::frame::{self, AmqpCommand, CommandParser, HEARTBEAT, MalformedAmqp};
 use super::super::message::AmqpMessage;
 use super::super::method::id;
 
 /// Returns the number of test cases. `PROPTEST_CASES` overrides it, as for the other parsers.
-fn inputs() -> usize {
-    let asked = std::env::var("PROPTEST_CASES").ok();
-    asked.map_or(100_000, |it| it.parse().unwrap())
+fn case_count() -> usize {
+    let configured = std::env::var("PROPTEST_CASES").ok();
+    configured.map_or(100_000, |it| it.parse().unwrap())
 }
 
-fn noise(random: &mut StdRng, most: usize) -> Vec<u8> {
+fn noise(random: &mut StdRng, max_len: usize) -> Vec<u8> {
     // Small bytes produce plausible lengths, so that the parser gets further into the input.
     let likely = b"\0\0\0\0\0\0\x01\x02\x05AFSVtl\xCE";
-    let mut bytes = vec![0_u8; random.random_range(0..most)];
+    let mut bytes = vec![0_u8; random.random_range(0..max_len)];
     random.fill(&mut bytes[..]);
     bytes
         .iter()
@@ -54,7 +54,7 @@ fn read(
     mut split: impl FnMut(usize) -> usize,
 ) -> Result<Vec<AmqpCommand>, MalformedAmqp> {
     let (mut commands, mut buffer, mut found) =
-        (AmqpCommands::default(), BytesMut::new(), Vec::new());
+        (CommandParser::default(), BytesMut::new(), Vec::new());
     while !input.is_empty() {
         let (part, rest) = input.split_at(split(input.len()));
         input = rest;
@@ -67,9 +67,9 @@ fn read(
 }
 
 #[test]
-fn commands_keep_their_bytes_however_they_are_split() {
+fn split_input_preserves_command_bytes() {
     let mut random = StdRng::seed_from_u64(1);
-    for _ in 0..inputs() {
+    for _ in 0..case_count() {
         let sent = [command(&mut random), command(&mut random)];
         let found = read(&sent.concat(), |left| random.random_range(1..=left)).unwrap();
         let found: Vec<Bytes> = found.into_iter().map(|command| command.bytes).collect();
@@ -78,22 +78,22 @@ fn commands_keep_their_bytes_however_they_are_split() {
 }
 
 #[test]
-fn damaged_input_reads_the_same_however_it_is_split() {
+fn corrupt_input_parses_the_same_when_split() {
     let mut random = StdRng::seed_from_u64(2);
-    let mut refused = 0;
-    for _ in 0..inputs() {
+    let mut rejected = 0;
+    for _ in 0..case_count() {
         let mut input = command(&mut random);
-        let place = random.random_range(0..input.len().min(80));
-        input[place] = random.random();
+        let position = random.random_range(0..input.len().min(80));
+        input[position] = random.random();
         let whole = read(&input, |left| left);
         assert_eq!(read(&input, |left| random.random_range(1..=left)), whole);
-        refused += usize::from(whole.is_err());
+        rejected += usize::from(whole.is_err());
     }
-    assert!(refused > 0 && refused < inputs(), "{refused}");
+    assert!(rejected > 0 && rejected < case_count(), "{rejected}");
 }
 
 #[test]
-fn channels_may_interleave_their_frames() {
+fn parses_interleaved_channels() {
     let publish = |channel| frame::method(channel, id::PUBLISH, |it| it.u32(0).u8(0));
     let content = |channel, body| frame::content(channel, &AmqpMessage::json(body));
     let input = [publish(1), publish(2), content(2, "b"), content(1, "a")].concat();
@@ -104,7 +104,7 @@ fn channels_may_interleave_their_frames() {
 }
 
 #[test]
-fn a_message_is_the_same_with_the_headers_that_a_broker_adds() {
+fn fingerprint_ignores_broker_headers() {
     let with = |headers| {
         let properties = Writer::default().u16(0x2080).table(headers).name("seven");
         AmqpMessage::new(&properties.0, "body".into())

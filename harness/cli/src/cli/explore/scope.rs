@@ -11,10 +11,10 @@ use rehearsal_gherkin::{RunInfo, RunOptions};
 use rehearsal_manifest::{Manifest, nearest};
 use serde::{Deserialize, Serialize};
 
-use super::{ExploreArguments, Halt};
+use super::{CommandError, ExploreArguments};
 use crate::accepted::{Accepted, read_json, write_json};
 use crate::explore::gate::PointKind;
-use crate::explore::{Request, Strike, read_outcomes};
+use crate::explore::{FaultKind, Request, read_outcomes};
 
 const FILE: &str = "options.json";
 
@@ -49,7 +49,7 @@ pub(super) struct Scope {
     until: Option<String>,
     /// Inject each fault once, or every time the message reaches the crash point (a poison message)
     #[arg(long, value_name = "TIMES", default_value = "once")]
-    times: Often,
+    times: Frequency,
     /// Test every crash point, including equivalent ones that are normally merged
     #[arg(long)]
     unmerged: bool,
@@ -62,46 +62,49 @@ pub(super) struct Scope {
 /// How often a fault is injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Often {
+enum Frequency {
     Once,
     Every,
 }
 
 impl Scope {
-    pub(super) fn keep(&self, run: &Path) -> Result<(), Halt> {
-        write_json(&run.join(FILE), self).map_err(Halt::broken)
+    pub(super) fn save(&self, run: &Path) -> Result<(), CommandError> {
+        write_json(&run.join(FILE), self).map_err(CommandError::harness_error)
     }
 
-    pub(super) fn read(run: &Path) -> Result<Self, Halt> {
-        read_json(&run.join(FILE)).map_err(Halt::invalid)
+    pub(super) fn read(run: &Path) -> Result<Self, CommandError> {
+        read_json(&run.join(FILE)).map_err(CommandError::invalid)
     }
 
     /// Returns the accepted results for the faults and processes that these options select.
-    pub(super) fn select(&self, all: &Accepted<PointKind>) -> Result<Accepted<PointKind>, Halt> {
-        let effects = strikes(self)?;
+    pub(super) fn select(
+        &self,
+        all: &Accepted<PointKind>,
+    ) -> Result<Accepted<PointKind>, CommandError> {
+        let kinds = fault_kinds(self)?;
         let processes: Vec<RoleName> = self.process.iter().map(|it| it.as_str().into()).collect();
         let mut selected = all.clone();
         selected
             .results
-            .retain(|_, entry| entry.kind.is_selected(&effects, &processes));
+            .retain(|_, entry| entry.kind.is_selected(&kinds, &processes));
         Ok(selected)
     }
 
     /// Returns the options of an earlier run. Fails if `self` conflicts with them; only `--for` may
     /// differ.
-    pub(super) fn resumed(&self, run: &Path) -> Result<Self, Halt> {
+    pub(super) fn merge_with_saved(&self, run: &Path) -> Result<Self, CommandError> {
         let earlier = Self::read(run)?;
-        let none = Self::augment_args(Command::new("explore")).get_matches_from(["explore"]);
-        let usual = Self::from_arg_matches(&none).expect("each option has a default");
-        let is = |other: &Self| {
+        let no_args = Self::augment_args(Command::new("explore")).get_matches_from(["explore"]);
+        let defaults = Self::from_arg_matches(&no_args).expect("each option has a default");
+        let equals = |other: &Self| {
             *other
                 == Self {
                     until: other.until.clone(),
                     ..self.clone()
                 }
         };
-        if !is(&usual) && !is(&earlier) {
-            return Err(Halt::invalid(miette::miette!(
+        if !equals(&defaults) && !equals(&earlier) {
+            return Err(CommandError::invalid(miette::miette!(
                 help = "remove the other options; `--resume` reuses the original ones",
                 "cannot resume: the options differ from those in {}",
                 run.join(FILE).display()
@@ -113,18 +116,18 @@ impl Scope {
 }
 
 /// Validates the options and builds the request.
-pub(super) fn request(
+pub(super) fn build_request(
     arguments: &ExploreArguments,
     scope: &Scope,
     manifest: &Manifest,
     run: &RunInfo,
-) -> Result<Request, Halt> {
-    let (strikes, processes) = (strikes(scope)?, processes(scope, manifest)?);
-    let until = scope.until.as_deref().map(|written| {
-        rehearsal_core::duration::parse_nonzero(written).map_err(|fault| {
-            Halt::invalid(miette::miette!(
+) -> Result<Request, CommandError> {
+    let (fault_kinds, processes) = (fault_kinds(scope)?, processes(scope, manifest)?);
+    let until = scope.until.as_deref().map(|text| {
+        rehearsal_core::duration::parse_nonzero(text).map_err(|error| {
+            CommandError::invalid(miette::miette!(
                 help = "use a duration such as 30s, 10m or 1h",
-                "invalid value `{written}` for `--for`: {fault}"
+                "invalid value `{text}` for `--for`: {error}"
             ))
         })
     });
@@ -133,9 +136,9 @@ pub(super) fn request(
     let number = scope
         .target
         .strip_prefix('M')
-        .and_then(|of| of.parse::<u32>().ok());
+        .and_then(|digits| digits.parse::<u32>().ok());
     if number.is_none_or(|number| number == 0 || number > messages) {
-        return Err(Halt::invalid(miette::miette!(
+        return Err(CommandError::invalid(miette::miette!(
             help = format!("choose from M1 to M{messages}, or increase `--messages`"),
             "unknown message `{}` for `--target`",
             scope.target
@@ -144,16 +147,16 @@ pub(super) fn request(
     let done = match &arguments.resume {
         None => BTreeMap::new(),
         Some(run) => read_outcomes(&arguments.system.run_directory(run))
-            .map_err(|error| Halt::invalid(miette::miette!("cannot resume: {error}")))?,
+            .map_err(|error| CommandError::invalid(miette::miette!("cannot resume: {error}")))?,
     };
     Ok(Request {
         run: run.id.to_string(),
         messages,
-        of: MessageName::new(scope.target.as_str()),
+        target: MessageName::new(scope.target.as_str()),
         processes,
-        strikes,
+        fault_kinds,
         unmerged: scope.unmerged,
-        every: scope.times == Often::Every,
+        every: scope.times == Frequency::Every,
         pairs: (scope.depth > 1).then_some(match until {
             Some(_) => usize::MAX,
             None => scope.pairs,
@@ -167,24 +170,24 @@ pub(super) fn request(
     })
 }
 
-fn strikes(scope: &Scope) -> Result<Vec<Strike>, Halt> {
-    let mut strikes = Vec::new();
-    for effect in &scope.fault {
-        if effect == "all" {
-            strikes.extend(Strike::ALL);
+fn fault_kinds(scope: &Scope) -> Result<Vec<FaultKind>, CommandError> {
+    let mut fault_kinds = Vec::new();
+    for name in &scope.fault {
+        if name == "all" {
+            fault_kinds.extend(FaultKind::ALL);
             continue;
         }
-        let strike: Strike = effect.parse().map_err(|error| {
-            Halt::invalid(miette::miette!("invalid value for `--fault`: {error}"))
+        let fault: FaultKind = name.parse().map_err(|error| {
+            CommandError::invalid(miette::miette!("invalid value for `--fault`: {error}"))
         })?;
-        strikes.push(strike);
+        fault_kinds.push(fault);
     }
-    strikes.sort_unstable();
-    strikes.dedup();
-    Ok(strikes)
+    fault_kinds.sort_unstable();
+    fault_kinds.dedup();
+    Ok(fault_kinds)
 }
 
-fn processes(scope: &Scope, manifest: &Manifest) -> Result<Vec<RoleName>, Halt> {
+fn processes(scope: &Scope, manifest: &Manifest) -> Result<Vec<RoleName>, CommandError> {
     let mut processes = Vec::new();
     for process in &scope.process {
         let role = RoleName::new(process.as_str());
@@ -197,7 +200,7 @@ fn processes(scope: &Scope, manifest: &Manifest) -> Result<Vec<RoleName>, Halt> 
                     known.collect::<Vec<_>>().join(", ")
                 ),
             };
-            return Err(Halt::invalid(miette::miette!(
+            return Err(CommandError::invalid(miette::miette!(
                 help = help,
                 "unknown process `{process}` for `--process`"
             )));

@@ -2,65 +2,69 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rehearsal_core::boundary::Side;
+use rehearsal_core::call::Side;
 use rehearsal_core::ids::{CallId, Incarnation, MessageName, RoleName};
-use rehearsal_core::shape::Shape;
-use rehearsal_engine::rehearsal::Site;
-use rehearsal_manifest::protocol::Wanted;
+use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_engine::rehearsal::SurveyedCall;
+use rehearsal_manifest::protocol::CallPattern;
 
-use super::{Boundary, Class};
-use crate::explore::survey::QueueCalls;
+use super::{CrashPoint, CrashPointGroup};
+use crate::explore::call_patterns::QueueCalls;
 
 /// A call and its two crash points.
 pub(super) struct Call {
     id: CallId,
-    by: Incarnation,
-    before: Option<Boundary>,
-    after: Option<Boundary>,
+    incarnation: Incarnation,
+    before: Option<CrashPoint>,
+    after: Option<CrashPoint>,
     durable: bool,
     /// Whether the call is part of processing the target message.
-    handles: bool,
+    is_processing: bool,
     /// Whether the call was repeated, which distinguishes a poll from a startup call.
-    again: bool,
+    is_repeated: bool,
 }
 
 /// Returns a process's calls in order: all calls for the target message, and one of each kind of
 /// call that belongs to no message.
-pub(super) fn calls_of(role: &RoleName, survey: &[Site], of: &MessageName) -> Vec<Call> {
+pub(super) fn calls_of(
+    role: &RoleName,
+    survey: &[SurveyedCall],
+    target: &MessageName,
+) -> Vec<Call> {
     let own = survey.iter().filter(|site| site.incarnation.role == *role);
-    let sites: Vec<&Site> = own.collect();
-    let of_message = handling(&sites, of);
-    let mut idle: BTreeSet<&Shape> = BTreeSet::new();
+    let sites: Vec<&SurveyedCall> = own.collect();
+    let target_calls = processing_calls(&sites, target);
+    let mut idle: BTreeSet<&NormalizedCall> = BTreeSet::new();
     let mut calls = Vec::new();
     for (index, site) in sites.iter().enumerate() {
-        let handles = of_message.contains(&index);
+        let is_processing = target_calls.contains(&index);
         let messages = site.messages();
-        let of_others = !messages.is_empty() && !messages.contains(of);
-        if of_others {
+        let is_for_other_message = !messages.is_empty() && !messages.contains(target);
+        if is_for_other_message {
             continue;
         }
-        let is_known = sites
-            .iter()
-            .enumerate()
-            .any(|(other, another)| of_message.contains(&other) && another.shape == site.shape);
-        if !handles && (is_known || !idle.insert(&site.shape)) {
+        let is_known = sites.iter().enumerate().any(|(other, another)| {
+            target_calls.contains(&other) && another.normalized == site.normalized
+        });
+        if !is_processing && (is_known || !idle.insert(&site.normalized)) {
             continue;
         }
-        let name = name_of(&site.shape, &sites);
-        let again = sites
+        let name = shortest_pattern(&site.normalized, &sites);
+        let is_repeated = sites
             .iter()
-            .filter(|other| other.shape == site.shape)
+            .filter(|other| other.normalized == site.normalized)
             .count()
             > 1;
-        let boundary = |side: Side| boundary(role, side, &name, index, &sites, of, &of_message);
+        let crash_point =
+            |side: Side| crash_point(role, side, &name, index, &sites, target, &target_calls);
         calls.push(Call {
             id: site.call,
-            by: site.incarnation.clone(),
-            before: boundary(Side::Before),
-            after: site.after.as_ref().and_then(|_| boundary(Side::After)),
+            incarnation: site.incarnation.clone(),
+            before: crash_point(Side::Before),
+            after: site.after.as_ref().and_then(|_| crash_point(Side::After)),
             durable: site.durable,
-            handles,
-            again,
+            is_processing,
+            is_repeated,
         });
     }
     calls
@@ -69,10 +73,10 @@ pub(super) fn calls_of(role: &RoleName, survey: &[Site], of: &MessageName) -> Ve
 /// Returns the indexes of the calls that process the target message. These are the calls that
 /// contain its ID, and anonymous calls that the same incarnation makes between them. Timers are
 /// excluded, because they would make the plan differ between runs.
-fn handling(sites: &[&Site], of: &MessageName) -> BTreeSet<usize> {
+fn processing_calls(sites: &[&SurveyedCall], target: &MessageName) -> BTreeSet<usize> {
     let mut spans: BTreeMap<&Incarnation, (usize, usize)> = BTreeMap::new();
     for (index, site) in sites.iter().enumerate() {
-        if site.messages().contains(of) {
+        if site.messages().contains(target) {
             let span = spans.entry(&site.incarnation).or_insert((index, index));
             span.1 = index;
         }
@@ -81,55 +85,55 @@ fn handling(sites: &[&Site], of: &MessageName) -> BTreeSet<usize> {
         let (site, messages) = (sites[index], sites[index].messages());
         let span = spans.get(&site.incarnation);
         let between = span.is_some_and(|(first, last)| (*first..=*last).contains(&index));
-        messages.contains(of) || (between && messages.is_empty())
+        messages.contains(target) || (between && messages.is_empty())
     };
     let idle =
         (0..sites.len()).filter(|index| !within(*index) && sites[*index].messages().is_empty());
-    let timers: BTreeSet<&Shape> = idle
+    let timers: BTreeSet<&NormalizedCall> = idle
         .map(|index| sites[index])
         .filter(|site| site.durable)
-        .map(|site| &site.shape)
+        .map(|site| &site.normalized)
         .collect();
-    let is_timer = |site: &Site| !site.named && timers.contains(&site.shape);
+    let is_timer = |site: &SurveyedCall| !site.has_id && timers.contains(&site.normalized);
     (0..sites.len())
         .filter(|index| within(*index) && !is_timer(sites[*index]))
         .collect()
 }
 
 /// Returns the shortest pattern that matches this call and no other call of the process.
-fn name_of(shape: &Shape, sites: &[&Site]) -> String {
-    let names = shape.names();
-    let whole = names.last().cloned().unwrap_or_default();
-    let tells_apart = |name: &String| {
-        Wanted::parse(name).is_ok_and(|wanted| {
-            wanted.is(shape)
+fn shortest_pattern(normalized: &NormalizedCall, sites: &[&SurveyedCall]) -> String {
+    let names = normalized.names();
+    let full_name = names.last().cloned().unwrap_or_default();
+    let is_unique = |name: &String| {
+        CallPattern::parse(name).is_ok_and(|wanted| {
+            wanted.matches(normalized)
                 && sites
                     .iter()
-                    .all(|site| site.shape == *shape || !wanted.is(&site.shape))
+                    .all(|site| site.normalized == *normalized || !wanted.matches(&site.normalized))
         })
     };
-    names.into_iter().find(tells_apart).unwrap_or(whole)
+    names.into_iter().find(is_unique).unwrap_or(full_name)
 }
 
 /// Returns a crash point of the call at `index`, numbered the way the fault injector counts calls.
-fn boundary(
+fn crash_point(
     role: &RoleName,
     side: Side,
     name: &str,
     index: usize,
-    sites: &[&Site],
-    of: &MessageName,
+    sites: &[&SurveyedCall],
+    target: &MessageName,
     handled: &BTreeSet<usize>,
-) -> Option<Boundary> {
-    let wanted = Wanted::parse(name).ok()?;
-    if !wanted.is(&sites[index].shape) {
+) -> Option<CrashPoint> {
+    let wanted = CallPattern::parse(name).ok()?;
+    if !wanted.matches(&sites[index].normalized) {
         return None;
     }
     let same = || {
         let named = sites
             .iter()
             .enumerate()
-            .filter(|(_, other)| wanted.is(&other.shape));
+            .filter(|(_, other)| wanted.matches(&other.normalized));
         named.filter_map(|(at, other)| match side {
             Side::Before => Some((at, &other.before)),
             Side::After => Some((at, other.after.as_ref()?)),
@@ -138,14 +142,14 @@ fn boundary(
     // If some matching calls contain no message ID, the fault cannot be limited to one message.
     let anonymous = same().any(|(_, messages)| messages.is_empty());
     let counted =
-        same().filter(|(at, messages)| *at <= index && (anonymous || messages.contains(of)));
+        same().filter(|(at, messages)| *at <= index && (anonymous || messages.contains(target)));
     let mut nth = u32::try_from(counted.count()).ok()?;
-    let message = (!anonymous).then(|| of.clone());
+    let message = (!anonymous).then(|| target.clone());
     // The number of polls before a message arrives varies, but there is always a first one.
     if anonymous && is_poll(name, sites, handled) {
         nth = nth.min(1);
     }
-    (nth > 0).then(|| Boundary {
+    (nth > 0).then(|| CrashPoint {
         process: role.clone(),
         side,
         call: name.to_owned(),
@@ -155,94 +159,104 @@ fn boundary(
 }
 
 /// Returns whether matching calls are also made while no message is being processed.
-fn is_poll(name: &str, sites: &[&Site], handled: &BTreeSet<usize>) -> bool {
-    let Ok(wanted) = Wanted::parse(name) else {
+fn is_poll(name: &str, sites: &[&SurveyedCall], handled: &BTreeSet<usize>) -> bool {
+    let Ok(wanted) = CallPattern::parse(name) else {
         return false;
     };
-    let idle = |(index, site): (usize, &&Site)| !handled.contains(&index) && wanted.is(&site.shape);
+    let idle = |(index, site): (usize, &&SurveyedCall)| {
+        !handled.contains(&index) && wanted.matches(&site.normalized)
+    };
     sites.iter().enumerate().any(idle)
 }
 
-pub(super) fn each(calls: &[Call]) -> Vec<Class> {
-    let boundaries = calls
+pub(super) fn unmerged(calls: &[Call]) -> Vec<CrashPointGroup> {
+    let crash_points = calls
         .iter()
         .flat_map(|call| call.before.iter().chain(&call.after));
-    boundaries.map(|boundary| class(boundary.clone())).collect()
+    crash_points
+        .map(|crash_point| single_group(crash_point.clone()))
+        .collect()
 }
 
 /// Returns the crash points for faults that do not stop the process. Polls get the fault on their
 /// second call, because a process may reasonably exit if a call fails during startup.
-pub(super) fn each_alive(calls: &[Call]) -> Vec<Class> {
-    let mut classes = Vec::new();
-    for call in calls.iter().filter(|call| call.handles || call.again) {
-        for boundary in call.before.iter().chain(&call.after) {
-            let mut boundary = boundary.clone();
-            if !call.handles && boundary.message.is_none() {
-                boundary.nth = 2;
+pub(super) fn for_nonfatal_faults(calls: &[Call]) -> Vec<CrashPointGroup> {
+    let mut groups = Vec::new();
+    for call in calls
+        .iter()
+        .filter(|call| call.is_processing || call.is_repeated)
+    {
+        for crash_point in call.before.iter().chain(&call.after) {
+            let mut crash_point = crash_point.clone();
+            if !call.is_processing && crash_point.message.is_none() {
+                crash_point.nth = 2;
             }
-            classes.push(class(boundary));
+            groups.push(single_group(crash_point));
         }
     }
-    classes
+    groups
 }
 
 /// Returns the crash points at which the message is in flight: after its receive, up to its delete.
-pub(super) fn in_hand(calls: &[Call], queue: &QueueCalls) -> Vec<Class> {
-    let mut classes = Vec::new();
-    let mut has = false;
-    for call in calls.iter().filter(|call| call.handles) {
+pub(super) fn in_flight(calls: &[Call], queue: &QueueCalls) -> Vec<CrashPointGroup> {
+    let mut groups = Vec::new();
+    let mut is_in_flight = false;
+    for call in calls.iter().filter(|call| call.is_processing) {
         // Skip reads: they may contain no message ID, and both instances make them at the same
         // time.
-        if has && call.durable {
+        if is_in_flight && call.durable {
             let known = call.before.iter().filter(|one| one.message.is_some());
-            classes.extend(known.cloned().map(class));
+            groups.extend(known.cloned().map(single_group));
         }
-        has = (has || queue.receives.contains(&call.id)) && !queue.settles(call.id);
+        is_in_flight =
+            (is_in_flight || queue.receives.contains(&call.id)) && !queue.ends_delivery(call.id);
     }
-    classes
+    groups
 }
 
-fn class(boundary: Boundary) -> Class {
-    Class {
-        boundary,
+fn single_group(crash_point: CrashPoint) -> CrashPointGroup {
+    CrashPointGroup {
+        crash_point,
         merged: Vec::new(),
         is_idle: false,
     }
 }
 
 /// Groups the crash points that have no commit between them.
-pub(super) fn merged(calls: &[Call]) -> Vec<Class> {
-    let mut classes = Vec::new();
-    let mut open: BTreeMap<&Incarnation, Vec<Boundary>> = BTreeMap::new();
-    for call in calls.iter().filter(|call| call.handles) {
-        let group = open.entry(&call.by).or_default();
+pub(super) fn merged(calls: &[Call]) -> Vec<CrashPointGroup> {
+    let mut groups = Vec::new();
+    let mut open: BTreeMap<&Incarnation, Vec<CrashPoint>> = BTreeMap::new();
+    for call in calls.iter().filter(|call| call.is_processing) {
+        let group = open.entry(&call.incarnation).or_default();
         group.extend(call.before.clone());
         if call.durable {
-            classes.extend(represented(std::mem::take(group)));
+            groups.extend(to_group(std::mem::take(group)));
         }
         group.extend(call.after.clone());
     }
-    classes.extend(open.into_values().filter_map(represented));
+    groups.extend(open.into_values().filter_map(to_group));
     // Each poll or timer of an idle process is one group.
-    for call in calls.iter().filter(|call| !call.handles) {
+    for call in calls.iter().filter(|call| !call.is_processing) {
         let both = call.before.iter().chain(&call.after).cloned().collect();
-        classes.extend(represented(both).map(|class| Class {
+        groups.extend(to_group(both).map(|class| CrashPointGroup {
             is_idle: true,
             ..class
         }));
     }
-    classes
+    groups
 }
 
 /// Builds a group, represented by its first crash point that has a message.
-fn represented(mut group: Vec<Boundary>) -> Option<Class> {
+fn to_group(mut group: Vec<CrashPoint>) -> Option<CrashPointGroup> {
     if group.is_empty() {
         return None;
     }
-    let named = group.iter().position(|boundary| boundary.message.is_some());
-    let boundary = group.remove(named.unwrap_or(0));
-    Some(Class {
+    let named = group
+        .iter()
+        .position(|crash_point| crash_point.message.is_some());
+    let crash_point = group.remove(named.unwrap_or(0));
+    Some(CrashPointGroup {
         merged: group,
-        ..class(boundary)
+        ..single_group(crash_point)
     })
 }

@@ -3,39 +3,42 @@
 use super::calls::Call;
 use super::*;
 use rehearsal_core::ids::{CallId, Incarnation};
-use rehearsal_core::shape::{Asked, Shape};
-use rehearsal_engine::rehearsal::Site;
+use rehearsal_core::normalized::{NormalizedCall, Signature};
+use rehearsal_engine::rehearsal::SurveyedCall;
 
-fn site(shape: &str, messages: &[&str], durable: bool) -> Site {
+fn site(normalized: &str, messages: &[&str], durable: bool) -> SurveyedCall {
     let messages: Vec<MessageName> = messages.iter().copied().map(Into::into).collect();
-    Site {
+    SurveyedCall {
         call: CallId(1),
         incarnation: Incarnation {
             role: "worker".into(),
             instance: 1,
             start: 1,
         },
-        shape: Shape {
+        normalized: NormalizedCall {
             dependency: "database".into(),
-            asked: Asked::Statements(shape.to_owned()),
+            signature: Signature::Statements(normalized.to_owned()),
         },
-        named: !messages.is_empty(),
+        has_id: !messages.is_empty(),
         before: messages.clone(),
         after: Some(messages),
         durable,
     }
 }
 
-fn places(sites: &[Site], classes: impl Fn(&[Call]) -> Vec<Class>) -> Vec<(String, usize)> {
+fn locations(
+    sites: &[SurveyedCall],
+    groups: impl Fn(&[Call]) -> Vec<CrashPointGroup>,
+) -> Vec<(String, usize)> {
     let calls = calls_of(&"worker".into(), sites, &"M1".into());
-    classes(&calls)
+    groups(&calls)
         .into_iter()
-        .map(|class| (class.boundary.place(), class.merged.len()))
+        .map(|group| (group.crash_point.location(), group.merged.len()))
         .collect()
 }
 
 /// Returns the calls of a worker that polls, reads, inserts, updates and polls again.
-fn handling_of_m1() -> Vec<Site> {
+fn processing_of_m1() -> Vec<SurveyedCall> {
     vec![
         site("select next", &[], false),
         site("select a from t", &["M1"], false),
@@ -47,9 +50,9 @@ fn handling_of_m1() -> Vec<Site> {
 }
 
 #[test]
-fn boundaries_between_which_nothing_is_durable_are_one_point() {
+fn merges_crash_points_without_commit_between() {
     assert_eq!(
-        places(&handling_of_m1(), merged),
+        locations(&processing_of_m1(), merged),
         [
             ("before \"select a from t\" of M1".to_owned(), 2),
             ("after \"insert into t\" of M1".to_owned(), 3),
@@ -60,25 +63,25 @@ fn boundaries_between_which_nothing_is_durable_are_one_point() {
 }
 
 #[test]
-fn what_leaves_the_process_alive_strikes_every_call_and_the_second_poll() {
-    let places = places(&handling_of_m1(), each_alive);
-    assert_eq!(places.len(), 10);
+fn nonfatal_faults_target_every_call_and_second_poll() {
+    let locations = locations(&processing_of_m1(), for_nonfatal_faults);
+    assert_eq!(locations.len(), 10);
     assert_eq!(
-        places[0].0,
+        locations[0].0,
         "before \"select next\" of any message (call 2)"
     );
-    assert!(places.iter().all(|(_, merged)| *merged == 0));
+    assert!(locations.iter().all(|(_, merged)| *merged == 0));
 }
 
 #[test]
-fn calls_of_one_shape_are_numbered_as_the_fault_counts_them() {
+fn numbers_repeated_calls_per_message() {
     let twice = [
         site("update t set a = ?", &["M1"], true),
         site("update t set a = ?", &["M2"], true),
         site("update t set a = ?", &["M1"], true),
     ];
     assert_eq!(
-        places(&twice, merged),
+        locations(&twice, merged),
         [
             ("before \"update t\" of M1".to_owned(), 0),
             ("after \"update t\" of M1".to_owned(), 1),
@@ -88,12 +91,12 @@ fn calls_of_one_shape_are_numbered_as_the_fault_counts_them() {
 }
 
 #[test]
-fn a_shape_gets_the_shortest_name_that_means_no_other() {
+fn uses_shortest_unique_pattern() {
     let alike = [
         site("update t set a = ?", &["M1"], true),
         site("update t set b = ?", &["M1"], true),
     ];
-    let names: Vec<String> = places(&alike, each)
+    let names: Vec<String> = locations(&alike, unmerged)
         .into_iter()
         .map(|(name, _)| name)
         .collect();
@@ -104,12 +107,12 @@ fn a_shape_gets_the_shortest_name_that_means_no_other() {
 }
 
 #[test]
-fn whoever_has_a_message_in_hand_is_struck_before_each_call_that_leaves_a_trace() {
-    let asked = |action: &str| {
+fn redelivery_targets_durable_calls_while_in_flight() {
+    let queue_call = |action: &str| {
         let mut site = site("", &["M1"], true);
-        site.shape = Shape {
+        site.normalized = NormalizedCall {
             dependency: "queue".into(),
-            asked: Asked::Action {
+            signature: Signature::Action {
                 action: action.to_owned(),
                 queue: Some("jobs".to_owned()),
             },
@@ -117,10 +120,10 @@ fn whoever_has_a_message_in_hand_is_struck_before_each_call_that_leaves_a_trace(
         site
     };
     let mut sites = [
-        asked("ReceiveMessage"),
+        queue_call("ReceiveMessage"),
         site("select a from t", &["M1"], false),
         site("insert into t (a) values (?)", &["M1"], true),
-        asked("DeleteMessage"),
+        queue_call("DeleteMessage"),
         site("insert into log (a) values (?)", &["M1"], true),
     ];
     (sites[0].call, sites[3].call) = (CallId(2), CallId(3));
@@ -128,7 +131,7 @@ fn whoever_has_a_message_in_hand_is_struck_before_each_call_that_leaves_a_trace(
     queue.receives.insert(CallId(2));
     queue.deletes.insert(CallId(3));
     assert_eq!(
-        places(&sites, |calls| in_hand(calls, &queue)),
+        locations(&sites, |calls| in_flight(calls, &queue)),
         [
             ("before \"insert into t\" of M1".to_owned(), 0),
             ("before \"DeleteMessage\" of M1".to_owned(), 0),
@@ -137,14 +140,14 @@ fn whoever_has_a_message_in_hand_is_struck_before_each_call_that_leaves_a_trace(
 }
 
 #[test]
-fn a_heartbeat_during_the_handling_changes_no_point() {
-    let heartbeat = |in_hand| Site {
-        named: false,
-        ..site("update alive set at = ?", in_hand, true)
+fn heartbeat_does_not_change_crash_points() {
+    let heartbeat = |in_flight| SurveyedCall {
+        has_id: false,
+        ..site("update alive set at = ?", in_flight, true)
     };
-    let mut sites = handling_of_m1();
+    let mut sites = processing_of_m1();
     sites.push(heartbeat(&[]));
-    let expected = places(&sites, merged);
+    let expected = locations(&sites, merged);
     sites.insert(3, heartbeat(&["M1"]));
-    assert_eq!(places(&sites, merged), expected);
+    assert_eq!(locations(&sites, merged), expected);
 }

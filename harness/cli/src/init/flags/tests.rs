@@ -3,18 +3,18 @@
 use super::*;
 
 #[test]
-fn a_broker_gets_its_queues_and_its_variables() {
+fn configures_amqp_queues_and_variables() {
     let root = tempfile::tempdir().expect("a directory");
     let source = "os.environ['AMQP_URL'], os.environ['RABBITMQ_VHOST']";
     std::fs::write(root.path().join("app.py"), source).expect("a file");
-    let draft = of_flags(&Flags {
+    let draft = from_flags(&Flags {
         name: "shop".to_owned(),
         root: root.path().to_owned(),
         processes: vec!["worker=python3 app.py".to_owned()],
         queue: Some("amqp:jobs".to_owned()),
         ..Flags::default()
     });
-    let text = draft.expect("a draft").text();
+    let text = draft.expect("a draft").to_yaml();
     for part in [
         "broker: { protocol: amqp, provide: embedded, queues: { jobs: {} } }",
         "${broker.url}",
@@ -26,9 +26,9 @@ fn a_broker_gets_its_queues_and_its_variables() {
 }
 
 #[test]
-fn queues_in_redis_are_lists_or_streams() {
+fn configures_redis_lists_and_streams() {
     let root = tempfile::tempdir().expect("a directory");
-    let draft = of_flags(&Flags {
+    let draft = from_flags(&Flags {
         name: "shop".to_owned(),
         root: root.path().to_owned(),
         processes: vec!["worker=python3 app.py".to_owned()],
@@ -36,7 +36,7 @@ fn queues_in_redis_are_lists_or_streams() {
         submit: Some("work-new".to_owned()),
         ..Flags::default()
     });
-    let text = draft.expect("a draft").text();
+    let text = draft.expect("a draft").to_yaml();
     for part in [
         "jobs: { list: jobs }",
         "work-new: { list: \"work:new\", processing: \"work:doing\" }",
@@ -49,11 +49,11 @@ fn queues_in_redis_are_lists_or_streams() {
 }
 
 #[test]
-fn programs_that_share_a_file_do_not_all_listen_and_commands_get_what_is_given() {
+fn only_entry_process_listens_and_prepare_gets_env() {
     let root = tempfile::tempdir().expect("a directory");
     let source = "import os\nport = os.environ[\"PORT\"]\n";
     std::fs::write(root.path().join("app.py"), source).expect("a file");
-    let draft = of_flags(&Flags {
+    let draft = from_flags(&Flags {
         name: "shop".to_owned(),
         root: root.path().to_owned(),
         processes: vec![

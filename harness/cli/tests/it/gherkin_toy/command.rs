@@ -5,18 +5,18 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use rehearsal_cli::cli;
-use rehearsal_cli::cli::{Application, Surroundings};
+use rehearsal_cli::cli::{Application, Console};
 use rehearsal_gherkin::report::Ci;
 use rehearsal_gherkin::{Exit, Interrupt, StepError};
 use rehearsal_postgres::provider::Search;
 use rehearsal_process::{RunError, RunGuard};
 
-use super::{Diary, ToyProject};
+use super::{EventLog, ToyProject};
 
 /// An application that loads the toy project for any existing manifest path.
 #[derive(Default)]
 pub struct ToyApplication {
-    pub diary: Arc<Diary>,
+    pub log: Arc<EventLog>,
 }
 
 impl Application for ToyApplication {
@@ -31,7 +31,7 @@ impl Application for ToyApplication {
             ));
         }
         Ok(ToyProject {
-            diary: Arc::clone(&self.diary),
+            log: Arc::clone(&self.log),
             ..ToyProject::default()
         })
     }
@@ -40,16 +40,16 @@ impl Application for ToyApplication {
         unreachable!("these tests do not serve a database")
     }
 
-    fn clean(&self, say: &mut dyn FnMut(&str)) -> Result<(), StepError> {
-        say("removed the toy");
+    fn clean(&self, report: &mut dyn FnMut(&str)) -> Result<(), StepError> {
+        report("removed the toy");
         Ok(())
     }
 }
 
 #[derive(Clone, Default)]
-struct Kept(Arc<Mutex<Vec<u8>>>);
+struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
 
-impl Write for Kept {
+impl Write for SharedBuffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.lock().unwrap().write(bytes)
     }
@@ -59,14 +59,14 @@ impl Write for Kept {
     }
 }
 
-impl Kept {
+impl SharedBuffer {
     fn text(&self) -> String {
         String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
     }
 }
 
 /// The exit status and captured output of a command.
-pub struct Done {
+pub struct CommandOutput {
     pub exit: Exit,
     pub out: String,
     pub err: String,
@@ -74,12 +74,12 @@ pub struct Done {
 
 /// A temporary directory with a manifest and features to run commands on. In arguments and output,
 /// `DIR` replaces the directory's path.
-pub struct Workshop {
+pub struct Sandbox {
     directory: tempfile::TempDir,
     pub ci: Ci,
 }
 
-impl Workshop {
+impl Sandbox {
     pub fn new(features: &[(&str, &str)]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         std::fs::write(directory.path().join("rehearsal.yaml"), "version: 1\n").unwrap();
@@ -99,37 +99,37 @@ impl Workshop {
     }
 
     /// Runs the CLI with exactly these arguments.
-    pub fn rehearse(&self, arguments: &[&str]) -> Done {
+    pub fn rehearse(&self, arguments: &[&str]) -> CommandOutput {
         let directory = self.directory.path().to_str().unwrap();
-        let words = arguments
+        let argv = arguments
             .iter()
-            .map(|word| word.replace("DIR", directory).into());
-        let (out, err) = (Kept::default(), Kept::default());
-        let mut surroundings = Surroundings {
+            .map(|argument| argument.replace("DIR", directory).into());
+        let (out, err) = (SharedBuffer::default(), SharedBuffer::default());
+        let mut terminal = Console {
             out: Box::new(out.clone()),
             err: Box::new(err.clone()),
             out_is_terminal: false,
             live: false,
             err_is_terminal: false,
-            colour: None,
+            color: None,
             // Wide enough that temporary paths are not wrapped.
             width: Some(400),
             interrupt: Interrupt::new(),
             ci: self.ci.clone(),
         };
-        let words = std::iter::once("rehearse".into()).chain(words);
-        let exit = cli::main(&ToyApplication::default(), words, &mut surroundings);
-        let tidy = |text: String| text.replace(directory, "DIR");
-        Done {
+        let argv = std::iter::once("rehearse".into()).chain(argv);
+        let exit = cli::main(&ToyApplication::default(), argv, &mut terminal);
+        let redact = |text: String| text.replace(directory, "DIR");
+        CommandOutput {
             exit,
-            out: tidy(out.text()),
-            err: tidy(err.text()),
+            out: redact(out.text()),
+            err: redact(err.text()),
         }
     }
 
     /// Runs scenarios one at a time, using the sandbox's manifest and report directory.
-    pub fn run(&self, arguments: &[&str]) -> Done {
-        let mut words = vec![
+    pub fn run(&self, arguments: &[&str]) -> CommandOutput {
+        let mut argv = vec![
             "--manifest",
             "DIR/rehearsal.yaml",
             "--reports",
@@ -137,8 +137,8 @@ impl Workshop {
             "--jobs",
             "1",
         ];
-        words.extend(arguments);
-        self.rehearse(&words)
+        argv.extend(arguments);
+        self.rehearse(&argv)
     }
 
     /// Reads the report `name`. Assumes that there has been exactly one run.

@@ -17,19 +17,19 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use rehearsal_core::ids::{MessageName, RoleName, StageName};
 use rehearsal_gherkin::{
-    Closing, Complaint, Context, Evidence, Exit, Interrupt, Limits, Notes, Parameters, Phrase,
-    Project, Row, RunInfo, ScenarioInfo, ScenarioOutcome, Step, StepError, Table, Vocabulary,
-    World,
+    CloseResult, Context, Evidence, Exit, Interrupt, Limits, Notes, Parameters, Project, Row,
+    RunInfo, ScenarioInfo, ScenarioIssue, ScenarioOutcome, Step, StepDefinition, StepError,
+    StepLibrary, Table, World,
 };
 
 /// A log of lifecycle events, shared by the worlds of one run and optionally mirrored to a file.
 #[derive(Default)]
-pub struct Diary {
+pub struct EventLog {
     pub lines: Mutex<Vec<String>>,
     pub file: Option<PathBuf>,
 }
 
-impl Diary {
+impl EventLog {
     pub fn write(&self, line: String) {
         if let Some(file) = &self.file {
             let mut file = OpenOptions::new()
@@ -49,61 +49,61 @@ impl Diary {
 
 pub struct Toy {
     name: String,
-    diary: Arc<Diary>,
+    log: Arc<EventLog>,
     notes: Notes,
     handled: u64,
-    at_close: Option<Evidence>,
-    slow_close: Option<Duration>,
+    close_evidence: Option<Evidence>,
+    close_delay: Option<Duration>,
 }
 
 impl World for Toy {
-    type Shared = Arc<Diary>;
+    type Shared = Arc<EventLog>;
 
     async fn open(
-        context: &Context<Arc<Diary>>,
+        context: &Context<Arc<EventLog>>,
         scenario: &ScenarioInfo,
     ) -> Result<Self, StepError> {
         if scenario.tags.iter().any(|tag| tag == "unopenable") {
-            return Err(StepError::broken("port 8081 is in use"));
+            return Err(StepError::harness_error("port 8081 is in use"));
         }
         let name = scenario.name.clone();
         context.shared.write(format!("open {name}"));
         Ok(Self {
             name,
-            diary: Arc::clone(&context.shared),
+            log: Arc::clone(&context.shared),
             notes: context.notes.clone(),
             handled: 0,
-            at_close: None,
-            slow_close: None,
+            close_evidence: None,
+            close_delay: None,
         })
     }
 
-    async fn close(&mut self, outcome: &ScenarioOutcome) -> Closing {
-        if let Some(pause) = self.slow_close {
-            tokio::time::sleep(pause).await;
+    async fn close(&mut self, outcome: &ScenarioOutcome) -> CloseResult {
+        if let Some(delay) = self.close_delay {
+            tokio::time::sleep(delay).await;
         }
-        self.diary
+        self.log
             .write(format!("close {} {}", self.name, outcome.verdict));
-        let mut closing = Closing::quiet()
-            .with_figure("handled", self.handled)
-            .with_figure("left", 0)
+        let mut result = CloseResult::empty()
+            .with_total("handled", self.handled)
+            .with_total("left", 0)
             .with_history("reports/run/toy/history.jsonl");
-        closing.evidence.extend(self.at_close.take());
-        closing
+        result.evidence.extend(self.close_evidence.take());
+        result
     }
 }
 
 pub struct ToyProject {
-    pub diary: Arc<Diary>,
+    pub log: Arc<EventLog>,
     pub limits: Limits,
-    pub ill: bool,
+    pub fail_prepare: bool,
 }
 
 impl Default for ToyProject {
     fn default() -> Self {
         Self {
-            diary: Arc::default(),
-            ill: false,
+            log: Arc::default(),
+            fail_prepare: false,
             limits: Limits {
                 step: Duration::from_millis(300),
                 scenario: Duration::from_secs(5),
@@ -123,26 +123,26 @@ impl Project for ToyProject {
         vec![("fast".to_owned(), options.to_vec())]
     }
 
-    fn vocabulary(&self) -> Vocabulary<Toy> {
+    fn step_library(&self) -> StepLibrary<Toy> {
         let names = Parameters::new()
             .with("stage", ["attempt-recorded", "processing", "request sent"])
             .with("setting", ["attempt limit", "concurrency"])
             .with("process", ["api", "worker"]);
-        Vocabulary::new(names)
+        StepLibrary::new(names)
             .with(steps())
-            .with(ends())
-            .checked_by(|_, steps| {
-                let twice = steps.iter().enumerate().skip(1).filter(|(position, step)| {
+            .with(outcome_steps())
+            .with_check(|_, steps| {
+                let duplicates = steps.iter().enumerate().skip(1).filter(|(position, step)| {
                     step.0.starts_with("the {setting}") && steps[..*position].contains(step)
                 });
-                let complain = |(step, _)| Complaint {
+                let to_error = |(step, _)| ScenarioIssue {
                     step: Some(step),
                     row: None,
                     line: None,
                     message: "the setting is set twice".to_owned(),
                     help: Some("remove one of the steps".to_owned()),
                 };
-                twice.map(complain).collect()
+                duplicates.map(to_error).collect()
             })
     }
 
@@ -155,16 +155,16 @@ impl Project for ToyProject {
         _run: &Arc<RunInfo>,
         notes: &Notes,
         _interrupt: &Interrupt,
-    ) -> Result<Arc<Diary>, StepError> {
-        notes.say("preparing the toy");
-        if self.ill {
-            return Err(StepError::broken("no database found"));
+    ) -> Result<Arc<EventLog>, StepError> {
+        notes.send("preparing the toy");
+        if self.fail_prepare {
+            return Err(StepError::harness_error("no database found"));
         }
-        self.diary.write("prepare".to_owned());
-        Ok(Arc::clone(&self.diary))
+        self.log.write("prepare".to_owned());
+        Ok(Arc::clone(&self.log))
     }
 
-    async fn finish(&self, shared: Arc<Arc<Diary>>) -> Result<(), StepError> {
+    async fn finish(&self, shared: Arc<Arc<EventLog>>) -> Result<(), StepError> {
         shared.write("finish".to_owned());
         Ok(())
     }
@@ -172,7 +172,7 @@ impl Project for ToyProject {
 
 fn steps() -> Vec<Step<Toy>> {
     vec![
-        Phrase::given("the {setting} is {int}")
+        StepDefinition::given("the {setting} is {int}")
             .doc("Sets a value for this scenario.")
             .example("Given the attempt limit is 3")
             .group("settings")
@@ -183,21 +183,21 @@ fn steps() -> Vec<Step<Toy>> {
                     _ => Ok(()),
                 },
             ),
-        Phrase::when("{messages} is/are handled")
+        StepDefinition::when("{messages} is/are handled")
             .doc("Handles messages.")
             .example("When M1 to M5 are handled")
             .group("messages")
             .run(async |toy: &mut Toy, messages: Vec<MessageName>| {
-                toy.notes.say("handling");
+                toy.notes.send("handling");
                 toy.handled += messages.len() as u64;
                 Ok(())
             }),
-        Phrase::when("the {process} is killed with {signal} at {stage} of {message}")
+        StepDefinition::when("the {process} is killed with {signal} at {stage} of {message}")
             .doc("Kills a process at a stage.")
             .example("When the worker is killed with SIGKILL at processing of M3")
             .group("faults")
             .run(async |_: &mut Toy, _: RoleName, _: Signal, _: StageName, _: MessageName| Ok(())),
-        Phrase::when("nothing happens for {duration}")
+        StepDefinition::when("nothing happens for {duration}")
             .doc("Waits.")
             .example("When nothing happens for 2s")
             .group("time")
@@ -205,7 +205,7 @@ fn steps() -> Vec<Step<Toy>> {
                 tokio::time::sleep(time).await;
                 Ok(())
             }),
-        Phrase::when("the thread is blocked for {duration}")
+        StepDefinition::when("the thread is blocked for {duration}")
             .doc("Blocks the thread.")
             .example("When the thread is blocked for 2s")
             .group("time")
@@ -213,25 +213,25 @@ fn steps() -> Vec<Step<Toy>> {
                 std::thread::sleep(time);
                 Ok(())
             }),
-        Phrase::when("closing takes {duration}")
+        StepDefinition::when("closing takes {duration}")
             .doc("Delays closing the world.")
             .example("When closing takes 2s")
             .group("time")
             .run(async |toy: &mut Toy, time: Duration| {
-                toy.slow_close = Some(time);
+                toy.close_delay = Some(time);
                 Ok(())
             }),
     ]
 }
 
-fn ends() -> Vec<Step<Toy>> {
+fn outcome_steps() -> Vec<Step<Toy>> {
     vec![
-        Phrase::when("the harness panics")
+        StepDefinition::when("the harness panics")
             .doc("Panics.")
             .example("When the harness panics")
             .group("outcomes")
             .run(async |_: &mut Toy| -> Result<(), StepError> { panic!("a bug in a step") }),
-        Phrase::when("a task of the harness panics")
+        StepDefinition::when("a task of the harness panics")
             .doc("Panics in a background task.")
             .example("When a task of the harness panics")
             .group("outcomes")
@@ -239,52 +239,54 @@ fn ends() -> Vec<Step<Toy>> {
                 let _ = tokio::task::spawn_local(async { panic!("a bug in a task") }).await;
                 Ok(())
             }),
-        Phrase::when("the environment fails")
+        StepDefinition::when("the environment fails")
             .doc("Fails with a harness error.")
             .example("When the environment fails")
             .group("outcomes")
             .run(async |_: &mut Toy| {
                 let error = std::io::Error::other("cannot start `worker`: port 8081 is in use");
-                Err(StepError::broken(error))
+                Err(StepError::harness_error(error))
             }),
-        Phrase::then("the verdict is {word}")
+        StepDefinition::then("the verdict is {word}")
             .doc("Sets the verdict reported on close: failed, inconclusive or error.")
             .example("Then the verdict is inconclusive")
             .group("outcomes")
-            .run(async |toy: &mut Toy, end: String| {
-                let verdict = Exit::ALL.into_iter().find(|exit| exit.to_string() == end);
+            .run(async |toy: &mut Toy, verdict_name: String| {
+                let verdict = Exit::ALL
+                    .into_iter()
+                    .find(|exit| exit.to_string() == verdict_name);
                 let verdict = verdict.ok_or_else(|| StepError::invalid("unknown verdict"))?;
-                toy.at_close = Some(Evidence::new(verdict, "the fault was not confirmed"));
+                toy.close_evidence = Some(Evidence::new(verdict, "the fault was not confirmed"));
                 Ok(())
             }),
-        Phrase::then("the totals are")
+        StepDefinition::then("the totals are")
             .doc("Compares totals.")
             .example("Then the totals are\n  | handled | 5 |")
             .group("totals")
             .run(async |toy: &mut Toy, table: Option<Table>| {
                 let table = table.ok_or_else(|| StepError::invalid("this step needs a table"))?;
                 let pairs = table.pairs().unwrap_or_default();
-                let seen = |name: &str| match name {
+                let actual = |name: &str| match name {
                     "handled" => toy.handled.to_string(),
                     _ => "0".to_owned(),
                 };
                 let rows: Vec<Row> = pairs
                     .iter()
-                    .map(|(name, value)| Row::new(*name, value, seen(name)))
+                    .map(|(name, value)| Row::new(*name, value, actual(name)))
                     .collect();
-                if rows.iter().all(Row::agrees) {
+                if rows.iter().all(Row::is_match) {
                     Ok(())
                 } else {
-                    Err(StepError::differs("the totals differ", rows))
+                    Err(StepError::mismatch("the totals differ", rows))
                 }
             }),
-        Phrase::then("it is the {word}")
+        StepDefinition::then("it is the {word}")
             .also(rehearsal_gherkin::StepKind::When)
             .doc("Matches the same text as the next step.")
             .example("Then it is the end")
             .group("outcomes")
             .run(async |_: &mut Toy, _: String| Ok(())),
-        Phrase::then("it is {word} same")
+        StepDefinition::then("it is {word} same")
             .doc("Matches the same text as the previous step.")
             .example("Then it is quite same")
             .group("outcomes")

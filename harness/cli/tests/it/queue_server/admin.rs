@@ -6,19 +6,19 @@ use serde::de::DeserializeOwned;
 
 use super::client::{counts, queue, sdk, server};
 
-async fn get<T: DeserializeOwned>(server: &QueueServer, place: &str) -> T {
-    let url = format!("{}/_rehearsal/{place}", server.endpoint());
+async fn get<T: DeserializeOwned>(server: &QueueServer, endpoint: &str) -> T {
+    let url = format!("{}/_rehearsal/{endpoint}", server.endpoint());
     reqwest::get(url).await.unwrap().json().await.unwrap()
 }
 
-async fn post(server: &QueueServer, place: &str, request: &impl Serialize) -> reqwest::Response {
-    let url = format!("{}/_rehearsal/{place}", server.endpoint());
+async fn post(server: &QueueServer, endpoint: &str, request: &impl Serialize) -> reqwest::Response {
+    let url = format!("{}/_rehearsal/{endpoint}", server.endpoint());
     let client = reqwest::Client::new();
     client.post(url).json(request).send().await.unwrap()
 }
 
 #[tokio::test]
-async fn an_expired_receipt_wakes_a_long_poll() {
+async fn expired_receipt_wakes_long_poll() {
     let server = server().await;
     let client = sdk(&server.endpoint());
     let url = queue(&client, "jobs").await;
@@ -38,8 +38,11 @@ async fn an_expired_receipt_wakes_a_long_poll() {
         change.receipt_handle(&handle).visibility_timeout(0).send()
     };
     expire().await.unwrap();
-    let second = tokio::time::timeout(super::client::NEVER, poll).await;
-    let second = second.expect("the poll should have returned").unwrap().unwrap();
+    let second = tokio::time::timeout(super::client::TIMEOUT, poll).await;
+    let second = second
+        .expect("the poll should have returned")
+        .unwrap()
+        .unwrap();
     assert_eq!(second.messages()[0].message_id, first.message_id);
     // A stale receipt handle does not affect the later delivery.
     expire().await.unwrap_err();
@@ -48,9 +51,9 @@ async fn an_expired_receipt_wakes_a_long_poll() {
 }
 
 #[tokio::test]
-async fn a_wrong_request_says_what_is_wrong() {
+async fn invalid_request_gets_error_message() {
     let server = server().await;
-    for (place, request, status) in [
+    for (endpoint, request, status) in [
         ("due", serde_json::json!({ "message_id": "x" }), 400),
         ("release", serde_json::json!({ "queues": "x" }), 400),
         ("release", serde_json::json!({ "queue": "none" }), 404),
@@ -61,8 +64,8 @@ async fn a_wrong_request_says_what_is_wrong() {
         ),
         ("nonsense", serde_json::json!({}), 404),
     ] {
-        let response = post(&server, place, &request).await;
-        assert_eq!(response.status(), status, "{place} {request}");
+        let response = post(&server, endpoint, &request).await;
+        assert_eq!(response.status(), status, "{endpoint} {request}");
         let body: serde_json::Value = response.json().await.unwrap();
         assert!(!body["error"].as_str().unwrap().is_empty());
     }
@@ -70,34 +73,40 @@ async fn a_wrong_request_says_what_is_wrong() {
 }
 
 #[tokio::test]
-async fn callers_are_told_by_queue_and_without_the_harness_itself() {
+async fn lists_callers_per_queue_excluding_harness() {
     use aws_sdk_sqs::config::AppName;
     use rehearsal_sqs_server::OWN_APPLICATION;
     use rehearsal_sqs_server::admin::Ports;
 
     let server = server().await;
-    let stranger = sdk(&server.endpoint());
-    let own = stranger.config().to_builder();
-    let own = own.app_name(AppName::new(OWN_APPLICATION).unwrap()).build();
-    let own = aws_sdk_sqs::Client::from_conf(own);
-    let (seen, unseen) = (queue(&own, "used").await, queue(&own, "unused").await);
-    for url in [&seen, &unseen] {
-        own.send_message()
+    let external = sdk(&server.endpoint());
+    let harness = external.config().to_builder();
+    let harness = harness
+        .app_name(AppName::new(OWN_APPLICATION).unwrap())
+        .build();
+    let harness = aws_sdk_sqs::Client::from_conf(harness);
+    let (used, unused) = (
+        queue(&harness, "used").await,
+        queue(&harness, "unused").await,
+    );
+    for url in [&used, &unused] {
+        harness
+            .send_message()
             .queue_url(url)
             .message_body("x")
             .send()
             .await
             .unwrap();
     }
-    stranger
+    external
         .receive_message()
-        .queue_url(&seen)
+        .queue_url(&used)
         .send()
         .await
         .unwrap();
-    let of_seen: Ports = get(&server, "callers?queue=used").await;
-    assert_eq!(of_seen.ports.len(), 1);
-    let of_unseen: Ports = get(&server, "callers?queue=unused").await;
-    assert!(of_unseen.ports.is_empty(), "{of_unseen:?}");
+    let used_callers: Ports = get(&server, "callers?queue=used").await;
+    assert_eq!(used_callers.ports.len(), 1);
+    let unused_callers: Ports = get(&server, "callers?queue=unused").await;
+    assert!(unused_callers.ports.is_empty(), "{unused_callers:?}");
     server.stop().await;
 }

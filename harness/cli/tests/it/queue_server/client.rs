@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 /// Timeout for operations that should take milliseconds.
-pub(crate) const NEVER: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) async fn server() -> QueueServer {
     QueueServer::start(QueueOptions::default()).await.unwrap()
@@ -38,7 +38,7 @@ pub(crate) async fn queue(client: &Client, name: &str) -> String {
 /// Returns the number of visible, in-flight and delayed messages.
 pub(crate) async fn counts(client: &Client, url: &str) -> (u64, u64, u64) {
     use aws_sdk_sqs::types::QueueAttributeName as Name;
-    let got = client
+    let attributes = client
         .get_queue_attributes()
         .queue_url(url)
         .attribute_names(Name::All)
@@ -47,7 +47,7 @@ pub(crate) async fn counts(client: &Client, url: &str) -> (u64, u64, u64) {
         .unwrap()
         .attributes
         .unwrap();
-    let count = |name: Name| got[&name].parse().unwrap();
+    let count = |name: Name| attributes[&name].parse().unwrap();
     (
         count(Name::ApproximateNumberOfMessages),
         count(Name::ApproximateNumberOfMessagesNotVisible),
@@ -68,21 +68,24 @@ pub(crate) async fn exchange(address: SocketAddr, request: &[u8]) -> (u16, Strin
     let exchange = async {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(request).await.unwrap();
-        read_answer(&mut stream).await
+        read_response(&mut stream).await
     };
-    tokio::time::timeout(NEVER, exchange)
+    tokio::time::timeout(TIMEOUT, exchange)
         .await
         .expect("timed out waiting for a response")
 }
 
 /// Reads one response and returns its status, head and body.
-pub(crate) async fn read_answer(stream: &mut TcpStream) -> (u16, String, String) {
+pub(crate) async fn read_response(stream: &mut TcpStream) -> (u16, String, String) {
     let mut buffer = Vec::new();
-    let mut whole = None;
+    let mut parsed_head = None;
     loop {
         let read = stream.read_buf(&mut buffer).await.unwrap();
-        assert!(read > 0, "the connection closed in the middle of a response");
-        if whole.is_none()
+        assert!(
+            read > 0,
+            "the connection closed in the middle of a response"
+        );
+        if parsed_head.is_none()
             && let Some(end) = buffer.windows(4).position(|window| window == b"\r\n\r\n")
         {
             let head = String::from_utf8(buffer[..end].to_vec()).unwrap();
@@ -92,9 +95,9 @@ pub(crate) async fn read_answer(stream: &mut TcpStream) -> (u16, String, String)
                 .unwrap()
                 .parse()
                 .unwrap();
-            whole = Some((head, end + 4, end + 4 + length));
+            parsed_head = Some((head, end + 4, end + 4 + length));
         }
-        if let Some((head, start, end)) = &whole
+        if let Some((head, start, end)) = &parsed_head
             && buffer.len() >= *end
         {
             let status = head.split(' ').nth(1).unwrap().parse().unwrap();

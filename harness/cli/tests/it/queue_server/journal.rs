@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::client::{call, counts, queue, sdk};
 
-const ASKED: &str = "REHEARSAL_TEST_QUEUE_DATA";
+const DATA_VARIABLE: &str = "REHEARSAL_TEST_QUEUE_DATA";
 
 fn with_data(directory: &Path) -> QueueOptions {
     QueueOptions {
@@ -22,7 +22,7 @@ fn with_data(directory: &Path) -> QueueOptions {
 /// Acts as the server process that the test below kills. Does nothing if run as a normal test.
 #[tokio::test]
 async fn server_process() {
-    let Some(directory) = std::env::var_os(ASKED) else {
+    let Some(directory) = std::env::var_os(DATA_VARIABLE) else {
         return;
     };
     let server = QueueServer::start(with_data(Path::new(&directory)))
@@ -40,7 +40,7 @@ fn start_process(directory: &Path) -> (Child, String) {
             "queue_server::journal::server_process",
             "--nocapture",
         ])
-        .env(ASKED, directory)
+        .env(DATA_VARIABLE, directory)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .spawn()
@@ -53,7 +53,7 @@ fn start_process(directory: &Path) -> (Child, String) {
 }
 
 #[tokio::test]
-async fn acknowledged_calls_survive_a_kill() {
+async fn acknowledged_calls_survive_kill() {
     let directory = tempfile::tempdir().unwrap();
     let mut alive = BTreeSet::new();
     let mut url = String::new();
@@ -64,7 +64,7 @@ async fn acknowledged_calls_survive_a_kill() {
             queue(&client, "jobs").await;
         }
         url = format!("{endpoint}/000000000000/jobs");
-        let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
+        let (deleted_tx, mut deleted_rx) = tokio::sync::mpsc::unbounded_channel();
         let worker = {
             let (client, url) = (client.clone(), url.clone());
             tokio::spawn(async move {
@@ -92,13 +92,14 @@ async fn acknowledged_calls_survive_a_kill() {
                         break;
                     }
                     deleted.push(id);
-                    let _ = tell.send(());
+                    let _ = deleted_tx.send(());
                 }
                 (accepted, deleted, unknown)
             })
         };
         for _ in 0..20 {
-            told.recv()
+            deleted_rx
+                .recv()
                 .await
                 .expect("the worker should run until the server is killed");
         }
@@ -131,7 +132,7 @@ async fn acknowledged_calls_survive_a_kill() {
 }
 
 #[tokio::test]
-async fn handles_attributes_and_time_outs_survive_a_restart() {
+async fn receipts_and_visibility_survive_restart() {
     let directory = tempfile::tempdir().unwrap();
     let server = QueueServer::start(with_data(directory.path()))
         .await
@@ -172,7 +173,7 @@ async fn handles_attributes_and_time_outs_survive_a_restart() {
 }
 
 #[tokio::test]
-async fn a_journal_in_use_or_damaged_is_refused_and_a_torn_end_is_not() {
+async fn rejects_locked_or_corrupt_journal_but_accepts_torn_write() {
     let directory = tempfile::tempdir().unwrap();
     let server = QueueServer::start(with_data(directory.path()))
         .await
@@ -184,8 +185,8 @@ async fn a_journal_in_use_or_damaged_is_refused_and_a_torn_end_is_not() {
     server.stop().await;
 
     let file = directory.path().join("queue-journal.jsonl");
-    let whole = std::fs::read(&file).unwrap();
-    let torn = [whole.as_slice(), br#"[1,{"Send":"#].concat();
+    let journal = std::fs::read(&file).unwrap();
+    let torn = [journal.as_slice(), br#"[1,{"Send":"#].concat();
     std::fs::write(&file, torn).unwrap();
     let server = QueueServer::start(with_data(directory.path()))
         .await
@@ -199,7 +200,7 @@ async fn a_journal_in_use_or_damaged_is_refused_and_a_torn_end_is_not() {
         .unwrap();
     server.stop().await;
 
-    let damaged = [whole.as_slice(), b"nonsense\n"].concat();
+    let damaged = [journal.as_slice(), b"nonsense\n"].concat();
     std::fs::write(&file, damaged).unwrap();
     let damaged = QueueServer::start(with_data(directory.path())).await;
     assert!(
@@ -209,7 +210,7 @@ async fn a_journal_in_use_or_damaged_is_refused_and_a_torn_end_is_not() {
 }
 
 #[tokio::test]
-async fn the_journal_does_not_grow_with_the_calls() {
+async fn journal_size_is_bounded() {
     let directory = tempfile::tempdir().unwrap();
     let server = QueueServer::start(with_data(directory.path()))
         .await

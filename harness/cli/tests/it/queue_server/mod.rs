@@ -4,8 +4,8 @@
 
 mod admin;
 mod client;
+mod disconnect;
 mod journal;
-mod leaving;
+mod raw_http;
 mod sdk;
 mod serve;
-mod wire;

@@ -10,7 +10,7 @@ use rehearsal_sqs_server::{QueueOptions, QueueServer};
 use super::client::{counts, queue, sdk, server};
 
 #[tokio::test]
-async fn a_message_makes_the_round() {
+async fn sends_receives_and_deletes_message() {
     let server = server().await;
     let client = sdk(&server.endpoint());
     let url = queue(&client, "jobs").await;
@@ -63,7 +63,7 @@ async fn a_message_makes_the_round() {
 }
 
 #[tokio::test]
-async fn the_sdk_knows_the_errors_by_name() {
+async fn sdk_recognizes_error_codes() {
     let server = server().await;
     let client = sdk(&server.endpoint());
     let missing = client.get_queue_url().queue_name("missing").send().await;
@@ -109,7 +109,7 @@ async fn the_sdk_knows_the_errors_by_name() {
 }
 
 #[tokio::test]
-async fn a_batch_fails_by_entry() {
+async fn batch_entries_fail_individually() {
     let server = server().await;
     let client = sdk(&server.endpoint());
     let url = queue(&client, "jobs").await;
@@ -135,7 +135,7 @@ async fn a_batch_fails_by_entry() {
 }
 
 #[tokio::test]
-async fn a_deleted_queue_ends_the_long_polls_on_it() {
+async fn deleting_queue_ends_long_polls() {
     let server = server().await;
     let client = sdk(&server.endpoint());
     let url = queue(&client, "jobs").await;
@@ -146,14 +146,17 @@ async fn a_deleted_queue_ends_the_long_polls_on_it() {
         .send();
     let poll = tokio::spawn(poll);
     client.delete_queue().queue_url(&url).send().await.unwrap();
-    let ended = tokio::time::timeout(super::client::NEVER, poll).await;
-    let error = ended.expect("the poll should have ended").unwrap().unwrap_err();
+    let ended = tokio::time::timeout(super::client::TIMEOUT, poll).await;
+    let error = ended
+        .expect("the poll should have ended")
+        .unwrap()
+        .unwrap_err();
     assert!(error.into_service_error().is_queue_does_not_exist());
     server.stop().await;
 }
 
 #[tokio::test]
-async fn a_stopped_server_ends_its_long_polls_and_frees_its_port() {
+async fn stop_ends_long_polls_and_frees_port() {
     let server = server().await;
     let address = server.address();
     let client = sdk(&server.endpoint());
@@ -164,7 +167,7 @@ async fn a_stopped_server_ends_its_long_polls_and_frees_its_port() {
         .wait_time_seconds(20)
         .send();
     let poll = tokio::spawn(poll);
-    tokio::time::timeout(super::client::NEVER, server.stop())
+    tokio::time::timeout(super::client::TIMEOUT, server.stop())
         .await
         .expect("the server should have stopped");
     assert!(poll.await.unwrap().is_err());
@@ -172,7 +175,7 @@ async fn a_stopped_server_ends_its_long_polls_and_frees_its_port() {
 }
 
 #[tokio::test]
-async fn a_deletion_at_the_in_flight_limit_lets_a_long_poll_go_on() {
+async fn delete_at_in_flight_limit_wakes_long_poll() {
     let server = QueueServer::start(QueueOptions {
         in_flight_limit: 1,
         ..QueueOptions::default()
@@ -194,19 +197,22 @@ async fn a_deletion_at_the_in_flight_limit_lets_a_long_poll_go_on() {
         .messages
         .unwrap()
         .remove(0);
-    let short = receive
+    let short_poll = receive
         .clone()
         .send()
         .await
         .unwrap_err()
         .into_service_error();
-    assert!(short.is_over_limit(), "{short:?}");
+    assert!(short_poll.is_over_limit(), "{short_poll:?}");
     let poll = tokio::spawn(receive.wait_time_seconds(20).send());
     let delete = client.delete_message().queue_url(&url);
     let delete = delete.receipt_handle(first.receipt_handle.unwrap());
     delete.send().await.unwrap();
-    let second = tokio::time::timeout(super::client::NEVER, poll).await;
-    let second = second.expect("the poll should have returned").unwrap().unwrap();
+    let second = tokio::time::timeout(super::client::TIMEOUT, poll).await;
+    let second = second
+        .expect("the poll should have returned")
+        .unwrap()
+        .unwrap();
     assert_eq!(second.messages()[0].body(), Some("second"));
     server.stop().await;
 }

@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::process::{Child, Command as Program};
 use tokio::task::JoinSet;
 
-use super::client::{call, counts, queue, read_answer, request, sdk};
+use super::client::{call, counts, queue, read_response, request, sdk};
 
 #[derive(Debug, Parser)]
 struct Command {
@@ -22,20 +22,20 @@ struct Command {
 }
 
 #[tokio::test]
-async fn it_tells_its_address_and_serves_until_it_is_stopped() {
+async fn prints_address_and_serves_until_stopped() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().to_str().unwrap();
     let command = Command::parse_from(["rehearse", "--port", "0", "--data", data]);
-    let (said, hear) = tokio::sync::oneshot::channel();
+    let (line_tx, line_rx) = tokio::sync::oneshot::channel();
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
     let running = tokio::spawn(serve_queue::run(
         command.serve,
-        |line| said.send(line.to_owned()).unwrap(),
+        |line| line_tx.send(line.to_owned()).unwrap(),
         async {
             let _ = stopped.await;
         },
     ));
-    let line = hear.await.unwrap();
+    let line = line_rx.await.unwrap();
     let endpoint = line.strip_prefix("queue server ready: ").unwrap();
     let listed = sdk(endpoint).list_queues().send().await.unwrap();
     assert!(listed.queue_urls().is_empty());
@@ -45,26 +45,26 @@ async fn it_tells_its_address_and_serves_until_it_is_stopped() {
 }
 
 /// Starts a server with a shell command in which `$0` is the `rehearse` binary.
-async fn served(line: &str) -> (Child, SocketAddr) {
-    let mut serving = Program::new("sh")
+async fn spawn_server(line: &str) -> (Child, SocketAddr) {
+    let mut child = Program::new("sh")
         .args(["-c", line, env!("CARGO_BIN_EXE_rehearse")])
         .stdout(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
         .unwrap();
-    let mut lines = BufReader::new(serving.stdout.as_mut().unwrap()).lines();
+    let mut lines = BufReader::new(child.stdout.as_mut().unwrap()).lines();
     let line = lines.next_line().await.unwrap().unwrap();
     let address = line.strip_prefix("queue server ready: http://").unwrap();
     let address: SocketAddr = address.parse().unwrap();
     assert!(address.ip().is_loopback(), "{line}");
-    (serving, address)
+    (child, address)
 }
 
 #[tokio::test]
-async fn a_queue_that_is_deleted_or_purged_gives_its_memory_back() {
-    let (serving, address) = served("exec \"$0\" serve queue --port 0").await;
+async fn delete_and_purge_free_memory() {
+    let (child, address) = spawn_server("exec \"$0\" serve queue --port 0").await;
     let megabytes = || {
-        let status = format!("/proc/{}/status", serving.id().unwrap());
+        let status = format!("/proc/{}/status", child.id().unwrap());
         let status = std::fs::read_to_string(status).unwrap();
         let line = status.lines().find_map(|it| it.strip_prefix("RssAnon:"));
         let kilobytes = line.unwrap().trim().trim_end_matches(" kB");
@@ -83,28 +83,28 @@ async fn a_queue_that_is_deleted_or_purged_gives_its_memory_back() {
             call(address, action, &json!({ "QueueUrl": url })).await.0,
             200
         );
-        let left = megabytes();
-        assert!(left < 40, "{left} MB after {action}");
+        let remaining = megabytes();
+        assert!(remaining < 40, "{remaining} MB after {action}");
     }
 }
 
 /// The server starts with a low soft limit on open files, so it has to raise the limit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_idle_long_polls_are_held_and_one_gets_the_message() {
+async fn handles_thousand_idle_long_polls() {
     const POLLS: usize = 1_000;
-    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
-    setrlimit(Resource::RLIMIT_NOFILE, most, most).unwrap();
+    let (_, hard_limit) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, hard_limit, hard_limit).unwrap();
     let serve = "ulimit -Sn 256; exec \"$0\" serve queue --port 0";
-    let (_serving, address) = served(serve).await;
+    let (_child, address) = spawn_server(serve).await;
     let client = sdk(&format!("http://{address}"));
     let url = queue(&client, "jobs").await;
     let poll = json!({ "QueueUrl": url, "WaitTimeSeconds": 20 }).to_string();
     let mut polls = JoinSet::new();
     for _ in 0..POLLS {
         let mut stream = TcpStream::connect(address).await.unwrap();
-        let asked = request("ReceiveMessage", &poll);
-        stream.write_all(asked.as_bytes()).await.unwrap();
-        polls.spawn(async move { read_answer(&mut stream).await });
+        let receive = request("ReceiveMessage", &poll);
+        stream.write_all(receive.as_bytes()).await.unwrap();
+        polls.spawn(async move { read_response(&mut stream).await });
     }
     let send = json!({ "QueueUrl": url, "MessageBody": "x" });
     assert_eq!(call(address, "SendMessage", &send).await.0, 200);

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 
 fn canonical(sql: &str) -> Canonical {
-    Canonical::of(sql, Meanings::default())
+    Canonical::new(sql, NameScope::default())
 }
 
 fn found(statement: &str, wanted: &str) -> Option<Found> {
@@ -17,7 +17,7 @@ fn finds(statement: &str, wanted: &str) -> bool {
 }
 
 #[test]
-fn case_and_white_space_do_not_matter() {
+fn ignores_case_and_whitespace() {
     assert!(finds(
         "INSERT\n\tINTO  Jobs(id) values ($1)",
         "insert into jobs"
@@ -30,7 +30,7 @@ fn case_and_white_space_do_not_matter() {
 }
 
 #[test]
-fn a_text_is_found_where_tokens_begin_and_end() {
+fn matches_only_at_token_boundaries() {
     assert!(!finds(
         "insert into jobs_archive values (1)",
         "insert into jobs"
@@ -42,7 +42,7 @@ fn a_text_is_found_where_tokens_begin_and_end() {
 }
 
 #[test]
-fn names_are_compared_as_the_server_resolves_them() {
+fn resolves_names_like_the_server() {
     let wanted = "insert into invoices";
     for same in [
         r#"INSERT INTO "invoices" VALUES (1)"#,
@@ -70,9 +70,9 @@ fn names_are_compared_as_the_server_resolves_them() {
 }
 
 #[test]
-fn what_stands_in_a_literal_or_a_comment_is_not_done() {
+fn ignores_sql_that_is_not_executed() {
     let wanted = "insert into jobs";
-    for nothing in [
+    for inert in [
         "select 'insert into jobs'",
         "select 'it''s', E'\\' insert into jobs'",
         "select 1 -- insert into jobs",
@@ -86,15 +86,15 @@ fn what_stands_in_a_literal_or_a_comment_is_not_done() {
         "explain insert into jobs values (1)",
         "explain (verbose, analyze off) insert into jobs values (1)",
     ] {
-        assert!(!finds(nothing, wanted), "{nothing}");
+        assert!(!finds(inert, wanted), "{inert}");
     }
-    for done in [
+    for executed in [
         "select 'it''s'; insert into jobs values ('a')",
         "explain analyze insert into jobs values (1)",
         "explain (costs off, analyze) insert into jobs values (1)",
         "create temp table x as with y as (insert into jobs values (1)) select 1",
     ] {
-        assert!(finds(done, wanted), "{done}");
+        assert!(finds(executed, wanted), "{executed}");
     }
     assert!(!finds(
         "create or replace temp view v as select 1 from jobs",
@@ -107,9 +107,9 @@ fn what_stands_in_a_literal_or_a_comment_is_not_done() {
 }
 
 #[test]
-fn what_stands_in_a_with_list_is_found_aside() {
+fn distinguishes_with_clause_from_main_statement() {
     let with = "with made as (insert into a values (1) returning 1) insert into b select 1";
-    assert_eq!(found(with, "insert into a"), Some(Found::Aside));
+    assert_eq!(found(with, "insert into a"), Some(Found::WithClause));
     assert_eq!(found(with, "insert into b"), Some(Found::Main));
     assert_eq!(
         found("insert into a values (1)", "insert into a"),
@@ -118,14 +118,14 @@ fn what_stands_in_a_with_list_is_found_aside() {
 }
 
 #[test]
-fn a_table_of_the_session_alone_is_another_one() {
+fn temporary_table_does_not_match() {
     let temporary = BTreeSet::from(["invoices".to_owned()]);
     let finds = |sql| {
-        let meanings = Meanings {
+        let scope = NameScope {
             temporary: Some(&temporary),
             schema: None,
         };
-        let statement = Canonical::of(sql, meanings);
+        let statement = Canonical::new(sql, scope);
         statement.find(&canonical("insert into invoices")).is_some()
     };
     assert!(!finds("insert into invoices values (1)"));
@@ -134,13 +134,13 @@ fn a_table_of_the_session_alone_is_another_one() {
 }
 
 #[test]
-fn a_schema_is_given_to_the_tables_that_have_none() {
-    let meanings = Meanings {
+fn qualifies_tables_with_session_schema() {
+    let scope = NameScope {
         schema: Some("shop"),
-        ..Meanings::default()
+        ..NameScope::default()
     };
     let finds = |sql, wanted| {
-        Canonical::of(sql, meanings)
+        Canonical::new(sql, scope)
             .find(&canonical(wanted))
             .is_some()
     };
@@ -178,12 +178,12 @@ fn a_schema_is_given_to_the_tables_that_have_none() {
 
 proptest! {
     #[test]
-    fn any_text_is_read_without_panic(text in "[-/*'\"$a-c.; \n]{0,40}|\\PC*") {
+    fn never_panics(text in "[-/*'\"$a-c.; \n]{0,40}|\\PC*") {
         let _ = canonical(&text).find(&canonical(&text));
     }
 
     #[test]
-    fn a_text_between_words_is_always_found(
+    fn finds_embedded_pattern(
         before in "(select|from|a1|, )( [a-z]{1,4}){0,3}", wanted in "[a-z]{1,6}( (=|,|[a-z0-9]{1,4}|'[^'\\\\]{0,4}'|\"[a-zA-Z]{1,4}\")){0,4}", after in "( [a-z]{1,5}){0,3}",
     ) {
         let statement = format!("{before} {wanted} {after}");

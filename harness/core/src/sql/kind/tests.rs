@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn the_kind_is_known_behind_comments_and_in_any_case() {
+fn ignores_comments_and_case() {
     for (sql, kind) in [
         (
             "/* x */ begin isolation level serializable",
@@ -52,28 +52,28 @@ fn the_kind_is_known_behind_comments_and_in_any_case() {
         ("beginning", StatementKind::Plain),
         ("", StatementKind::Plain),
     ] {
-        assert_eq!(StatementKind::of(sql), kind, "{sql}");
+        assert_eq!(StatementKind::parse(sql), kind, "{sql}");
     }
 }
 
 #[test]
-fn execute_says_its_arguments() {
+fn parses_execute_arguments() {
     let arguments = vec![Cell::Literal("7".into()), Cell::Parameter(2), Cell::Other];
     let name = "Q".to_owned();
     let sql = "execute \"Q\" (7, $2::text, now())";
     assert_eq!(
-        StatementKind::of(sql),
+        StatementKind::parse(sql),
         StatementKind::Execute { name, arguments }
     );
     let (name, arguments) = ("q".to_owned(), Vec::new());
     assert_eq!(
-        StatementKind::of("EXECUTE q"),
+        StatementKind::parse("EXECUTE q"),
         StatementKind::Execute { name, arguments }
     );
 }
 
 #[test]
-fn tables_that_come_and_go_are_named_as_the_server_resolves_them() {
+fn resolves_table_names() {
     let temporary = |name: &str, until_commit| StatementKind::CreateTemporary {
         name: name.into(),
         until_commit,
@@ -115,12 +115,12 @@ fn tables_that_come_and_go_are_named_as_the_server_resolves_them() {
             StatementKind::Delete(vec!["a".into()]),
         ),
     ] {
-        assert_eq!(StatementKind::of(sql), kind, "{sql}");
+        assert_eq!(StatementKind::parse(sql), kind, "{sql}");
     }
 }
 
 #[test]
-fn copy_says_how_its_rows_are_written() {
+fn parses_copy_format() {
     let csv = |delimiter, header| CopyFormat::Csv {
         delimiter,
         quote: '"',
@@ -145,7 +145,7 @@ fn copy_says_how_its_rows_are_written() {
         ("copy binary t from stdin", CopyFormat::Binary),
     ] {
         assert_eq!(
-            StatementKind::of(sql),
+            StatementKind::parse(sql),
             StatementKind::CopyIn(format),
             "{sql}"
         );
@@ -155,6 +155,6 @@ fn copy_says_how_its_rows_are_written() {
         "copy (select 1) to stdout",
         "copy t from '/x'",
     ] {
-        assert_eq!(StatementKind::of(sql), StatementKind::Plain, "{sql}");
+        assert_eq!(StatementKind::parse(sql), StatementKind::Plain, "{sql}");
     }
 }

@@ -6,12 +6,12 @@ use std::sync::{Arc, OnceLock};
 use rehearsal_checker::history::{Attribution, Event, Transaction};
 use rehearsal_checker::model::Delivery;
 use rehearsal_core::ids::{DependencyName, MessageName};
+use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_core::redact::redactor;
-use rehearsal_core::shape::Shape;
-use rehearsal_manifest::protocol::Receiving;
-use rehearsal_proxy::call::Answers;
-use rehearsal_proxy::dependency::stub::Witnessed;
-use rehearsal_proxy::tap::{Call, Reply};
+use rehearsal_manifest::protocol::ReceiveMode;
+use rehearsal_proxy::call::ProtocolResponse;
+use rehearsal_proxy::dependency::stub::ObservedService;
+use rehearsal_proxy::intercept::{Call, Reply};
 
 use super::message_tracker::MessageTracker;
 use super::queue_recorder::QueueRecorder;
@@ -23,7 +23,7 @@ pub(crate) struct CallRecorder {
     shared: Arc<Shared>,
     messages: MessageTracker,
     queue_events: QueueRecorder,
-    witnessed: OnceLock<BTreeMap<DependencyName, Witnessed>>,
+    observed_services: OnceLock<BTreeMap<DependencyName, ObservedService>>,
 }
 
 impl CallRecorder {
@@ -36,14 +36,17 @@ impl CallRecorder {
             shared,
             messages,
             queue_events,
-            witnessed: OnceLock::new(),
+            observed_services: OnceLock::new(),
         }
     }
 
     /// Registers the external services that are not stubs. Panics if it is called twice.
-    pub(crate) fn set_witnessed(&self, services: BTreeMap<DependencyName, Witnessed>) {
+    pub(crate) fn set_observed_services(
+        &self,
+        services: BTreeMap<DependencyName, ObservedService>,
+    ) {
         assert!(
-            self.witnessed.set(services).is_ok(),
+            self.observed_services.set(services).is_ok(),
             "external services are registered only once"
         );
     }
@@ -51,63 +54,63 @@ impl CallRecorder {
     pub(super) fn record_call(
         &self,
         call: &Call,
-        shape: &rehearsal_checker::history::Shared<Shape>,
+        normalized: &rehearsal_checker::history::Shared<NormalizedCall>,
     ) -> BTreeSet<MessageName> {
-        let asks = call.request.asks();
+        let request = call.request.inner();
         if redactor().has_digests() {
-            asks.register_sensitive(redactor());
+            request.register_sensitive(redactor());
         }
-        let summary = asks.describe();
-        let (messages, attribution) = self.attribute(call);
-        self.shared.state().activity.note_readiness(call);
+        let summary = request.describe();
+        let (messages, attribution) = self.correlate(call);
+        self.shared.state().activity.record_readiness(call);
         let called = Event::Called {
             call: call.id,
             connection: call.connection,
-            author: call.author.clone(),
+            caller: call.caller.clone(),
             dependency: call.dependency.clone(),
             kind: None,
             summary: summary.into(),
-            actions: asks.actions().into(),
-            shape: Some(shape.clone()),
+            actions: request.actions().into(),
+            normalized: Some(normalized.clone()),
             messages: messages.iter().cloned().collect(),
             attribution,
-            receipts: asks.receipts().into(),
+            receipts: request.receipts().into(),
             content: None,
         };
-        let began = self.shared.history().append_call(called, asks.said());
+        let seq = self.shared.history().append_call(called, request.payload());
         let mut state = self.shared.state();
-        state.activity.note_call(call, began);
+        state.activity.record_call(call, seq);
 
-        if let Some(incarnation) = call.author.incarnation() {
-            let asked = state.activity.asked_for(call);
-            if let Some(at_most) = asked.iter().map(|(_, at_most)| *at_most).max() {
+        if let Some(incarnation) = call.caller.incarnation() {
+            let requested = state.activity.polled_queues(call);
+            if let Some(max) = requested.iter().map(|(_, max)| *max).max() {
                 self.shared.history().append(Event::Receiving {
                     call: call.id,
                     incarnation: incarnation.clone(),
-                    at_most,
-                    hides: asks.hides(),
+                    max_messages: max,
+                    visibility_timeout: request.visibility_timeout(),
                 });
             }
-            for (queue, _) in asked {
+            for (queue, _) in requested {
                 let protocol = self.shared.manifest().protocol_of(&call.dependency);
                 if matches!(
-                    protocol.receiving(),
-                    Some(Receiving::Polled | Receiving::Pushed)
+                    protocol.receive_mode(),
+                    Some(ReceiveMode::Polled | ReceiveMode::Pushed)
                 ) {
                     state
                         .consumers
-                        .note_taker(&incarnation.role, &call.dependency, &queue);
+                        .record_poll(&incarnation.role, &call.dependency, &queue);
                 }
-                state.activity.note_receive(incarnation, call, queue, began);
+                state.activity.record_receive(incarnation, call, queue, seq);
             }
         }
         drop(state);
-        self.shared.history().nudge();
+        self.shared.history().wake_watchers();
         messages
     }
 
     /// Returns the messages that a call is known to belong to so far, and how they were identified.
-    fn attribute(&self, call: &Call) -> (BTreeSet<MessageName>, Attribution) {
+    fn correlate(&self, call: &Call) -> (BTreeSet<MessageName>, Attribution) {
         let ids = call.ids(self.shared.manifest());
         let mut state = self.shared.state();
         let messages = match announcement(call) {
@@ -118,12 +121,12 @@ impl CallRecorder {
         };
         state
             .correlator
-            .note_recognition(call, &ids, !messages.is_empty());
-        state.correlator.note_company(call);
+            .record_service_call(call, &ids, !messages.is_empty());
+        state.correlator.record_co_occurrences(call);
         if !messages.is_empty() {
             (messages, Attribution::Id)
-        } else if let Some(message) = state.journal.sole_in_hand(&call.author) {
-            (BTreeSet::from([message]), Attribution::InHand)
+        } else if let Some(message) = state.journal.sole_in_flight(&call.caller) {
+            (BTreeSet::from([message]), Attribution::InFlight)
         } else {
             (messages, Attribution::None)
         }
@@ -135,22 +138,22 @@ impl CallRecorder {
         reply: &Reply,
         deliverable: bool,
     ) -> Vec<Delivery> {
-        let answers = reply.answers();
+        let response = reply.response();
         let (ok, wrote) = (reply.is_success(), call.wrote(reply));
         let transaction = {
             let mut state = self.shared.state();
             // Do this before recording the reply, or the caller would briefly appear idle.
-            state.activity.note_work(call);
+            state.activity.record_work(call);
             let before = state
                 .journal
                 .open_calls(|open| open.transaction(call.connection));
-            let now = answers.map(|answers| transaction_after(before, answers));
+            let now = response.map(|response| transaction_after(before, response));
             now.filter(|now| *now != before)
         };
         self.shared.history().append(Event::Replied {
             call: call.id,
             summary: reply.describe().into(),
-            status: answers.and_then(Answers::status),
+            status: response.and_then(ProtocolResponse::status),
             wrote,
             deliverable,
             ok,
@@ -158,14 +161,14 @@ impl CallRecorder {
             content: self
                 .shared
                 .history()
-                .content(&answers.map(Answers::content).unwrap_or_default()),
+                .content(&response.map(ProtocolResponse::content).unwrap_or_default()),
         });
         let mut orphans = Vec::new();
-        self.note_performed(call, reply);
-        for fact in call.proves(self.shared.manifest(), reply) {
+        self.record_external_action(call, reply);
+        for effect in call.confirmed_effects(self.shared.manifest(), reply) {
             orphans.extend(
                 self.queue_events
-                    .apply_queue_effect(call, fact, deliverable),
+                    .apply_queue_effect(call, effect, deliverable),
             );
         }
         if wrote {
@@ -174,31 +177,34 @@ impl CallRecorder {
             if !state.correlator.messages_of(&ids).is_empty() {
                 state
                     .activity
-                    .note_effect(&call.author, self.shared.history().last());
+                    .record_effect(&call.caller, self.shared.history().last());
             }
         }
-        self.shared.history().nudge();
+        self.shared.history().wake_watchers();
         orphans
     }
 
     /// Records the action of a real (not stubbed) external service, based on its reply.
-    fn note_performed(&self, call: &Call, reply: &Reply) {
-        let services = self.witnessed.get();
+    fn record_external_action(&self, call: &Call, reply: &Reply) {
+        let services = self.observed_services.get();
         let service = services.and_then(|services| services.get(&call.dependency));
-        let performed = service.and_then(|it| it.performed_in(&call.request, reply));
+        let performed = service.and_then(|it| it.observe_call(&call.request, reply));
         if let Some(performed) = performed {
-            let request = call.request.asks().describe();
+            let request = call.request.inner().describe();
             let subject = performed.job.clone().or_else(|| performed.message.clone());
             self.messages
-                .performed(&call.dependency, request, subject, &performed);
+                .record_external_request(&call.dependency, request, subject, &performed);
         }
     }
 }
 
-fn transaction_after(before: Transaction, answers: &dyn Answers) -> Transaction {
-    match (answers.is_in_transaction(), answers.writes_on()) {
+fn transaction_after(before: Transaction, response: &dyn ProtocolResponse) -> Transaction {
+    match (
+        response.is_in_transaction(),
+        response.has_uncommitted_writes(),
+    ) {
         (None, _) => before,
-        (Some(false), _) => Transaction::Over,
+        (Some(false), _) => Transaction::Closed,
         (Some(true), Some(true)) => Transaction::Writing,
         (Some(true), None) if before == Transaction::Writing => before,
         (Some(true), _) => Transaction::Open,

@@ -9,8 +9,8 @@ use std::time::Duration;
 use rehearsal_checker::history::Event;
 use rehearsal_checker::model::Delivery;
 use rehearsal_core::ids::{ConnectionId, FaultId, Incarnation};
-use rehearsal_process::Offspring;
-use rehearsal_proxy::tap::Call;
+use rehearsal_process::Descendant;
+use rehearsal_proxy::intercept::Call;
 use tokio::task::spawn_blocking;
 
 use super::fault_log::FaultLog;
@@ -48,73 +48,78 @@ impl ChildKiller {
         let first = *faults.first()?;
         let (killer, call) = (self.clone(), call.clone());
         // Use a separate task, because the proxy drops this future when the child disconnects.
-        let killing = tokio::spawn(async move {
-            let seen = killer.strike_child(call).await;
-            killer.log.witness_all(faults, &seen);
-            seen.is_ok()
+        let task = tokio::spawn(async move {
+            let result = killer.send_kill(call).await;
+            killer.log.record_outcome_for_all(faults, &result);
+            result.is_ok()
         });
-        killing.await.ok()?.then_some(first)
+        task.await.ok()?.then_some(first)
     }
 
-    async fn strike_child(&self, call: Call) -> Result<String, String> {
-        let incarnation = call.author.incarnation().cloned();
+    async fn send_kill(&self, call: Call) -> Result<String, String> {
+        let incarnation = call.caller.incarnation().cloned();
         let incarnation = incarnation.ok_or("the call came from the client, not from a process")?;
-        let gone = || format!("the calling process in {incarnation} had already exited");
-        let ends = self.shared.state().connections.ends_of(call.connection);
-        let ends = ends.ok_or_else(gone)?;
-        let injector = self.shared.injector().ok_or_else(gone)?;
+        let already_exited = || format!("the calling process in {incarnation} had already exited");
+        let endpoints = self
+            .shared
+            .state()
+            .connections
+            .endpoints_of(call.connection);
+        let endpoints = endpoints.ok_or_else(already_exited)?;
+        let injector = self.shared.injector().ok_or_else(already_exited)?;
         let parent = injector
             .process(incarnation.clone())
             .await
-            .ok_or_else(gone)?;
+            .ok_or_else(already_exited)?;
         let shared = Arc::clone(&self.shared);
-        let killing = spawn_blocking(move || {
-            let child = Offspring::holding(&parent, ends)?;
-            let (connections, gates) = shared.state().connections.of_child(&child);
+        let task = spawn_blocking(move || {
+            let child = Descendant::find_by_connection(&parent, endpoints)?;
+            let (connections, gates) = shared.state().connections.child_connections(&child);
             for gate in gates {
-                gate.shut();
+                gate.close_now();
             }
             child.kill().map(|()| (child.pid, connections))
         });
-        let killed = killing.await.map_err(|error| error.to_string())?;
+        let killed = task.await.map_err(|error| error.to_string())?;
         let (pid, connections) = killed.map_err(|error| format!("{incarnation}: {error}"))?;
         self.shared.history().append(Event::ChildKilled {
             incarnation: incarnation.clone(),
             pid: pid.as_raw(),
         });
         let evidence = format!("a child of {incarnation} (pid {pid}) was killed by SIGKILL");
-        tokio::spawn(self.clone().settle_child(call, incarnation, connections));
+        tokio::spawn(self.clone().clean_up_child(call, incarnation, connections));
         Ok(evidence)
     }
 
     /// Returns the child's own deliveries to their queue once its connections have closed. The
     /// parent keeps its deliveries.
-    async fn settle_child(self, call: Call, owner: Incarnation, connections: Vec<ConnectionId>) {
+    async fn clean_up_child(self, call: Call, owner: Incarnation, connections: Vec<ConnectionId>) {
         // A child killed during a receive may have passed its earlier messages to other children.
-        let reads = self.shared.state().activity.is_receive(&call);
-        self.outages.all_usable().await;
-        let ended = self.shared.until(|| {
+        let is_receive = self.shared.state().activity.is_receive(&call);
+        self.outages.wait_until_all_usable().await;
+        let closed = self.shared.wait_until(|| {
             let state = self.shared.state();
-            let open = |connection: &ConnectionId| state.connections.ends_of(*connection).is_some();
+            let open =
+                |connection: &ConnectionId| state.connections.endpoints_of(*connection).is_some();
             (!connections.iter().any(open)).then_some(())
         });
-        if tokio::time::timeout(DRAIN, ended).await.is_err() {
+        if tokio::time::timeout(DRAIN_TIMEOUT, closed).await.is_err() {
             let reason = format!(
-                "the connections of a child of {owner} were still open {DRAIN:?} after it was killed"
+                "the connections of a child of {owner} were still open {DRAIN_TIMEOUT:?} after it was killed"
             );
-            self.shared.history().append(Event::Trouble { reason });
+            self.shared.history().append(Event::HarnessError { reason });
         }
         let state = self.shared.state();
-        let died_with_it = |delivery: &Delivery| {
-            connections.contains(&delivery.connection) && (!reads || delivery.call == call.id)
+        let is_orphaned = |delivery: &Delivery| {
+            connections.contains(&delivery.connection) && (!is_receive || delivery.call == call.id)
         };
-        let mut orphans = state.journal.hand(Some(&owner));
-        orphans.retain(died_with_it);
-        self.redelivery.note_orphans(&orphans);
+        let mut orphans = state.journal.in_flight(Some(&owner));
+        orphans.retain(is_orphaned);
+        self.redelivery.record_orphans(&orphans);
         drop(state);
-        self.redelivery.give_back(orphans);
+        self.redelivery.requeue(orphans);
     }
 }
 
 /// How long a killed child's connections may take to close.
-const DRAIN: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -18,18 +18,18 @@ use nix::sys::signal::Signal;
 use rehearsal_checker::history::{Event, Tally};
 use rehearsal_checker::model::Delivery;
 use rehearsal_core::ids::{CallId, FaultId, MessageName, RoleName};
-use rehearsal_core::whose::Whose;
+use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_proxy::call::{RefusedEntry, Repeater};
-use rehearsal_proxy::tap::{Before, Call, Discard, Reply};
+use rehearsal_proxy::intercept::{Call, CloseMode, Reply, RequestAction};
 
 use super::child_kill::ChildKiller;
 use super::fault_log::FaultLog;
 use super::pending_kill::{PendingKill, Signals};
 use super::redelivery::Redelivery;
 use super::shared::Shared;
-use crate::fault::armed::Armed;
-use crate::fault::inject::{Injection, Landing};
-use crate::fault::{Effect, Until, inject};
+use crate::fault::armed::ArmedFault;
+use crate::fault::inject::{Confirmation, Injection};
+use crate::fault::{Effect, HoldCondition, inject};
 
 /// Applies triggered faults to a call and its process.
 pub(crate) struct FaultEffects {
@@ -58,59 +58,66 @@ impl FaultEffects {
     }
 
     /// Applies the triggered faults and returns the disposition of the call.
-    pub(super) async fn carry_out(&self, call: &Call, triggered: Vec<Triggered>) -> Option<Fate> {
-        let decided = self.shared.history().last();
-        let orders = Orders::of(triggered);
-        for one in orders.visibility {
-            self.reappear(one).await;
+    pub(super) async fn apply(
+        &self,
+        call: &Call,
+        triggered: Vec<TriggeredFault>,
+    ) -> Option<Disposition> {
+        let triggered_at = self.shared.history().last();
+        let grouped = GroupedFaults::new(triggered);
+        for entry in grouped.redeliveries {
+            self.redeliver(entry).await;
         }
-        self.signals.pause(call, &orders.pauses).await;
-        let mut left = Left::new(&self.log);
-        left.expect(orders.delays.iter().map(|(fault, _)| *fault));
-        left.expect(orders.holds.iter().map(|(fault, _)| *fault));
-        left.expect(orders.fates.iter().map(|one| one.fault));
-        left.expect(orders.child_kills.iter().copied());
+        self.signals.pause(call, &grouped.pauses).await;
+        let mut pending = PendingFaults::new(&self.log);
+        pending.add(grouped.delays.iter().map(|(fault, _)| *fault));
+        pending.add(grouped.holds.iter().map(|(fault, _)| *fault));
+        pending.add(grouped.dispositions.iter().map(|entry| entry.fault));
+        pending.add(grouped.child_kills.iter().copied());
         let mut killer = self
             .signals
-            .signal_all(call, orders.signals, orders.pending_kills)
+            .signal_all(call, grouped.signals, grouped.pending_kills)
             .await;
         if killer.is_none() {
-            for fault in &orders.child_kills {
-                left.done(*fault);
+            for fault in &grouped.child_kills {
+                pending.remove(*fault);
             }
-            killer = self.children.kill_child(call, orders.child_kills).await;
+            killer = self.children.kill_child(call, grouped.child_kills).await;
         }
         if let Some(killer) = killer {
-            for one in orders.fates {
+            for entry in grouped.dispositions {
                 // A killed process loses the call or its reply anyway.
-                if matches!(one.effect, Effect::LoseRequest | Effect::LoseReply) {
-                    left.done(one.fault);
-                    self.log.land(
-                        one.fault,
-                        format!("the call was lost when its process was killed ({})", call.id),
+                if matches!(entry.effect, Effect::LoseRequest | Effect::LoseReply) {
+                    pending.remove(entry.fault);
+                    self.log.confirm(
+                        entry.fault,
+                        format!(
+                            "the call was lost when its process was killed ({})",
+                            call.id
+                        ),
                     );
                 }
             }
-            return Some(Fate::of_the_killed(killer));
+            return Some(Disposition::killed(killer));
         }
-        self.delay(call, &orders.delays, &mut left).await;
-        self.wait_at_stage(call, &orders.holds, decided, &mut left)
+        self.delay(call, &grouped.delays, &mut pending).await;
+        self.wait_at_stage(call, &grouped.holds, triggered_at, &mut pending)
             .await;
-        if self.shared.is_ending(&call.author) {
+        if self.shared.is_exiting(&call.caller) {
             return None;
         }
-        let mut fate = None;
-        for one in orders.fates {
-            left.done(one.fault);
-            self.decide(call, one, &mut fate);
+        let mut disposition = None;
+        for entry in grouped.dispositions {
+            pending.remove(entry.fault);
+            self.decide(call, entry, &mut disposition);
         }
-        fate
+        disposition
     }
 
     /// Waits until a process of a role is held at a stage.
-    pub(crate) async fn somebody_held(&self, role: &RoleName) {
+    pub(crate) async fn wait_until_held(&self, role: &RoleName) {
         self.shared
-            .until(|| {
+            .wait_until(|| {
                 self.shared
                     .state()
                     .interventions
@@ -121,18 +128,25 @@ impl FaultEffects {
     }
 
     /// Releases every held process of a role.
-    pub(crate) fn let_go(&self, role: &RoleName) {
+    pub(crate) fn release(&self, role: &RoleName) {
         self.shared.state().interventions.release_role(role);
-        self.shared.history().nudge();
+        self.shared.history().wake_watchers();
     }
 
     /// Delays a call by the longest of the delays, because each delay is a minimum.
-    async fn delay(&self, call: &Call, delays: &[(FaultId, Duration)], left: &mut Left<'_>) {
+    async fn delay(
+        &self,
+        call: &Call,
+        delays: &[(FaultId, Duration)],
+        pending: &mut PendingFaults<'_>,
+    ) {
         for (fault, delay) in delays {
             // Confirm before sleeping: the request still arrives if the caller disconnects.
-            left.done(*fault);
-            self.log
-                .land(*fault, format!("delayed the call by {delay:?} ({})", call.id));
+            pending.remove(*fault);
+            self.log.confirm(
+                *fault,
+                format!("delayed the call by {delay:?} ({})", call.id),
+            );
         }
         if let Some(longest) = delays.iter().map(|(_, delay)| *delay).max() {
             self.shared.state().interventions.begin_delay(call.id);
@@ -145,90 +159,104 @@ impl FaultEffects {
     async fn wait_at_stage(
         &self,
         call: &Call,
-        holds: &[(FaultId, Option<Until>)],
-        decided: u64,
-        left: &mut Left<'_>,
+        holds: &[(FaultId, Option<HoldCondition>)],
+        triggered_at: u64,
+        pending: &mut PendingFaults<'_>,
     ) {
         if holds.is_empty() {
             return;
         }
         for (fault, _) in holds {
-            left.done(*fault);
-            self.log.land(*fault, format!("held the call ({})", call.id));
+            pending.remove(*fault);
+            self.log
+                .confirm(*fault, format!("held the call ({})", call.id));
         }
-        let hold = Hold::begin(&self.shared, call);
+        let hold = StageHold::begin(&self.shared, call);
         self.shared
-            .until(|| {
+            .wait_until(|| {
                 let all = holds.iter().all(|(fault, until)| {
-                    let since = |until: &Until| if until.ever { 0 } else { decided };
-                    hold.is_taken_back(*fault)
+                    let since =
+                        |until: &HoldCondition| if until.include_past { 0 } else { triggered_at };
+                    hold.is_disarmed(*fault)
                         || until
                             .as_ref()
-                            .is_some_and(|until| self.passed_since(since(until), until))
+                            .is_some_and(|until| self.reached_since(since(until), until))
                 });
-                (all || hold.is_let_go() || self.shared.is_ending(&call.author)).then_some(())
+                (all || hold.is_released() || self.shared.is_exiting(&call.caller)).then_some(())
             })
             .await;
     }
 
-    fn passed_since(&self, start: u64, until: &Until) -> bool {
-        let last = |tally: &Tally| tally.last_passage(&until.message, &until.stage);
+    fn reached_since(&self, start: u64, until: &HoldCondition) -> bool {
+        let last = |tally: &Tally| tally.last_hit(&until.message, &until.stage);
         self.shared.history().tally(last) > start
     }
 
     /// Redelivers the queue messages that were in flight when the fault triggered.
-    async fn reappear(&self, one: Triggered) {
-        let Triggered {
+    async fn redeliver(&self, entry: TriggeredFault) {
+        let TriggeredFault {
             fault,
             message,
             in_flight,
             ..
-        } = one;
+        } = entry;
         let Some(message) = message else {
-            return self
-                .log
-                .miss(fault, "cannot determine which message reached the stage".to_owned());
+            return self.log.record_unconfirmed(
+                fault,
+                "cannot determine which message reached the stage".to_owned(),
+            );
         };
         let count = in_flight.len();
         match self.redelivery.expire_now(in_flight).await {
-            Ok(()) => self.log.land(
+            Ok(()) => self.log.confirm(
                 fault,
                 format!("made {message} visible again (deliveries: {count})"),
             ),
-            Err(why) => self.log.miss(fault, why.of(&message)),
+            Err(error) => self.log.record_unconfirmed(fault, error.describe(&message)),
         }
     }
 
     /// Applies one fault to a call. `disposition` holds the decision of any earlier fault.
-    fn decide(&self, call: &Call, one: Triggered, fate: &mut Option<Fate>) {
-        let Triggered { fault, effect, .. } = &one;
-        let verdict = fate.as_ref().map(|fate| &fate.injection.verdict);
-        let injected = match (effect, verdict) {
+    fn decide(&self, call: &Call, entry: TriggeredFault, disposition: &mut Option<Disposition>) {
+        let TriggeredFault { fault, effect, .. } = &entry;
+        let decision = disposition
+            .as_ref()
+            .map(|disposition| &disposition.injection.decision);
+        let injected = match (effect, decision) {
             // The harness makes this call itself, regardless of the fate of the original.
-            (Effect::Again(later), _)
-                if call.request.asks().repeater() == Some(Repeater::Engine) =>
+            (Effect::Replay(delay), _)
+                if call.request.inner().repeater() == Some(Repeater::Engine) =>
             {
                 if let Some(injector) = self.shared.injector() {
-                    tokio::spawn(injector.make_again(Arc::new(call.clone()), *later));
+                    tokio::spawn(injector.replay(Arc::new(call.clone()), *delay));
                 }
-                let landing = Landing::Now("scheduled a replay of the request".to_owned());
-                return self.log.await_landing(call, *fault, &landing);
+                let confirmation =
+                    Confirmation::Immediate("scheduled a replay of the request".to_owned());
+                return self.log.expect_confirmation(call, *fault, &confirmation);
             }
-            (Effect::LoseRequest | Effect::LoseReply, Some(Before::Discard(_))) => {
-                let landing = Landing::Now("another fault dropped the call".to_owned());
-                return self.log.await_landing(call, *fault, &landing);
+            (Effect::LoseRequest | Effect::LoseReply, Some(RequestAction::Disconnect(_))) => {
+                let confirmation =
+                    Confirmation::Immediate("another fault dropped the call".to_owned());
+                return self.log.expect_confirmation(call, *fault, &confirmation);
             }
-            (Effect::RefuseEntry(code), None | Some(Before::ForwardInstead(_))) => {
-                let verdict = self.refuse_entry(call, code, one.message.as_ref());
-                verdict.map(|it| Injection::now(it, format!("rejected the batch entry with {code}")))
+            (Effect::RejectEntry(code), None | Some(RequestAction::ForwardWithBody(_))) => {
+                let decision = self.reject_entry(call, code, entry.message.as_ref());
+                decision.map(|it| {
+                    Injection::confirmed(it, format!("rejected the batch entry with {code}"))
+                })
             }
-            (_, None) => inject::into_call(effect, call),
+            (_, None) => inject::for_request(effect, call),
             (_, Some(_)) => {
-                let is_shared = !matches!(effect, Effect::RefuseEntry(_));
-                if let Some(same) = fate.as_ref().filter(|it| is_shared && it.effect == *effect) {
-                    return self
-                        .log
-                        .await_landing(call, *fault, &same.injection.landing);
+                let is_shared = !matches!(effect, Effect::RejectEntry(_));
+                if let Some(same) = disposition
+                    .as_ref()
+                    .filter(|it| is_shared && it.effect == *effect)
+                {
+                    return self.log.expect_confirmation(
+                        call,
+                        *fault,
+                        &same.injection.confirmation,
+                    );
                 }
                 let id = call.id;
                 Err(format!(
@@ -238,93 +266,98 @@ impl FaultEffects {
         };
         match injected {
             Ok(injection) => {
-                if *effect == Effect::Lengthen {
+                if *effect == Effect::ExtendVisibility {
                     let (call, seconds) = (call.id, inject::MAX_VISIBILITY_SECONDS);
                     self.shared
                         .history()
-                        .append(Event::Lengthened { call, seconds });
+                        .append(Event::VisibilityExtended { call, seconds });
                 }
-                self.log.await_landing(call, *fault, &injection.landing);
-                *fate = Some(Fate {
+                self.log
+                    .expect_confirmation(call, *fault, &injection.confirmation);
+                *disposition = Some(Disposition {
                     fault: *fault,
-                    effect: one.effect,
+                    effect: entry.effect,
                     injection,
                 });
             }
-            Err(reason) => self.log.miss(*fault, reason),
+            Err(reason) => self.log.record_unconfirmed(*fault, reason),
         }
     }
 
-    fn refuse_entry(
+    fn reject_entry(
         &self,
         call: &Call,
         code: &str,
         message: Option<&MessageName>,
-    ) -> Result<Before, String> {
-        let Some(batch) = call.request.asks().batch() else {
+    ) -> Result<RequestAction, String> {
+        let Some(batch) = call.request.inner().batch() else {
             return Err("only queue calls have batch entries".to_owned());
         };
         let Some(entries) = batch.entries(self.shared.manifest(), &call.dependency) else {
-            return call.request.asks().refusal(code).map(Before::Answer);
+            return call
+                .request
+                .inner()
+                .error_reply(code)
+                .map(RequestAction::Respond);
         };
         let mut state = self.shared.state();
-        let mut refused = state.interventions.refused_entries(call.id);
+        let mut rejected = state.interventions.rejected_entries(call.id);
         let mut keeps_any = false;
         for entry in entries {
-            if refused.iter().any(|known| known.id == entry.id) {
+            if rejected.iter().any(|known| known.id == entry.id) {
                 continue;
             }
             if state.correlator.messages_of(&entry.candidates).first() == message {
                 let (id, code) = (entry.id, code.to_owned());
-                refused.push(RefusedEntry { id, code });
+                rejected.push(RefusedEntry { id, code });
             } else {
                 keeps_any = true;
             }
         }
         if !keeps_any {
-            return Ok(Before::Answer(batch.all_failed(&refused)));
+            return Ok(RequestAction::Respond(batch.all_failed(&rejected)));
         }
-        let body = batch.body_without(&refused);
-        state.interventions.set_refused_entries(call.id, refused);
-        Ok(Before::ForwardInstead(body))
+        let body = batch.body_without(&rejected);
+        state.interventions.set_rejected_entries(call.id, rejected);
+        Ok(RequestAction::ForwardWithBody(body))
     }
 
     /// Adds the rejected batch entries to a reply as failures.
-    pub(super) fn with_refused_entries(&self, call: &Call, reply: &Reply) -> Option<Reply> {
-        let refused = self
+    pub(super) fn with_rejected_entries(&self, call: &Call, reply: &Reply) -> Option<Reply> {
+        let rejected = self
             .shared
             .state()
             .interventions
-            .take_refused_entries(call.id)?;
-        call.request.asks().batch()?.add_failures(reply, &refused)
+            .take_rejected_entries(call.id)?;
+        call.request.inner().batch()?.add_failures(reply, &rejected)
     }
 }
 
 /// A fault that has triggered but not acted yet.
-pub(super) struct Triggered {
+pub(super) struct TriggeredFault {
     pub(super) fault: FaultId,
     pub(super) effect: Effect,
     pub(super) message: Option<MessageName>,
     /// The description of the fault, if it targets specific messages.
-    pub(super) aimed: Option<String>,
+    pub(super) targeted: Option<String>,
     /// The deliveries of the message that were in flight when the fault triggered.
     in_flight: Vec<Delivery>,
     /// Set if the fault is a kill.
     pub(super) pending_kill: Option<PendingKill>,
 }
 
-impl Triggered {
-    pub(super) fn of(
-        armed: &Armed,
+impl TriggeredFault {
+    pub(super) fn new(
+        armed: &ArmedFault,
         message: Option<&MessageName>,
         in_flight: Vec<Delivery>,
     ) -> Self {
-        let is_aimed = armed.fault.scope.whose != Whose::Any;
+        let is_targeted = armed.fault.scope.messages != MessageFilter::Any;
         Self {
             fault: armed.id,
             effect: armed.fault.effect.clone(),
             message: message.cloned(),
-            aimed: is_aimed.then(|| armed.fault.to_string()),
+            targeted: is_targeted.then(|| armed.fault.to_string()),
             in_flight,
             pending_kill: None,
         }
@@ -332,69 +365,76 @@ impl Triggered {
 }
 
 /// A fault's decision to drop, answer, duplicate or modify a call.
-pub(super) struct Fate {
+pub(super) struct Disposition {
     pub(super) fault: FaultId,
     effect: Effect,
     pub(super) injection: Injection,
 }
 
-impl Fate {
+impl Disposition {
     /// Returns the disposition for a call whose process was killed.
-    fn of_the_killed(fault: FaultId) -> Self {
+    fn killed(fault: FaultId) -> Self {
         Self {
             fault,
             effect: Effect::LoseRequest,
-            injection: Injection::now(Before::Discard(Discard::Close), "dropped the call"),
+            injection: Injection::confirmed(
+                RequestAction::Disconnect(CloseMode::Close),
+                "dropped the call",
+            ),
         }
     }
 }
 
 /// The triggered faults of a call, grouped by effect.
 #[derive(Default)]
-struct Orders {
-    visibility: Vec<Triggered>,
+struct GroupedFaults {
+    redeliveries: Vec<TriggeredFault>,
     signals: BTreeMap<Signal, Vec<FaultId>>,
     pending_kills: Vec<PendingKill>,
     child_kills: Vec<FaultId>,
     delays: Vec<(FaultId, Duration)>,
     pauses: Vec<(FaultId, Duration)>,
-    holds: Vec<(FaultId, Option<Until>)>,
+    holds: Vec<(FaultId, Option<HoldCondition>)>,
     /// The faults that compete for the disposition of the call.
-    fates: Vec<Triggered>,
+    dispositions: Vec<TriggeredFault>,
 }
 
-impl Orders {
-    pub(super) fn of(triggered: Vec<Triggered>) -> Self {
-        let mut orders = Self::default();
-        for mut one in triggered {
-            orders.pending_kills.extend(one.pending_kill.take());
-            match &one.effect {
-                Effect::Reappear => orders.visibility.push(one),
+impl GroupedFaults {
+    pub(super) fn new(triggered: Vec<TriggeredFault>) -> Self {
+        let mut grouped = Self::default();
+        for mut entry in triggered {
+            grouped.pending_kills.extend(entry.pending_kill.take());
+            match &entry.effect {
+                Effect::Redeliver => grouped.redeliveries.push(entry),
                 // A call with several messages can trigger several faults. Send each signal once.
                 Effect::Signal(signal) => {
-                    orders.signals.entry(*signal).or_default().push(one.fault);
+                    grouped
+                        .signals
+                        .entry(*signal)
+                        .or_default()
+                        .push(entry.fault);
                 }
-                Effect::KillChild => orders.child_kills.push(one.fault),
-                Effect::Delay(delay) => orders.delays.push((one.fault, *delay)),
-                Effect::Pause(pause) => orders.pauses.push((one.fault, *pause)),
-                Effect::Hold(until) => orders.holds.push((one.fault, until.clone())),
+                Effect::KillChild => grouped.child_kills.push(entry.fault),
+                Effect::Delay(delay) => grouped.delays.push((entry.fault, *delay)),
+                Effect::Pause(pause) => grouped.pauses.push((entry.fault, *pause)),
+                Effect::Hold(until) => grouped.holds.push((entry.fault, until.clone())),
                 // This makes a new call instead of affecting this one.
-                Effect::AskOn => {}
-                _ => orders.fates.push(one),
+                Effect::KeepPolling => {}
+                _ => grouped.dispositions.push(entry),
             }
         }
-        orders
+        grouped
     }
 }
 
 /// The triggered faults that have not acted yet. Dropping this marks them as unconfirmed, which
 /// happens when the caller exits or disconnects.
-struct Left<'b> {
+struct PendingFaults<'b> {
     log: &'b FaultLog,
     faults: Vec<FaultId>,
 }
 
-impl<'b> Left<'b> {
+impl<'b> PendingFaults<'b> {
     pub(super) fn new(log: &'b FaultLog) -> Self {
         Self {
             log,
@@ -402,52 +442,52 @@ impl<'b> Left<'b> {
         }
     }
 
-    fn expect(&mut self, faults: impl Iterator<Item = FaultId>) {
+    fn add(&mut self, faults: impl Iterator<Item = FaultId>) {
         self.faults.extend(faults);
     }
 
-    fn done(&mut self, fault: FaultId) {
-        if let Some(position) = self.faults.iter().position(|left| *left == fault) {
+    fn remove(&mut self, fault: FaultId) {
+        if let Some(position) = self.faults.iter().position(|pending| *pending == fault) {
             self.faults.remove(position);
         }
     }
 }
 
-impl Drop for Left<'_> {
+impl Drop for PendingFaults<'_> {
     fn drop(&mut self) {
         for fault in self.faults.drain(..) {
             let reason = "the process exited or disconnected before the fault could act";
-            self.log.miss(fault, reason.to_owned());
+            self.log.record_unconfirmed(fault, reason.to_owned());
         }
     }
 }
 
 /// Marks a process as held at a stage until this is dropped.
-struct Hold<'b> {
+struct StageHold<'b> {
     shared: &'b Shared,
     call: CallId,
 }
 
-impl<'b> Hold<'b> {
+impl<'b> StageHold<'b> {
     pub(super) fn begin(shared: &'b Shared, call: &Call) -> Self {
         shared.state().interventions.hold_at_stage(call);
-        shared.history().nudge();
+        shared.history().wake_watchers();
         Self {
             shared,
             call: call.id,
         }
     }
 
-    fn is_let_go(&self) -> bool {
+    fn is_released(&self) -> bool {
         !self.shared.state().interventions.holds_call(self.call)
     }
 
-    fn is_taken_back(&self, fault: FaultId) -> bool {
-        self.shared.state().faults.get(fault).is_over()
+    fn is_disarmed(&self, fault: FaultId) -> bool {
+        self.shared.state().faults.get(fault).has_ended()
     }
 }
 
-impl Drop for Hold<'_> {
+impl Drop for StageHold<'_> {
     fn drop(&mut self) {
         self.shared.state().interventions.release(self.call);
     }

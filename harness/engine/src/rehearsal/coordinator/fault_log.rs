@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use rehearsal_checker::history::Event;
 use rehearsal_core::ids::{CallId, FaultId, MessageName, StageName};
-use rehearsal_proxy::tap::{Call, Reply};
+use rehearsal_proxy::intercept::{Call, Reply};
 
 use super::shared::Shared;
 use crate::fault::Point;
-use crate::fault::inject::Landing;
+use crate::fault::inject::Confirmation;
 
 /// Records fault triggers and confirmations, and reports each fault's progress.
 #[derive(Clone)]
@@ -39,49 +39,60 @@ impl FaultLog {
     }
 
     /// Records the observed effect of a fault, or the reason why there was none.
-    pub(super) fn witness(&self, fault: FaultId, seen: Result<String, String>) {
-        match seen {
-            Ok(evidence) => self.land(fault, evidence),
-            Err(reason) => self.miss(fault, reason),
+    pub(super) fn record_outcome(&self, fault: FaultId, result: Result<String, String>) {
+        match result {
+            Ok(evidence) => self.confirm(fault, evidence),
+            Err(reason) => self.record_unconfirmed(fault, reason),
         }
     }
 
     /// Records one outcome for several faults.
-    pub(super) fn witness_all(&self, faults: Vec<FaultId>, seen: &Result<String, String>) {
+    pub(super) fn record_outcome_for_all(
+        &self,
+        faults: Vec<FaultId>,
+        result: &Result<String, String>,
+    ) {
         for fault in faults {
-            self.witness(fault, seen.clone());
+            self.record_outcome(fault, result.clone());
         }
     }
 
-    pub(super) fn land(&self, fault: FaultId, evidence: String) {
+    pub(super) fn confirm(&self, fault: FaultId, evidence: String) {
         // Hold the lock while appending, because two calls can confirm one outage at once.
         let state = self.shared.state();
-        let landings = state.journal.landings(fault);
-        if landings.landed < landings.triggered {
+        let progress = state.journal.fault_progress(fault);
+        if progress.confirmed < progress.triggered {
             tracing::debug!(%fault, "fault confirmed");
             self.shared
                 .history()
-                .append(Event::Landed { fault, evidence });
+                .append(Event::Confirmed { fault, evidence });
         }
     }
 
-    pub(crate) fn miss(&self, fault: FaultId, reason: String) {
+    pub(crate) fn record_unconfirmed(&self, fault: FaultId, reason: String) {
         tracing::debug!(%fault, "fault unconfirmed");
         self.shared
             .history()
-            .append(Event::Missed { fault, reason });
+            .append(Event::Unconfirmed { fault, reason });
     }
 
     /// Confirms a fault now, or when the proxy reports its effect.
-    pub(super) fn await_landing(&self, call: &Call, fault: FaultId, landing: &Landing) {
-        match landing {
-            Landing::Now(what) => self.land(fault, format!("{what} ({})", call.id)),
-            Landing::BothCopies => self
+    pub(super) fn expect_confirmation(
+        &self,
+        call: &Call,
+        fault: FaultId,
+        confirmation: &Confirmation,
+    ) {
+        match confirmation {
+            Confirmation::Immediate(evidence) => {
+                self.confirm(fault, format!("{evidence} ({})", call.id))
+            }
+            Confirmation::BothCopies => self
                 .shared
                 .state()
                 .interventions
                 .expect_two_replies(call.id, fault),
-            Landing::ByTap => self
+            Confirmation::ByProxy => self
                 .shared
                 .state()
                 .interventions
@@ -90,8 +101,8 @@ impl FaultLog {
     }
 
     /// Records that one copy of a duplicated call got a reply or lost its connection.
-    pub(super) fn note_copy(&self, call: &Call, reply: &Reply) {
-        let broken = reply.answers().is_none();
+    pub(super) fn record_duplicate_reply(&self, call: &Call, reply: &Reply) {
+        let broken = reply.response().is_none();
         let Some(faults) = self
             .shared
             .state()
@@ -100,56 +111,54 @@ impl FaultLog {
         else {
             return;
         };
-        let seen = if broken {
-            Err(format!(
-                "one of the two copies of {} got no reply",
-                call.id
-            ))
+        let result = if broken {
+            Err(format!("one of the two copies of {} got no reply", call.id))
         } else {
             Ok(format!("forwarded the request twice ({})", call.id))
         };
-        self.witness_all(faults, &seen);
+        self.record_outcome_for_all(faults, &result);
     }
 
     /// Records whether the proxy was able to modify a call.
-    pub(super) fn note_misdeed(&self, call: &Call, outcome: Result<&str, &str>) {
+    pub(super) fn record_mutation(&self, call: &Call, outcome: Result<&str, &str>) {
         let faults = self.shared.state().interventions.take_alterations(call.id);
-        let of_call = |what: &str| format!("{what} ({})", call.id);
-        let seen = outcome.map(of_call).map_err(of_call);
-        self.witness_all(faults.unwrap_or_default(), &seen);
+        let with_call_id = |evidence: &str| format!("{evidence} ({})", call.id);
+        let result = outcome.map(with_call_id).map_err(with_call_id);
+        self.record_outcome_for_all(faults.unwrap_or_default(), &result);
     }
 
     /// Returns the stages of the required faults that were never triggered.
     pub(crate) fn awaited_stages(&self) -> Vec<StageName> {
         let state = self.shared.state();
-        let stages = state
-            .unmet()
-            .filter_map(|armed| match &armed.fault.scope.point {
-                Point::Stage { stage, .. } => Some(stage.clone()),
-                _ => None,
-            });
+        let stages =
+            state
+                .untriggered_faults()
+                .filter_map(|armed| match &armed.fault.scope.point {
+                    Point::Stage { stage, .. } => Some(stage.clone()),
+                    _ => None,
+                });
         stages.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Returns whether at least one fault is unconfirmed and all unconfirmed faults are optional.
-    pub(crate) fn lacks_what_may_be(&self) -> bool {
+    pub(crate) fn has_only_optional_unconfirmed(&self) -> bool {
         let state = self.shared.state();
-        let missing = state.faults_at_hits();
-        let mut missing = missing.filter(|(_, it)| it.landed == 0).peekable();
-        missing.peek().is_some() && missing.all(|(armed, _)| armed.fault.may)
+        let missing = state.per_hit_faults();
+        let mut missing = missing.filter(|(_, it)| it.confirmed == 0).peekable();
+        missing.peek().is_some() && missing.all(|(armed, _)| armed.fault.optional)
     }
 
     /// Returns whether a required fault has not been triggered yet.
-    pub(crate) fn awaits_fault(&self) -> bool {
-        self.shared.state().unmet().next().is_some()
+    pub(crate) fn has_untriggered_fault(&self) -> bool {
+        self.shared.state().untriggered_faults().next().is_some()
     }
 
     /// Returns whether a fault was triggered and its effect has not been observed yet.
-    pub(crate) fn has_faults_at_work(&self) -> bool {
+    pub(crate) fn has_faults_in_progress(&self) -> bool {
         self.shared
             .state()
-            .faults_at_hits()
-            .any(|(_, it)| it.at_work > 0)
+            .per_hit_faults()
+            .any(|(_, it)| it.pending > 0)
     }
 
     /// Returns whether a fault targets a submission. Messages must then be submitted one at a time.

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use rehearsal_core::ids::FaultId;
-use rehearsal_core::shape::Shape;
-use rehearsal_proxy::tap::Call;
+use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_proxy::intercept::Call;
 
 use super::fault_log::FaultLog;
 use super::shared::Shared;
-use crate::fault::inject::Landing;
+use crate::fault::inject::Confirmation;
 use crate::fault::{Effect, Point};
 
 /// Decides when a proxy repeats a receive.
@@ -28,57 +28,59 @@ impl ForcedReceives {
     }
 
     /// Returns the fault that makes a proxy repeat this receive.
-    pub(super) fn asks_on(&self, call: &Call) -> Option<FaultId> {
-        let author = call.author.incarnation()?;
-        let wants = |shape: Option<&Shape>| {
+    pub(super) fn matching_fault(&self, call: &Call) -> Option<FaultId> {
+        let caller = call.caller.incarnation()?;
+        let find_fault = |normalized: Option<&NormalizedCall>| {
             let state = self.shared.state();
-            let found = state.faults_at_hits().find(|(armed, landings)| {
-                armed.fault.effect == Effect::AskOn
-                    && armed.is_on()
-                    && !armed.fault.scope.times.is_over(landings.landed)
-                    && matches!(&armed.fault.scope.point, Point::Call { role, wanted, .. }
-                        if *role == author.role && shape.is_none_or(|shape| wanted.is(shape)))
+            let found = state.per_hit_faults().find(|(armed, progress)| {
+                armed.fault.effect == Effect::KeepPolling
+                    && armed.is_active()
+                    && !armed.fault.scope.times.is_exhausted(progress.confirmed)
+                    && matches!(&armed.fault.scope.point, Point::Call { role, pattern, .. }
+                        if *role == caller.role && normalized.is_none_or(|normalized| pattern.matches(normalized)))
             });
             found.map(|(armed, _)| armed.id)
         };
-        wants(None)?;
+        find_fault(None)?;
         if !self.shared.state().activity.is_receive(call) {
             return None;
         }
-        wants(Some(
-            &call.shape(self.shared.manifest(), self.shared.queues()),
+        find_fault(Some(
+            &call.normalize(self.shared.manifest(), self.shared.queues()),
         ))
     }
 
     /// Waits until the consumer is asked to stop or consumption pauses. Returns false if the
     /// consumer polls again on its own. The fault is confirmed when the proxy repeats the receive.
-    pub(super) fn moment_to_ask(&self, call: &Call) -> BoxFuture<'static, bool> {
+    pub(super) fn wait_to_repeat(&self, call: &Call) -> BoxFuture<'static, bool> {
         let (this, call) = (self.clone(), call.clone());
         Box::pin(async move {
-            let Some((fault, author)) = this.asks_on(&call).zip(call.author.incarnation()) else {
+            let Some((fault, caller)) = this.matching_fault(&call).zip(call.caller.incarnation())
+            else {
                 return false;
             };
-            let its_time = this.shared.until(|| {
+            let should_repeat = this.shared.wait_until(|| {
                 let state = this.shared.state();
-                let asked_again = state.activity.has_received_after(author, call.id);
-                if asked_again || !state.lifecycles.contains(author) {
+                let polled_again = state.activity.has_received_after(caller, call.id);
+                if polled_again || !state.lifecycles.contains(caller) {
                     return Some(false);
                 }
-                let rests = state
+                let is_paused = state
                     .journal
-                    .read(|it| it.is_terminated(author) || it.is_paused());
-                rests.then_some(true)
+                    .read(|it| it.is_terminated(caller) || it.is_paused());
+                is_paused.then_some(true)
             });
-            let its_time = its_time.await;
-            if its_time {
-                tokio::time::sleep(BETWEEN_RECEIVES).await;
+            let should_repeat = should_repeat.await;
+            if should_repeat {
+                tokio::time::sleep(RECEIVE_INTERVAL).await;
                 this.log.record_trigger(fault, Some(call.id), None);
-                this.log.await_landing(&call, fault, &Landing::ByTap);
+                this.log
+                    .expect_confirmation(&call, fault, &Confirmation::ByProxy);
             }
-            its_time
+            should_repeat
         })
     }
 }
 
 /// The time between two repeated receives.
-const BETWEEN_RECEIVES: Duration = Duration::from_millis(250);
+const RECEIVE_INTERVAL: Duration = Duration::from_millis(250);

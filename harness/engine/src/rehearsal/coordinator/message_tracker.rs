@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use rehearsal_checker::history::{Event, Other};
-use rehearsal_core::ids::{Author, DependencyName, MessageName};
+use rehearsal_checker::history::{Event, OtherJob};
+use rehearsal_core::ids::{Caller, DependencyName, MessageName};
 use rehearsal_proxy::call::IdCandidate;
-use rehearsal_proxy::dependency::stub::Performed;
-use rehearsal_proxy::tap::{Call, Reply};
+use rehearsal_proxy::dependency::stub::HandledRequest;
+use rehearsal_proxy::intercept::{Call, Reply};
 
 use super::fault_schedule::FaultSchedule;
 use super::shared::{Shared, State};
-use crate::rehearsal::correlation::Open;
-use crate::rehearsal::correlation::deferred::About;
+use crate::rehearsal::correlation::PendingCorrelation;
+use crate::rehearsal::correlation::deferred::RecordKind;
 use crate::rehearsal::correlation::delivered_message::DeliveredMessage;
 
 /// Feeds message IDs to the correlator and records message events.
@@ -38,7 +38,7 @@ impl MessageTracker {
     }
 
     /// Returns whether an ID or a name identifies this message.
-    pub(crate) fn means(&self, id: &str, message: &MessageName) -> bool {
+    pub(crate) fn identifies(&self, id: &str, message: &MessageName) -> bool {
         id == message.as_str() || self.shared.state().correlator.message_of(id) == Some(message)
     }
 
@@ -59,11 +59,11 @@ impl MessageTracker {
     }
 
     /// Records that the harness is about to put a new message on a queue.
-    pub(crate) fn putting(&self, message: &MessageName, body: &str) {
+    pub(crate) fn begin_put(&self, message: &MessageName, body: &str) {
         let mut state = self.shared.state();
         state.correlator.learn(message.as_str(), message);
         drop(state);
-        self.putting_copy(message, body);
+        self.begin_put_duplicate(message, body);
         let content = self.shared.history().blob(body.as_bytes());
         self.shared.history().append(Event::Declared {
             message: message.clone(),
@@ -74,21 +74,21 @@ impl MessageTracker {
     }
 
     /// Records that the harness is about to enqueue a duplicate of a known message.
-    pub(crate) fn putting_copy(&self, message: &MessageName, body: &str) {
-        self.shared.state().correlator.expect_foreign(message, body);
+    pub(crate) fn begin_put_duplicate(&self, message: &MessageName, body: &str) {
+        self.shared.state().correlator.expect_put(message, body);
     }
 
     /// Records that the harness enqueued a message. Each pair is a queue and a queue message ID.
-    pub(crate) fn put(&self, message: &MessageName, copies: &[(String, String)]) {
+    pub(crate) fn record_put(&self, message: &MessageName, queue_messages: &[(String, String)]) {
         {
             let mut state = self.shared.state();
-            for (_, message_id) in copies {
+            for (_, message_id) in queue_messages {
                 state.correlator.learn(message_id, message);
             }
-            state.correlator.forget_foreign(message);
+            state.correlator.forget_put(message);
         }
         let call = self.shared.state().connections.next_call();
-        for (queue, message_id) in copies {
+        for (queue, message_id) in queue_messages {
             self.shared.history().append(Event::Alias {
                 id: message_id.as_str().into(),
                 message: message.clone(),
@@ -103,20 +103,20 @@ impl MessageTracker {
             self.shared
                 .state()
                 .activity
-                .note_effect(&Author::Client, seq);
+                .record_effect(&Caller::Client, seq);
         }
         self.resolve(&mut self.shared.state());
-        self.shared.history().nudge();
+        self.shared.history().wake_watchers();
     }
 
-    pub(crate) fn submitting(&self, message: &MessageName) {
+    pub(crate) fn record_submitting(&self, message: &MessageName) {
         self.shared.history().append(Event::Submitting {
             message: message.clone(),
             probe: false,
         });
     }
 
-    pub(crate) fn accepted(&self, message: &MessageName, job: &str) {
+    pub(crate) fn record_accepted(&self, message: &MessageName, job: &str) {
         // Hold the lock, so that the job ID is known as soon as the acceptance is visible.
         let mut state = self.shared.state();
         let seq = self.shared.history().append(Event::Accepted {
@@ -124,61 +124,61 @@ impl MessageTracker {
             job: job.into(),
         });
         state.correlator.learn(job, message);
-        state.activity.note_effect(&Author::Client, seq);
+        state.activity.record_effect(&Caller::Client, seq);
         self.resolve(&mut state);
         drop(state);
-        self.shared.history().nudge();
+        self.shared.history().wake_watchers();
     }
 
-    pub(crate) fn refused(&self, message: &MessageName, reason: &str) {
+    pub(crate) fn record_rejected(&self, message: &MessageName, reason: &str) {
         let mut state = self.shared.state();
-        self.shared.history().append(Event::Refused {
+        self.shared.history().append(Event::Rejected {
             message: message.clone(),
             reason: reason.to_owned(),
         });
-        state.correlator.adopt_copies();
+        state.correlator.adopt_queue_messages();
         self.resolve(&mut state);
         drop(state);
-        self.shared.history().nudge();
+        self.shared.history().wake_watchers();
     }
 
     /// Records that an external service has answered a request.
-    pub(crate) fn performed(
+    pub(crate) fn record_external_request(
         &self,
         dependency: &DependencyName,
         request: String,
         job: Option<String>,
-        performed: &Performed,
+        performed: &HandledRequest,
     ) {
         let message = job
             .as_ref()
             .and_then(|job| self.shared.state().correlator.message_of(job).cloned());
-        if performed.stray {
-            self.shared.doubt_once(&format!(
+        if performed.is_unmatched {
+            self.shared.record_ambiguous_once(&format!(
                 "`{dependency}` received `{request}`, which matches none of its routes; add the \
                  route to the manifest, with `write: false` if it changes nothing"
             ));
         }
-        if performed.write && message.is_none() && performed.group.is_none() {
+        if performed.is_write && message.is_none() && performed.group.is_none() {
             self.shared
                 .state()
                 .correlator
-                .note_strange_write(dependency, performed);
+                .record_uncorrelated_write(dependency, performed);
         }
-        let others = performed.others.iter().map(|job| Other {
+        let others = performed.other_jobs.iter().map(|job| OtherJob {
             job: job.as_str().into(),
             message: self.shared.state().correlator.message_of(job).cloned(),
         });
         let others = others.collect();
         let dependency = dependency.clone();
-        let unnamed = job.clone().filter(|_| message.is_none());
+        let uncorrelated = job.clone().filter(|_| message.is_none());
         let mut state = self.shared.state();
         let entry = self.shared.history().append(Event::Performed {
             dependency,
             request: request.into(),
             route: performed.route.as_deref().map(Into::into),
-            write: performed.write,
-            repeated: performed.repeated,
+            write: performed.is_write,
+            repeated: performed.is_deduplicated,
             message,
             job: job.map(Into::into),
             others,
@@ -186,18 +186,18 @@ impl MessageTracker {
             bare: performed.is_bare(),
             status: performed.status,
         });
-        if let Some(job) = unnamed {
+        if let Some(job) = uncorrelated {
             state
                 .correlator
-                .defer_entry(entry, &[IdCandidate::Exact(job)], About::Entry);
+                .defer_entry(entry, &[IdCandidate::Exact(job)], RecordKind::Entry);
         }
     }
 
     /// Records that a dead letter was sent back to its source queue.
-    pub(crate) fn redriving(&self, queue: &str, from: &str, to: &str) {
+    pub(crate) fn record_redrive_sent(&self, queue: &str, from: &str, to: &str) {
         let message = self.shared.state().correlator.message_of(from).cloned();
         if let Some(message) = message {
-            self.put(&message, &[(queue.to_owned(), to.to_owned())]);
+            self.record_put(&message, &[(queue.to_owned(), to.to_owned())]);
             return;
         }
         let call = self.shared.state().connections.next_call();
@@ -211,16 +211,16 @@ impl MessageTracker {
         self.shared
             .state()
             .activity
-            .note_effect(&Author::Client, seq);
+            .record_effect(&Caller::Client, seq);
     }
 
     /// Records that a redriven message was deleted from the dead-letter queue.
-    pub(crate) fn redriven(&self, from: &str, to: &str, receipt: String) {
+    pub(crate) fn record_redrive_deleted(&self, from: &str, to: &str, receipt: String) {
         let call = self.shared.state().connections.next_call();
         let message = self.shared.state().correlator.message_of(from).cloned();
         self.shared.history().append(Event::Deleted {
             call,
-            author: Author::Client,
+            caller: Caller::Client,
             receipt: receipt.into(),
             message_id: Some(from.into()),
             message: message.clone(),
@@ -234,8 +234,8 @@ impl MessageTracker {
         self.shared
             .state()
             .activity
-            .note_effect(&Author::Client, seq);
-        self.shared.history().nudge();
+            .record_effect(&Caller::Client, seq);
+        self.shared.history().wake_watchers();
     }
 
     /// Returns the content of the first delivery of a message.
@@ -260,11 +260,11 @@ impl MessageTracker {
     }
 
     /// Learns the job ID from the reply to a submission, before the client gets it.
-    pub(super) fn learn_told(&self, call: &Call, reply: &Reply) {
-        if call.author != Author::Client {
+    pub(super) fn learn_job_id(&self, call: &Call, reply: &Reply) {
+        if call.caller != Caller::Client {
             return;
         }
-        let (request, manifest) = (call.request.asks(), self.shared.manifest());
+        let (request, manifest) = (call.request.inner(), self.shared.manifest());
         let Some(job) = request.submitted_job(manifest, &call.dependency, reply) else {
             return;
         };
@@ -274,15 +274,15 @@ impl MessageTracker {
     }
 
     pub(super) fn submitted_by(&self, call: &Call) -> Option<MessageName> {
-        let request = call.request.asks();
+        let request = call.request.inner();
         let state = self.shared.state();
         // A content length may equal the number of another job.
         let values = request.headers().iter().map(|(_, value)| value);
-        let named = state
-            .correlator
-            .messages_of_values(values.filter(|value| rehearsal_proxy::call::is_telling(value)));
-        let mut named = named.into_iter();
-        match (named.next(), named.next()) {
+        let candidates = state.correlator.messages_of_values(
+            values.filter(|value| rehearsal_proxy::call::is_distinctive(value)),
+        );
+        let mut candidates = candidates.into_iter();
+        match (candidates.next(), candidates.next()) {
             (Some(one), None) => Some(one),
             (None, _) => state.journal.read(|model| {
                 let all = model.submitting();
@@ -320,49 +320,51 @@ impl MessageTracker {
     }
 
     /// Returns the job ID in a request for a message's content to a stub service.
-    pub(super) fn job_served(&self, call: &Call) -> Option<String> {
+    pub(super) fn requested_job(&self, call: &Call) -> Option<String> {
         call.request
-            .asks()
+            .inner()
             .requested_job(self.shared.manifest(), &call.dependency)
     }
 
     /// Waits until a job can be correlated or no submission is outstanding.
-    pub(super) async fn until_told(&self, job: &str) {
-        let nobody_is_told = || !self.shared.state().journal.is_submitting();
+    pub(super) async fn wait_for_job(&self, job: &str) {
+        let none_outstanding = || !self.shared.state().journal.is_submitting();
         self.shared
-            .until(|| (self.job_can_only_be(job).is_some() || nobody_is_told()).then_some(()))
+            .wait_until(|| {
+                (self.infer_job_message(job).is_some() || none_outstanding()).then_some(())
+            })
             .await;
     }
 
     /// Returns the only message that a job can belong to.
-    pub(crate) fn job_can_only_be(&self, job: &str) -> Option<MessageName> {
-        self.shared.state().correlator.job_can_only_be(job)
+    pub(crate) fn infer_job_message(&self, job: &str) -> Option<MessageName> {
+        self.shared.state().correlator.infer_job_message(job)
     }
 
     /// Defers a record until its IDs are known, and returns the record's number.
     pub(super) fn defer(
         &self,
-        open: Open,
-        whom: &BTreeSet<MessageName>,
+        open: PendingCorrelation,
+        messages: &BTreeSet<MessageName>,
         entries: impl IntoIterator<Item = u64>,
-        about: About,
+        kind: RecordKind,
     ) -> u64 {
         let mut state = self.shared.state();
-        let number = state.correlator.defer(open, whom, entries, about);
+        let number = state.correlator.defer(open, messages, entries, kind);
         self.resolve(&mut state);
         number
     }
 
     /// Records an ambiguous observation for traffic that belongs to no known message.
-    pub(crate) fn doubt_unattributed(&self) {
+    pub(crate) fn report_uncorrelated_traffic(&self) {
         self.shared
             .state()
             .correlator
-            .doubt_unresolved_traffic(self.shared.queues());
+            .report_uncorrelated_traffic(self.shared.queues());
     }
 
     /// Records an ambiguous observation for each fault decision that depends on an unresolved ID.
-    pub(crate) fn doubt_deferred(&self) {
-        self.shared.state().correlator.doubt_unresolved_faults();
+    pub(crate) fn report_unresolved_faults(&self) {
+        self.shared.state().correlator.report_unresolved_faults();
     }
 }

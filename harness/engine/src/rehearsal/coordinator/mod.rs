@@ -1,4 +1,4 @@
-//! Decides what happens to each call. The proxies consult the coordinator through [`Director`].
+//! Decides what happens to each call. The proxies consult the coordinator through [`Interceptor`].
 //!
 //! The coordinator only dispatches. Each task belongs to a component in its own file, and the
 //! components share their state through [`shared`]. A call goes through them in this order:
@@ -19,9 +19,9 @@ mod message_tracker;
 mod outage_filter;
 mod outages;
 mod pending_kill;
+mod pending_work;
 mod process_tracker;
 mod queue_recorder;
-mod quiescence;
 mod recording;
 mod redelivery;
 mod shared;
@@ -35,17 +35,19 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use futures::future::BoxFuture;
 use rehearsal_checker::history::{Event, Handling, History};
-use rehearsal_core::boundary::{Extent, Side};
-use rehearsal_core::ids::{Author, CallId, ConnectionId, DependencyName, MessageName};
+use rehearsal_core::call::{Extent, Side};
+use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName, MessageName};
 use rehearsal_core::text::hex;
 use rehearsal_manifest::Manifest;
 use rehearsal_proxy::call::{IdCandidate, QueueEffect};
 use rehearsal_proxy::checkpoint::unknown_stage;
-use rehearsal_proxy::tap::{After, Before, Call, Director, Discard, Gate, Reply};
+use rehearsal_proxy::intercept::{
+    Call, CloseMode, Gate, Interceptor, Reply, ReplyAction, RequestAction,
+};
 
 use self::call_recorder::CallRecorder;
 use self::child_kill::ChildKiller;
-use self::fault_effects::{Fate, FaultEffects};
+use self::fault_effects::{Disposition, FaultEffects};
 use self::fault_log::FaultLog;
 use self::fault_schedule::FaultSchedule;
 use self::forced_receive::ForcedReceives;
@@ -53,30 +55,30 @@ use self::message_tracker::MessageTracker;
 use self::outage_filter::OutageFilter;
 use self::outages::Outages;
 use self::pending_kill::Signals;
+use self::pending_work::PendingWorkTracker;
 use self::process_tracker::ProcessTracker;
 use self::queue_recorder::QueueRecorder;
-use self::quiescence::Quiescence;
 use self::recording::Recording;
 use self::redelivery::Redelivery;
 use self::shared::{HeldGuard, Shared};
 use self::stage_recorder::StageRecorder;
 use self::survey::Survey;
-use self::triggers::{Matched, Spot, Triggers};
+use self::triggers::{HitPoint, Matched, Triggers};
 use crate::fault::inject;
 use crate::rehearsal::tracking::QueueNames;
 use crate::stage;
 
-pub(crate) use self::quiescence::{LONG_REST, REST};
-pub use self::recording::Passed;
-pub use self::redelivery::Unended;
+pub(crate) use self::pending_work::{CONSUMER_IDLE_AFTER, TIMER_IDLE_AFTER};
+pub use self::recording::RecordedCall;
+pub use self::redelivery::ExpireError;
 pub(crate) use self::shared::Injector;
-pub use self::survey::Site;
+pub use self::survey::SurveyedCall;
 
 /// A handle to the components of one rehearsal.
 #[derive(Clone)]
-pub(crate) struct Coordinator(Arc<Inner>);
+pub(crate) struct Coordinator(Arc<CoordinatorInner>);
 
-struct Inner {
+struct CoordinatorInner {
     shared: Arc<Shared>,
     log: FaultLog,
     call_survey: Survey,
@@ -93,7 +95,7 @@ struct Inner {
     triggers: Triggers,
     queue_events: QueueRecorder,
     calls: CallRecorder,
-    quiescence: Quiescence,
+    pending_work: PendingWorkTracker,
 }
 
 impl Coordinator {
@@ -138,8 +140,8 @@ impl Coordinator {
         );
         let queue_events = QueueRecorder::new(Arc::clone(&shared), messages.clone());
         let calls = CallRecorder::new(Arc::clone(&shared), messages.clone(), queue_events.clone());
-        let quiescence = Quiescence::new(Arc::clone(&shared));
-        Self(Arc::new(Inner {
+        let pending_work = PendingWorkTracker::new(Arc::clone(&shared));
+        Self(Arc::new(CoordinatorInner {
             shared,
             log,
             call_survey,
@@ -156,7 +158,7 @@ impl Coordinator {
             triggers,
             queue_events,
             calls,
-            quiescence,
+            pending_work,
         }))
     }
 
@@ -174,23 +176,23 @@ impl Coordinator {
     }
 
     /// Waits until `f` returns a value, calling it again after each new history entry.
-    pub(crate) async fn until<T>(&self, look: impl FnMut() -> Option<T>) -> T {
-        self.0.shared.until(look).await
+    pub(crate) async fn wait_until<T>(&self, f: impl FnMut() -> Option<T>) -> T {
+        self.0.shared.wait_until(f).await
     }
 
     /// Records an ambiguous observation, which makes the verdict an error.
-    pub(crate) fn doubt(&self, reason: String) {
-        self.0.shared.doubt(reason);
+    pub(crate) fn record_ambiguous(&self, reason: String) {
+        self.0.shared.record_ambiguous(reason);
     }
 
     /// Records an ambiguous observation unless the history already has it.
-    pub(crate) fn doubt_once(&self, reason: &str) {
-        self.0.shared.doubt_once(reason);
+    pub(crate) fn record_ambiguous_once(&self, reason: &str) {
+        self.0.shared.record_ambiguous_once(reason);
     }
 
     /// Returns whether the caller is a process that is being killed or has exited.
-    pub(crate) fn is_ending(&self, author: &Author) -> bool {
-        self.0.shared.is_ending(author)
+    pub(crate) fn is_exiting(&self, caller: &Caller) -> bool {
+        self.0.shared.is_exiting(caller)
     }
 
     pub(crate) fn log(&self) -> &FaultLog {
@@ -233,80 +235,90 @@ impl Coordinator {
         &self.0.calls
     }
 
-    pub(crate) fn quiescence(&self) -> &Quiescence {
-        &self.0.quiescence
+    pub(crate) fn pending_work(&self) -> &PendingWorkTracker {
+        &self.0.pending_work
     }
 
     /// Decides what happens to a request. The faults that it triggers act first. If they let it
     /// through, the active outages apply.
-    async fn decide_before(&self, call: &Call, messages: &BTreeSet<MessageName>) -> Before {
-        if self.0.shared.is_ending(&call.author) {
-            let what = "dropped because the caller is exiting";
-            self.0
-                .shared
-                .note_injection(call, Side::Before, Handling::Dropped, what, None);
-            return Before::Discard(Discard::Close);
+    async fn decide_before(&self, call: &Call, messages: &BTreeSet<MessageName>) -> RequestAction {
+        if self.0.shared.is_exiting(&call.caller) {
+            let description = "dropped because the caller is exiting";
+            self.0.shared.record_injection(
+                call,
+                Side::Before,
+                Handling::Dropped,
+                description,
+                None,
+            );
+            return RequestAction::Disconnect(CloseMode::Close);
         }
-        if let Some(job) = self.0.messages.job_served(call) {
-            self.0.messages.until_told(&job).await;
+        if let Some(job) = self.0.messages.requested_job(call) {
+            self.0.messages.wait_for_job(&job).await;
         }
         let mut matched = self.0.triggers.match_call(call, None);
         match self.0.stages.checkpoint(call) {
             Ok(announced) => matched.hits.extend(announced),
             Err(reason) => {
-                self.0.shared.doubt_once(&reason);
-                self.0.shared.note_injection(
+                self.0.shared.record_ambiguous_once(&reason);
+                self.0.shared.record_injection(
                     call,
                     Side::Before,
                     Handling::Answered,
                     "answered 404",
                     None,
                 );
-                return Before::Answer(unknown_stage(&reason));
+                return RequestAction::Respond(unknown_stage(&reason));
             }
         }
-        if let Some(fate) = self.hold(call, Side::Before, matched).await {
-            let verdict = fate.injection.verdict;
-            let what = inject::describe(&verdict);
-            let handling = match verdict {
-                Before::Answer(_) => Handling::Answered,
-                Before::Discard(_) => Handling::Dropped,
+        if let Some(disposition) = self.hold(call, Side::Before, matched).await {
+            let decision = disposition.injection.decision;
+            let description = inject::describe(&decision);
+            let handling = match decision {
+                RequestAction::Respond(_) => Handling::Answered,
+                RequestAction::Disconnect(_) => Handling::Dropped,
                 _ => Handling::Pending,
             };
-            self.0
-                .shared
-                .note_injection(call, Side::Before, handling, &what, Some(fate.fault));
-            return verdict;
+            self.0.shared.record_injection(
+                call,
+                Side::Before,
+                handling,
+                &description,
+                Some(disposition.fault),
+            );
+            return decision;
         }
-        match self.0.outage_filter.through_outages(call, messages).await {
-            Before::Forward if self.0.forced_receives.asks_on(call).is_some() => {
-                Before::ForwardAgain(None)
+        match self.0.outage_filter.filter_request(call, messages).await {
+            RequestAction::Forward if self.0.forced_receives.matching_fault(call).is_some() => {
+                RequestAction::ForwardAndReplay(None)
             }
-            verdict => verdict,
+            decision => decision,
         }
     }
 
     /// Decides what happens to a reply: first the triggered faults, then the outages.
-    async fn decide_after(&self, call: &Call, reply: &Reply, deliverable: bool) -> After {
+    async fn decide_after(&self, call: &Call, reply: &Reply, deliverable: bool) -> ReplyAction {
         {
             let state = &mut *self.0.shared.state();
-            state.ends.doubt_hidden(call, reply);
+            state.terminal_stages.check_do_blocks(call, reply);
             state
-                .ends
-                .doubt_unbacked(reply, |ids| state.correlator.messages_of_values(ids));
+                .terminal_stages
+                .check_unverified_writes(reply, |ids| state.correlator.messages_of_values(ids));
         }
         let matched = self.0.triggers.match_call(call, Some(reply));
-        if !deliverable || self.0.shared.is_ending(&call.author) {
+        if !deliverable || self.0.shared.is_exiting(&call.caller) {
             // The effect happened, so the hit counts, but the caller is gone.
             self.0.stages.record_hits(call, matched.hits).await;
-            return After::Discard(Discard::Close);
+            return ReplyAction::Disconnect(CloseMode::Close);
         }
-        let fate = self.hold(call, Side::After, matched).await;
-        let fault = fate.as_ref().map(|fate| fate.fault);
-        let mut verdict = fate.map_or(After::Deliver, |it| inject::at_reply(it.injection.verdict));
-        match &verdict {
-            After::Discard(_) => {
-                self.0.shared.note_injection(
+        let disposition = self.hold(call, Side::After, matched).await;
+        let fault = disposition.as_ref().map(|disposition| disposition.fault);
+        let mut decision = disposition.map_or(ReplyAction::Deliver, |it| {
+            inject::for_reply(it.injection.decision)
+        });
+        match &decision {
+            ReplyAction::Disconnect(_) => {
+                self.0.shared.record_injection(
                     call,
                     Side::After,
                     Handling::Dropped,
@@ -314,64 +326,74 @@ impl Coordinator {
                     fault,
                 );
             }
-            After::Replace(instead) => {
-                let what = format!("replaced by {}", instead.describe());
-                self.0
-                    .shared
-                    .note_injection(call, Side::After, Handling::Answered, &what, fault);
+            ReplyAction::Replace(replacement) => {
+                let description = format!("replaced by {}", replacement.describe());
+                self.0.shared.record_injection(
+                    call,
+                    Side::After,
+                    Handling::Answered,
+                    &description,
+                    fault,
+                );
             }
-            After::Deliver => match self.0.effects.with_refused_entries(call, reply) {
-                Some(whole) => return After::Replace(whole),
-                None => verdict = self.0.outage_filter.reply_through_outages(call).await,
+            ReplyAction::Deliver => match self.0.effects.with_rejected_entries(call, reply) {
+                Some(whole) => return ReplyAction::Replace(whole),
+                None => decision = self.0.outage_filter.filter_reply(call).await,
             },
         }
-        if !matches!(verdict, After::Deliver) {
+        if !matches!(decision, ReplyAction::Deliver) {
             // The deliveries in a lost reply have no owner.
             self.0
                 .redelivery
-                .give_back(self.0.redelivery.forget_delivered(call, reply));
+                .requeue(self.0.redelivery.orphan_lost_deliveries(call, reply));
         }
-        verdict
+        decision
     }
 
     /// Records the stage hits of a call and applies the faults that it triggers. The call counts as
     /// held until this returns or the caller exits.
-    async fn hold(&self, call: &Call, side: Side, matched: Matched) -> Option<Fate> {
+    async fn hold(&self, call: &Call, side: Side, matched: Matched) -> Option<Disposition> {
         if matched.hits.is_empty() && matched.targets.is_empty() {
             return None;
         }
         let _held = HeldGuard::new(&self.0.shared, call, side);
         let mut triggered = Vec::new();
-        for (stage, whose) in self.0.stages.record_hits(call, matched.hits).await {
-            triggered.extend(
-                self.0
-                    .triggers
-                    .trigger_for(call, Spot::Stage(&stage), None, whose),
-            );
+        for (stage, attribution) in self.0.stages.record_hits(call, matched.hits).await {
+            triggered.extend(self.0.triggers.trigger_for(
+                call,
+                HitPoint::Stage(&stage),
+                None,
+                attribution,
+            ));
         }
         for target in matched.targets {
             triggered.extend(self.0.triggers.trigger_at(call, side, target));
         }
-        self.0.effects.carry_out(call, triggered).await
+        self.0.effects.apply(call, triggered).await
     }
 }
 
-impl Director for Coordinator {
-    fn next_call(&self) -> CallId {
+impl Interceptor for Coordinator {
+    fn next_call_id(&self) -> CallId {
         self.0.shared.state().connections.next_call()
     }
 
-    fn connected(&self, author: &Author, dependency: &DependencyName) -> ConnectionId {
+    fn on_connect(&self, caller: &Caller, dependency: &DependencyName) -> ConnectionId {
         let connection = self.0.shared.state().connections.next_connection();
         self.0.shared.history().append(Event::Connected {
             connection,
-            author: author.clone(),
+            caller: caller.clone(),
             dependency: dependency.clone(),
         });
         connection
     }
 
-    fn accepted(&self, connection: ConnectionId, ends: (SocketAddr, SocketAddr), gate: &Arc<Gate>) {
+    fn on_accept(
+        &self,
+        connection: ConnectionId,
+        ends: (SocketAddr, SocketAddr),
+        gate: &Arc<Gate>,
+    ) {
         self.0
             .shared
             .state()
@@ -379,7 +401,7 @@ impl Director for Coordinator {
             .open(connection, ends, Arc::clone(gate));
     }
 
-    fn reached(&self, dependency: &DependencyName, local: SocketAddr) {
+    fn on_upstream_connect(&self, dependency: &DependencyName, local: SocketAddr) {
         self.0
             .shared
             .state()
@@ -387,27 +409,27 @@ impl Director for Coordinator {
             .add_proxy_port(dependency, local.port());
     }
 
-    fn reads_bodies(&self, dependency: &DependencyName) -> bool {
+    fn needs_request_bodies(&self, dependency: &DependencyName) -> bool {
         stage::reads_bodies(self.0.shared.manifest(), dependency)
     }
 
-    fn reads_replies(&self, dependency: &DependencyName) -> bool {
+    fn needs_reply_bodies(&self, dependency: &DependencyName) -> bool {
         let submit = self.0.shared.manifest().messages.submit.role();
         submit.is_some_and(|role| role.as_str() == dependency.as_str())
             || stage::reads_columns(self.0.shared.manifest(), dependency)
     }
 
-    fn streamed(&self, call: &Call, side: Side, len: u64, sha256: &[u8], whole: bool) {
+    fn on_body_streamed(&self, call: &Call, side: Side, len: u64, sha256: &[u8], complete: bool) {
         self.0.shared.history().append(Event::Streamed {
             call: call.id,
             side,
             len,
             sha256: hex(sha256),
-            whole,
+            complete,
         });
     }
 
-    fn disconnected(&self, connection: ConnectionId, reason: &str) {
+    fn on_disconnect(&self, connection: ConnectionId, reason: &str) {
         self.0.shared.state().connections.close(connection);
         self.0.shared.history().append(Event::Disconnected {
             connection,
@@ -415,19 +437,19 @@ impl Director for Coordinator {
         });
     }
 
-    fn before(&self, call: Arc<Call>) -> BoxFuture<'static, Before> {
-        let shape = rehearsal_checker::history::Shared::from(
-            call.shape(self.0.shared.manifest(), self.0.shared.queues()),
+    fn before(&self, call: Arc<Call>) -> BoxFuture<'static, RequestAction> {
+        let normalized = rehearsal_checker::history::Shared::from(
+            call.normalize(self.0.shared.manifest(), self.0.shared.queues()),
         );
-        let messages = self.0.calls.record_call(&call, &shape);
-        self.0.call_survey.survey_call(&call, &shape);
-        self.0.call_recording.keep_call(&call, &shape);
+        let messages = self.0.calls.record_call(&call, &normalized);
+        self.0.call_survey.record_call(&call, &normalized);
+        self.0.call_recording.record_call(&call, &normalized);
         let coordinator = self.clone();
         Box::pin(async move { coordinator.decide_before(&call, &messages).await })
     }
 
-    fn forwarded(&self, call: &Call, extent: Extent) {
-        if extent != Extent::Whole {
+    fn on_forwarded(&self, call: &Call, extent: Extent) {
+        if extent != Extent::Full {
             self.0.shared.history().append(Event::NotForwarded {
                 call: call.id,
                 extent,
@@ -440,22 +462,28 @@ impl Director for Coordinator {
         call: Arc<Call>,
         reply: Arc<Reply>,
         deliverable: bool,
-    ) -> BoxFuture<'static, After> {
-        self.0.log.note_copy(&call, &reply);
-        self.0.call_survey.survey_reply(&call, &reply);
-        self.0.call_recording.keep_reply(&call, &reply);
-        self.0.messages.learn_told(&call, &reply);
+    ) -> BoxFuture<'static, ReplyAction> {
+        self.0.log.record_duplicate_reply(&call, &reply);
+        self.0.call_survey.record_reply(&call, &reply);
+        self.0.call_recording.record_reply(&call, &reply);
+        self.0.messages.learn_job_id(&call, &reply);
         let orphans = self.0.calls.record_reply(&call, &reply, deliverable);
-        self.0.redelivery.give_back(orphans);
+        self.0.redelivery.requeue(orphans);
         let coordinator = self.clone();
         Box::pin(async move { coordinator.decide_after(&call, &reply, deliverable).await })
     }
 
-    fn notified(&self, author: &Author, dependency: &DependencyName, channel: &str, payload: &str) {
+    fn on_notify(
+        &self,
+        caller: &Caller,
+        dependency: &DependencyName,
+        channel: &str,
+        payload: &str,
+    ) {
         let ids = [IdCandidate::TextWithoutSmallNumbers(payload.to_owned())];
         let messages = self.0.shared.state().correlator.messages_of(&ids);
         self.0.shared.history().append(Event::Notified {
-            author: author.clone(),
+            caller: caller.clone(),
             dependency: dependency.clone(),
             channel: channel.to_owned(),
             payload: payload.to_owned(),
@@ -463,55 +491,55 @@ impl Director for Coordinator {
         });
     }
 
-    fn nobodys(&self, id: String) {
+    fn on_unrelated_id(&self, id: String) {
         self.0.shared.state().correlator.add_unrelated(id);
     }
 
-    fn tls_failed(&self, reason: &str) {
-        self.0.shared.doubt_once(reason);
+    fn on_tls_error(&self, reason: &str) {
+        self.0.shared.record_ambiguous_once(reason);
     }
 
-    fn misannounced(&self, author: &Author, reason: &str) {
-        let who = author.incarnation().map_or_else(
+    fn on_invalid_announcement(&self, caller: &Caller, reason: &str) {
+        let sender = caller.incarnation().map_or_else(
             || "an unknown process".to_owned(),
             |incarnation| format!("the {}", incarnation.role),
         );
-        self.0
-            .shared
-            .doubt_once(&format!("{who} sent an invalid checkpoint request: {reason}"));
+        self.0.shared.record_ambiguous_once(&format!(
+            "{sender} sent an invalid checkpoint request: {reason}"
+        ));
     }
 
-    fn is_late(&self, call: &Call) -> bool {
+    fn is_delayed(&self, call: &Call) -> bool {
         self.0.shared.state().interventions.is_delayed(call.id)
     }
 
-    fn is_swallowed(&self, call: CallId) -> bool {
-        self.0.shared.state().interventions.is_swallowed(call)
+    fn is_black_holed(&self, call: CallId) -> bool {
+        self.0.shared.state().interventions.is_black_holed(call)
     }
 
-    fn died(&self, author: &Author) -> BoxFuture<'static, bool> {
-        Box::pin(self.0.processes.clone().has_died(author.clone()))
+    fn confirm_exit(&self, caller: &Caller) -> BoxFuture<'static, bool> {
+        Box::pin(self.0.processes.clone().wait_for_exit(caller.clone()))
     }
 
-    fn queue_effects(&self, call: &Call, effects: &[QueueEffect]) {
+    fn on_queue_effects(&self, call: &Call, effects: &[QueueEffect]) {
         let mut orphans = Vec::new();
         for effect in effects {
-            let fact = call.proven(self.0.shared.manifest(), effect);
-            orphans.extend(self.0.queue_events.apply_queue_effect(call, fact, true));
+            let proven = call.confirm_effect(self.0.shared.manifest(), effect);
+            orphans.extend(self.0.queue_events.apply_queue_effect(call, proven, true));
         }
-        self.0.redelivery.give_back(orphans);
-        self.0.shared.history().nudge();
+        self.0.redelivery.requeue(orphans);
+        self.0.shared.history().wake_watchers();
     }
 
-    fn misbehaved(&self, call: &Call, outcome: Result<&str, &str>) {
-        self.0.log.note_misdeed(call, outcome);
+    fn on_mutation_result(&self, call: &Call, outcome: Result<&str, &str>) {
+        self.0.log.record_mutation(call, outcome);
     }
 
-    fn moment(&self, call: &Call) -> BoxFuture<'static, bool> {
-        self.0.forced_receives.moment_to_ask(call)
+    fn wait_for_replay(&self, call: &Call) -> BoxFuture<'static, bool> {
+        self.0.forced_receives.wait_to_repeat(call)
     }
 
-    fn abandoned(&self, call: &Call, side: Side) {
+    fn on_abandoned(&self, call: &Call, side: Side) {
         self.0.shared.state().interventions.end_delay(call.id);
         self.0.shared.history().append(Event::Abandoned {
             call: call.id,
@@ -523,9 +551,9 @@ impl Director for Coordinator {
 /// A weak handle to a coordinator that does not exist yet. Stub services start before the
 /// coordinator and report to it, and must not keep it alive.
 #[derive(Clone, Default)]
-pub(crate) struct Late(Arc<OnceLock<Weak<Inner>>>);
+pub(crate) struct CoordinatorSlot(Arc<OnceLock<Weak<CoordinatorInner>>>);
 
-impl Late {
+impl CoordinatorSlot {
     /// Sets the coordinator. Panics if it is called twice.
     pub(crate) fn set(&self, coordinator: &Coordinator) {
         let set = self.0.set(Arc::downgrade(&coordinator.0));

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rehearsal_checker::history::Handling;
-use rehearsal_core::boundary::Side;
+use rehearsal_core::call::Side;
 use rehearsal_core::ids::{FaultId, MessageName};
-use rehearsal_proxy::tap::{After, Before, Call, Discard};
+use rehearsal_proxy::intercept::{Call, CloseMode, ReplyAction, RequestAction};
 
 use super::fault_log::FaultLog;
 use super::fault_schedule::FaultSchedule;
@@ -39,102 +39,140 @@ impl OutageFilter {
         let is_first = state.connections.mark_used(call.connection);
         let armed = state
             .faults
-            .outage_of(call, messages, state.correlator.declared())?;
+            .matching_outage(call, messages, state.correlator.declared())?;
         let outage = (armed.id, armed.fault.effect.clone());
         if armed.side == Some(Side::After) {
             state.interventions.set_reply_outage(call.id, outage);
             return None;
         }
         // A connection that was opened before the listener closed can still make one call.
-        let passes = outage.1.is_real() || (is_first && armed.closes_lines());
-        (!passes).then_some(outage)
+        let is_allowed =
+            outage.1.needs_dedicated_server() || (is_first && armed.refuses_connections());
+        (!is_allowed).then_some(outage)
     }
 
     /// Applies the active outages to a request. After a hang ends, the remaining outages are
     /// checked.
-    pub(super) async fn through_outages(
+    pub(super) async fn filter_request(
         &self,
         call: &Call,
         messages: &BTreeSet<MessageName>,
-    ) -> Before {
+    ) -> RequestAction {
         while let Some((id, effect)) = self.outage_before(call, messages) {
             match effect {
                 Effect::Hang => self.hang(id, call, Side::Before).await,
-                Effect::Swallow => {
-                    self.shared.state().interventions.swallow(call.id);
-                    self.treated(id, call, Side::Before, Handling::Pending, "black-holed");
+                Effect::BlackHole => {
+                    self.shared.state().interventions.black_hole(call.id);
+                    self.record_affected_call(
+                        id,
+                        call,
+                        Side::Before,
+                        Handling::Pending,
+                        "black-holed",
+                    );
                     let _held = HeldGuard::new(&self.shared, call, Side::Before);
                     return std::future::pending().await;
                 }
                 _ => {
-                    let verdict = self.verdict(id, &effect, call);
-                    match verdict {
-                        Before::Forward => {}
-                        Before::Answer(_) => {
-                            self.treated(id, call, Side::Before, Handling::Answered, "answered");
+                    let decision = self.decide(id, &effect, call);
+                    match decision {
+                        RequestAction::Forward => {}
+                        RequestAction::Respond(_) => {
+                            self.record_affected_call(
+                                id,
+                                call,
+                                Side::Before,
+                                Handling::Answered,
+                                "answered",
+                            );
                         }
-                        _ => self.treated(id, call, Side::Before, Handling::Dropped, "reset"),
+                        _ => self.record_affected_call(
+                            id,
+                            call,
+                            Side::Before,
+                            Handling::Dropped,
+                            "reset",
+                        ),
                     }
-                    return verdict;
+                    return decision;
                 }
             }
-            if self.shared.is_ending(&call.author) {
-                return Before::Discard(Discard::Close);
+            if self.shared.is_exiting(&call.caller) {
+                return RequestAction::Disconnect(CloseMode::Close);
             }
         }
-        Before::Forward
+        RequestAction::Forward
     }
 
     /// Applies the outage that matched a call to its reply.
-    pub(super) async fn reply_through_outages(&self, call: &Call) -> After {
+    pub(super) async fn filter_reply(&self, call: &Call) -> ReplyAction {
         let Some((id, effect)) = self.shared.state().interventions.take_reply_outage(call.id)
         else {
-            return After::Deliver;
+            return ReplyAction::Deliver;
         };
         if effect == Effect::HoldReply {
             self.hang(id, call, Side::After).await;
-            return After::Deliver;
+            return ReplyAction::Deliver;
         }
-        let verdict = inject::at_reply(self.verdict(id, &effect, call));
-        match verdict {
-            After::Deliver => {}
-            After::Replace(_) => {
-                self.treated(id, call, Side::After, Handling::Answered, "reply replaced");
+        let decision = inject::for_reply(self.decide(id, &effect, call));
+        match decision {
+            ReplyAction::Deliver => {}
+            ReplyAction::Replace(_) => {
+                self.record_affected_call(
+                    id,
+                    call,
+                    Side::After,
+                    Handling::Answered,
+                    "reply replaced",
+                );
             }
-            After::Discard(_) => {
-                self.treated(id, call, Side::After, Handling::Dropped, "reply dropped");
+            ReplyAction::Disconnect(_) => {
+                self.record_affected_call(
+                    id,
+                    call,
+                    Side::After,
+                    Handling::Dropped,
+                    "reply dropped",
+                );
             }
         }
-        verdict
+        decision
     }
 
-    fn verdict(&self, id: FaultId, effect: &Effect, call: &Call) -> Before {
-        match inject::into_call(effect, call) {
-            Ok(injection) => injection.verdict,
+    fn decide(&self, id: FaultId, effect: &Effect, call: &Call) -> RequestAction {
+        match inject::for_request(effect, call) {
+            Ok(injection) => injection.decision,
             Err(reason) => {
-                self.log.miss(id, reason);
-                Before::Forward
+                self.log.record_unconfirmed(id, reason);
+                RequestAction::Forward
             }
         }
     }
 
     /// Holds a call until an outage ends.
     async fn hang(&self, id: FaultId, call: &Call, side: Side) {
-        self.treated(id, call, side, Handling::Pending, "held");
+        self.record_affected_call(id, call, side, Handling::Pending, "held");
         let _held = HeldGuard::new(&self.shared, call, side);
-        let is_over = || self.shared.state().faults.get(id).is_over();
-        self.shared.until(|| is_over().then_some(())).await;
+        let has_ended = || self.shared.state().faults.get(id).has_ended();
+        self.shared.wait_until(|| has_ended().then_some(())).await;
     }
 
     /// Records what an outage did to a call, and ends the outage if that was its last call.
-    fn treated(&self, id: FaultId, call: &Call, side: Side, handling: Handling, what: &str) {
+    fn record_affected_call(
+        &self,
+        id: FaultId,
+        call: &Call,
+        side: Side,
+        handling: Handling,
+        description: &str,
+    ) {
         self.shared
-            .note_injection(call, side, handling, what, Some(id));
-        self.log.land(id, format!("{}: {what}", call.id));
-        self.faults.start_clock(id);
+            .record_injection(call, side, handling, description, Some(id));
+        self.log.confirm(id, format!("{}: {description}", call.id));
+        self.faults.start_timer(id);
         let was_last = self.shared.state().faults.get(id).count_call();
         if was_last {
-            self.faults.switch_off(id);
+            self.faults.deactivate(id);
         }
     }
 }

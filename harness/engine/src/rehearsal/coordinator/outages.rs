@@ -6,13 +6,13 @@ use std::sync::Arc;
 use rehearsal_checker::history::Event;
 use rehearsal_core::ids::{DependencyName, FaultId, Incarnation};
 use rehearsal_proxy::dependency::ManagedServer;
-use rehearsal_proxy::tap::Line;
+use rehearsal_proxy::intercept::ListenerControl;
 use tokio::net::TcpStream;
 
 use super::fault_log::FaultLog;
 use super::shared::Shared;
 use crate::fault::armed::Phase;
-use crate::fault::{Calls, Effect, Fault};
+use crate::fault::{CallFilter, Effect, Fault};
 
 /// Takes dependencies down and brings them back.
 #[derive(Clone)]
@@ -27,7 +27,7 @@ impl Outages {
     }
 
     /// Registers a server that only this rehearsal uses.
-    pub(crate) fn provide(&self, name: DependencyName, server: Arc<dyn ManagedServer>) {
+    pub(crate) fn add_server(&self, name: DependencyName, server: Arc<dyn ManagedServer>) {
         self.shared.state().connections.add_server(name, server);
     }
 
@@ -38,44 +38,50 @@ impl Outages {
         incarnation: &Incarnation,
         dependency: &DependencyName,
         address: SocketAddr,
-        line: Line,
+        listener: ListenerControl,
     ) {
         self.shared
             .state()
             .connections
-            .add_line(incarnation, dependency, address, line);
-        self.settle_lines().await;
+            .add_listener(incarnation, dependency, address, listener);
+        self.sync_listeners().await;
         self.probe_refusals().await;
     }
 
     /// Removes the listeners of a process that has exited.
     pub(crate) fn detach(&self, incarnation: &Incarnation) {
-        self.shared.state().connections.remove_lines(incarnation);
+        self.shared
+            .state()
+            .connections
+            .remove_listeners(incarnation);
     }
 
     /// Applies the immediate effect of an outage when it starts.
-    pub(super) async fn break_dependency(&self, id: FaultId, fault: &Fault) {
+    pub(super) async fn start_outage(&self, id: FaultId, fault: &Fault) {
         let Some(calls) = fault.outage() else { return };
         let server = self.shared.state().connections.server(&calls.dependency);
         match (&fault.effect, server) {
-            (Effect::Freeze, Some(server)) => self.log.witness(id, server.freeze().await),
-            (Effect::Die, Some(server)) => self.log.witness(id, server.kill().await),
-            (Effect::Freeze | Effect::Die, None) => {
+            (Effect::Freeze, Some(server)) => self.log.record_outcome(id, server.suspend().await),
+            (Effect::Crash, Some(server)) => self.log.record_outcome(id, server.kill().await),
+            (Effect::Freeze | Effect::Crash, None) => {
                 let name = &calls.dependency;
                 self.log
-                    .miss(id, format!("`{name}` has no dedicated server"));
+                    .record_unconfirmed(id, format!("`{name}` has no dedicated server"));
             }
             (Effect::Refuse, _) if fault.scope.is_whole_dependency() => {
-                self.settle_lines().await;
+                self.sync_listeners().await;
                 self.probe_refusal(id, calls).await;
             }
             (Effect::Reset, _) if fault.scope.is_whole_dependency() => {
-                let lines = self.shared.state().connections.lines_of(calls);
-                for (_, line) in &lines {
-                    line.cut();
+                let listeners = self.shared.state().connections.listeners_for(calls);
+                for (_, listener) in &listeners {
+                    listener.reset_connections();
                 }
-                if !lines.is_empty() {
-                    self.log.land(id, format!("reset the connections on {} proxies", lines.len()));
+                if !listeners.is_empty() {
+                    self.log.confirm(
+                        id,
+                        format!("reset the connections on {} proxies", listeners.len()),
+                    );
                 }
             }
             _ => {}
@@ -84,76 +90,80 @@ impl Outages {
 
     pub(super) async fn restart(self, id: FaultId, server: Arc<dyn ManagedServer>) {
         if let Err(reason) = server.restart().await {
-            self.shared.history().append(Event::Trouble { reason });
+            self.shared.history().append(Event::HarnessError { reason });
         }
-        self.shared.state().faults.get(id).phase = Phase::Over;
-        self.shared.history().nudge();
+        self.shared.state().faults.get(id).phase = Phase::Ended;
+        self.shared.history().wake_watchers();
     }
 
-    pub(super) async fn settle_lines(&self) {
-        let lines = self.shared.state().want_lines();
-        for (line, refuses) in lines {
+    pub(super) async fn sync_listeners(&self) {
+        let listeners = self.shared.state().update_listeners();
+        for (listener, refuses) in listeners {
             if refuses {
-                line.refuse().await;
+                listener.refuse().await;
             } else {
-                line.accept().await;
+                listener.accept().await;
             }
         }
     }
 
     /// Probes again each outage that refuses connections and has not been confirmed yet.
     async fn probe_refusals(&self) {
-        let unseen: Vec<(FaultId, Calls)> = {
+        let unconfirmed: Vec<(FaultId, CallFilter)> = {
             let state = self.shared.state();
             let outages = state.faults.outages();
             outages
                 .filter(|(armed, _)| {
-                    armed.closes_lines() && state.journal.landings(armed.id).at_work > 0
+                    armed.refuses_connections()
+                        && state.journal.fault_progress(armed.id).pending > 0
                 })
                 .map(|(armed, calls)| (armed.id, calls.clone()))
                 .collect()
         };
-        for (id, calls) in unseen {
+        for (id, calls) in unconfirmed {
             self.probe_refusal(id, &calls).await;
         }
     }
 
     /// Confirms an outage by connecting to each listener, because a proxy never sees a connection
     /// that the kernel refuses.
-    async fn probe_refusal(&self, id: FaultId, calls: &Calls) {
-        let lines = self.shared.state().connections.lines_of(calls);
-        for (address, _) in lines {
+    async fn probe_refusal(&self, id: FaultId, calls: &CallFilter) {
+        let listeners = self.shared.state().connections.listeners_for(calls);
+        for (address, _) in listeners {
             let connected = TcpStream::connect(address).await;
-            let is_on = self.shared.state().faults.get(id).is_on();
+            let is_active = self.shared.state().faults.get(id).is_active();
             match connected {
                 Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-                    self.log.land(id, format!("{address} refuses connections"));
+                    self.log
+                        .confirm(id, format!("{address} refuses connections"));
                 }
-                _ if !is_on => {}
+                _ if !is_active => {}
                 Err(error) => self
                     .log
-                    .miss(id, format!("cannot connect to {address}: {error}")),
-                Ok(_) => self.log.miss(id, format!("{address} accepted a connection")),
+                    .record_unconfirmed(id, format!("cannot connect to {address}: {error}")),
+                Ok(_) => self
+                    .log
+                    .record_unconfirmed(id, format!("{address} accepted a connection")),
             }
         }
     }
 
     /// Waits until the harness can query a dependency.
-    pub(crate) async fn usable(&self, dependency: &DependencyName) {
-        let is_up = || !self.shared.state().faults.keeps_down(dependency);
-        self.shared.until(|| is_up().then_some(())).await;
+    pub(crate) async fn wait_until_usable(&self, dependency: &DependencyName) {
+        let is_up = || !self.shared.state().faults.is_server_down(dependency);
+        self.shared.wait_until(|| is_up().then_some(())).await;
     }
 
     /// Waits until the harness can query every dependency.
-    pub(crate) async fn all_usable(&self) {
+    pub(crate) async fn wait_until_all_usable(&self) {
         for name in self.shared.manifest().dependencies.keys() {
-            self.usable(name).await;
+            self.wait_until_usable(name).await;
         }
     }
 
     /// Describes the outages that will end on their own.
-    pub(crate) fn passing_outages(&self) -> Vec<String> {
-        self.shared.state().faults.passing()
+    pub(crate) fn temporary_outages(&self) -> Vec<String> {
+        self.shared.state().faults.temporary_outages()
     }
 
     /// Returns whether a killed server is being restarted.
@@ -164,14 +174,22 @@ impl Outages {
     }
 
     /// Describes the active outages.
-    pub(crate) fn outages_in_force(&self) -> Vec<String> {
+    pub(crate) fn active_outages(&self) -> Vec<String> {
         let state = self.shared.state();
-        let on = state.faults.outages().filter(|(armed, _)| armed.is_on());
-        on.map(|(armed, _)| armed.fault.to_string()).collect()
+        let active = state
+            .faults
+            .outages()
+            .filter(|(armed, _)| armed.is_active());
+        active.map(|(armed, _)| armed.fault.to_string()).collect()
     }
 
     /// Returns whether there is an active outage that only a step can end.
-    pub(crate) fn has_lasting_outage(&self) -> bool {
-        !self.shared.state().faults.ill_for_good(None).is_empty()
+    pub(crate) fn has_indefinite_outage(&self) -> bool {
+        !self
+            .shared
+            .state()
+            .faults
+            .indefinite_outages(None)
+            .is_empty()
     }
 }

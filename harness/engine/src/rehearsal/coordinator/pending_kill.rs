@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use rehearsal_core::ids::{FaultId, Incarnation};
-use rehearsal_proxy::tap::Call;
+use rehearsal_proxy::intercept::Call;
 
 use super::fault_log::FaultLog;
 use super::shared::{Shared, State};
@@ -43,7 +43,7 @@ impl Signals {
         if let Some(faults) = stops {
             self.send_signal(call, faults, Signal::SIGSTOP).await;
             if kills.is_none() {
-                self.while_stopped(call).await;
+                self.wait_while_suspended(call).await;
             }
         }
         let kills = kills?;
@@ -55,24 +55,24 @@ impl Signals {
 
     /// Sends a signal on behalf of faults and waits until its effect is observed.
     async fn send_signal(&self, call: &Call, faults: Vec<FaultId>, signal: Signal) {
-        let Some(incarnation) = call.author.incarnation() else {
+        let Some(incarnation) = call.caller.incarnation() else {
             let reason = "the call came from the client, not from a process".to_owned();
-            return self.log.witness_all(faults, &Err(reason));
+            return self.log.record_outcome_for_all(faults, &Err(reason));
         };
         // Use a separate task. The proxy drops this future when the client disconnects, and the
         // kill must continue.
-        let _ = tokio::spawn(self.strike(incarnation, faults, signal)).await;
+        let _ = tokio::spawn(self.signal_and_record(incarnation, faults, signal)).await;
     }
 
     /// Waits until a suspended caller resumes or exits.
-    async fn while_stopped(&self, call: &Call) {
-        let Some(incarnation) = call.author.incarnation() else {
+    async fn wait_while_suspended(&self, call: &Call) {
+        let Some(incarnation) = call.caller.incarnation() else {
             return;
         };
         self.shared
-            .until(|| {
+            .wait_until(|| {
                 let lifecycle = self.shared.state().lifecycles.get(incarnation);
-                (lifecycle != Some(Lifecycle::Stopped)).then_some(())
+                (lifecycle != Some(Lifecycle::Suspended)).then_some(())
             })
             .await;
     }
@@ -85,21 +85,21 @@ impl Signals {
         let faults = pauses.iter().map(|(fault, _)| *fault).collect();
         self.send_signal(call, faults, Signal::SIGSTOP).await;
         let (Some(injector), Some(incarnation)) =
-            (self.shared.injector(), call.author.incarnation().cloned())
+            (self.shared.injector(), call.caller.incarnation().cloned())
         else {
             return;
         };
         // Use a separate task, so that the caller resumes even if the call is dropped.
-        let awake = tokio::spawn(async move {
+        let resume = tokio::spawn(async move {
             tokio::time::sleep(longest).await;
             injector.signal(incarnation, Signal::SIGCONT, None).await
         });
-        let _ = awake.await;
-        self.while_stopped(call).await;
+        let _ = resume.await;
+        self.wait_while_suspended(call).await;
     }
 
     /// Sends a signal and records the result.
-    fn strike(
+    fn signal_and_record(
         &self,
         incarnation: &Incarnation,
         faults: Vec<FaultId>,
@@ -113,8 +113,8 @@ impl Signals {
         async move {
             // The injector is gone once the rehearsal has ended.
             let Some(sending) = sending else { return };
-            let seen = sending.await;
-            log.witness_all(faults, &seen);
+            let result = sending.await;
+            log.record_outcome_for_all(faults, &result);
         }
     }
 
@@ -123,13 +123,13 @@ impl Signals {
     pub(super) fn prepare_kill(
         &self,
         state: &mut State,
-        author: &Incarnation,
+        caller: &Incarnation,
         fault: FaultId,
     ) -> PendingKill {
-        state.lifecycles.shut(author);
+        state.lifecycles.close_gate(caller);
         PendingKill {
             signals: self.clone(),
-            author: author.clone(),
+            caller: caller.clone(),
             fault: Some(fault),
         }
     }
@@ -138,7 +138,7 @@ impl Signals {
 /// A kill that has been triggered but not sent. Dropping it sends the signal.
 pub(super) struct PendingKill {
     signals: Signals,
-    author: Incarnation,
+    caller: Incarnation,
     fault: Option<FaultId>,
 }
 
@@ -155,10 +155,10 @@ impl Drop for PendingKill {
         if let Some(fault) = self.fault.take()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            let strike = self
+            let task = self
                 .signals
-                .strike(&self.author, vec![fault], Signal::SIGKILL);
-            runtime.spawn(strike);
+                .signal_and_record(&self.caller, vec![fault], Signal::SIGKILL);
+            runtime.spawn(task);
         }
     }
 }

@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rehearsal_checker::history::{DeathCause, Event};
+use rehearsal_checker::history::{Event, ExitCause};
 use rehearsal_checker::model::Delivery;
-use rehearsal_core::ids::{Author, DependencyName, Incarnation, MessageName, RoleName};
+use rehearsal_core::ids::{Caller, DependencyName, Incarnation, MessageName, RoleName};
 use rehearsal_proxy::call::IdCandidate;
-use rehearsal_proxy::tap::Gate;
+use rehearsal_proxy::intercept::Gate;
 
 use super::shared::Shared;
-use crate::rehearsal::correlation::deferred::About;
-use crate::rehearsal::plan::ExpectedDeath;
+use crate::rehearsal::correlation::deferred::RecordKind;
+use crate::rehearsal::plan::ExpectedExit;
 use crate::rehearsal::tracking::lifecycles::Lifecycle;
 
 /// Records the lifecycle events of processes.
@@ -40,15 +40,15 @@ impl ProcessTracker {
     }
 
     /// Waits for a process that may be exiting. Returns false if it keeps running.
-    pub(super) async fn has_died(self, author: Author) -> bool {
-        let Some(incarnation) = author.incarnation() else {
+    pub(super) async fn wait_for_exit(self, caller: Caller) -> bool {
+        let Some(incarnation) = caller.incarnation() else {
             return false;
         };
         loop {
             let reaped = self
                 .shared
-                .until(|| (!self.is_registered(incarnation)).then_some(()));
-            if tokio::time::timeout(REAPING, reaped).await.is_ok() {
+                .wait_until(|| (!self.is_registered(incarnation)).then_some(()));
+            if tokio::time::timeout(REAP_TIMEOUT, reaped).await.is_ok() {
                 return true;
             }
             if self.shared.state().lifecycles.has_open_gate(incarnation) {
@@ -62,16 +62,16 @@ impl ProcessTracker {
         self.shared.state().forget(incarnation);
     }
 
-    pub(crate) fn ready(&self, incarnation: &Incarnation) {
+    pub(crate) fn record_ready(&self, incarnation: &Incarnation) {
         self.shared.history().append(Event::Ready {
             incarnation: incarnation.clone(),
         });
     }
 
     /// Waits until a process has made the call that shows it is ready.
-    pub(crate) async fn first_call(&self, incarnation: &Incarnation) {
+    pub(crate) async fn wait_for_ready_call(&self, incarnation: &Incarnation) {
         self.shared
-            .until(|| {
+            .wait_until(|| {
                 self.shared
                     .state()
                     .activity
@@ -81,7 +81,7 @@ impl ProcessTracker {
             .await;
     }
 
-    pub(crate) fn started(&self, incarnation: &Incarnation, pid: i32) {
+    pub(crate) fn record_started(&self, incarnation: &Incarnation, pid: i32) {
         tracing::debug!(process = %incarnation, pid, "process started");
         self.shared.history().append(Event::Started {
             incarnation: incarnation.clone(),
@@ -89,9 +89,9 @@ impl ProcessTracker {
         });
     }
 
-    pub(crate) fn set_lifecycle(&self, incarnation: &Incarnation, life: Lifecycle) {
-        self.shared.state().lifecycles.set(incarnation, life);
-        self.shared.history().nudge();
+    pub(crate) fn set_lifecycle(&self, incarnation: &Incarnation, lifecycle: Lifecycle) {
+        self.shared.state().lifecycles.set(incarnation, lifecycle);
+        self.shared.history().wake_watchers();
     }
 
     /// Returns whether a process has made any call.
@@ -102,78 +102,82 @@ impl ProcessTracker {
     }
 
     /// Records that a process is expected to exit on its own.
-    pub(crate) fn expect_death(&self, death: ExpectedDeath) {
-        self.shared.history().append(Event::DeathExpected {
-            role: death.role,
-            instance: death.instance,
+    pub(crate) fn expect_exit(&self, exit: ExpectedExit) {
+        self.shared.history().append(Event::ExitExpected {
+            role: exit.role,
+            instance: exit.instance,
         });
     }
 
     /// Returns whether the scenario expects a process to exit on its own.
-    pub(crate) fn is_expected_to_die(&self, incarnation: &Incarnation) -> bool {
+    pub(crate) fn is_exit_expected(&self, incarnation: &Incarnation) -> bool {
         self.shared
             .state()
             .journal
-            .read(|model| model.is_expected_to_die(incarnation))
+            .read(|model| model.is_expected_to_exit(incarnation))
     }
 
     /// Records that a process is suspended permanently. Returns its in-flight deliveries.
-    pub(crate) fn leave_standing(&self, incarnation: &Incarnation) -> Vec<Delivery> {
+    pub(crate) fn record_left_suspended(&self, incarnation: &Incarnation) -> Vec<Delivery> {
         let state = self.shared.state();
-        let orphans = state.journal.hand(Some(incarnation));
-        self.shared.history().append(Event::LeftStanding {
+        let orphans = state.journal.in_flight(Some(incarnation));
+        self.shared.history().append(Event::LeftSuspended {
             incarnation: incarnation.clone(),
         });
         orphans
     }
 
     /// Returns whether all live processes of a role are suspended permanently.
-    pub(crate) fn is_all_left_standing(&self, role: &RoleName) -> bool {
+    pub(crate) fn are_all_left_suspended(&self, role: &RoleName) -> bool {
         let state = self.shared.state();
-        let mut of_role = state
+        let mut incarnations = state
             .lifecycles
             .incarnations()
-            .filter(|one| one.role == *role)
+            .filter(|it| it.role == *role)
             .peekable();
-        of_role.peek().is_some() && of_role.all(|one| state.journal.is_left_standing(one))
+        incarnations.peek().is_some() && incarnations.all(|it| state.journal.is_left_suspended(it))
     }
 
     /// Returns whether a process is suspended permanently.
-    pub(crate) fn is_left_standing(&self, incarnation: &Incarnation) -> bool {
-        self.shared.state().journal.is_left_standing(incarnation)
+    pub(crate) fn is_left_suspended(&self, incarnation: &Incarnation) -> bool {
+        self.shared.state().journal.is_left_suspended(incarnation)
     }
 
     /// Records that a process was reaped, and returns the cause of its exit.
-    pub(crate) fn exited(
+    pub(crate) fn record_exited(
         &self,
         incarnation: &Incarnation,
         code: Option<i32>,
         signal: Option<String>,
-        wanted: Option<DeathCause>,
-    ) -> DeathCause {
+        requested_cause: Option<ExitCause>,
+    ) -> ExitCause {
         let mut state = self.shared.state();
-        let (cause, in_hand, unnamed) = {
+        let (cause, in_flight, uncorrelated) = {
             state.forget(incarnation);
-            let hand = state.journal.hand(Some(incarnation));
-            let unnamed: Vec<String> = hand
+            let deliveries = state.journal.in_flight(Some(incarnation));
+            let uncorrelated: Vec<String> = deliveries
                 .iter()
                 .filter(|delivery| delivery.message.is_none())
                 .map(|delivery| delivery.message_id.clone())
                 .collect();
-            let unsettled: BTreeSet<MessageName> = hand
+            let unsettled: BTreeSet<MessageName> = deliveries
                 .into_iter()
                 .filter_map(|delivery| delivery.message)
                 .collect();
-            let announced = state.journal.read(|model| {
+            let is_expected = state.journal.read(|model| {
                 let kills = |message| model.kills(message, &incarnation.role);
-                unsettled.iter().any(kills) || model.is_expected_to_die(incarnation)
+                unsettled.iter().any(kills) || model.is_expected_to_exit(incarnation)
             });
-            let by_itself = if announced {
-                DeathCause::Announced
+            let inferred_cause = if is_expected {
+                ExitCause::Expected
             } else {
-                DeathCause::Unexpected
+                ExitCause::Unexpected
             };
-            (wanted.unwrap_or(by_itself), unsettled, unnamed)
+            (
+                requested_cause.unwrap_or(inferred_cause),
+                unsettled,
+                uncorrelated,
+            )
         };
         tracing::debug!(process = %incarnation, ?code, ?signal, ?cause, "process exited");
         let entry = self.shared.history().append(Event::Exited {
@@ -181,21 +185,23 @@ impl ProcessTracker {
             code,
             signal,
             cause,
-            in_hand: in_hand.into_iter().collect(),
+            in_flight: in_flight.into_iter().collect(),
         });
-        for copy in unnamed {
-            state
-                .correlator
-                .defer_entry(entry, &[IdCandidate::Exact(copy)], About::Entry);
+        for message_id in uncorrelated {
+            state.correlator.defer_entry(
+                entry,
+                &[IdCandidate::Exact(message_id)],
+                RecordKind::Entry,
+            );
         }
         cause
     }
 
     /// Records that all connections of an exited process have closed. Returns its in-flight
     /// deliveries.
-    pub(crate) fn drained(&self, incarnation: &Incarnation) -> Vec<Delivery> {
+    pub(crate) fn record_drained(&self, incarnation: &Incarnation) -> Vec<Delivery> {
         let state = self.shared.state();
-        let orphans = state.journal.hand(Some(incarnation));
+        let orphans = state.journal.in_flight(Some(incarnation));
         self.shared.history().append(Event::Drained {
             incarnation: incarnation.clone(),
         });
@@ -203,12 +209,12 @@ impl ProcessTracker {
     }
 
     /// Returns the local ports of the proxies' connections to a dependency.
-    pub(crate) fn tap_ports(&self, dependency: &DependencyName) -> BTreeSet<u16> {
+    pub(crate) fn proxy_ports(&self, dependency: &DependencyName) -> BTreeSet<u16> {
         self.shared.state().connections.proxy_ports(dependency)
     }
 
     /// Describes the first time that the consumers stopped.
-    pub(crate) fn stop(&self) -> Option<String> {
+    pub(crate) fn consumer_stop(&self) -> Option<String> {
         self.shared
             .state()
             .journal
@@ -217,4 +223,4 @@ impl ProcessTracker {
 }
 
 /// How long a process may take to be reaped after its connections close.
-const REAPING: Duration = Duration::from_secs(1);
+const REAP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use rehearsal_checker::history::Event;
-use rehearsal_checker::model::{DeliveredCopy, Delivery};
+use rehearsal_checker::model::{Delivery, KnownDelivery};
 use rehearsal_manifest::lookup;
-use rehearsal_proxy::call::{IdCandidate, ProvenEffect};
-use rehearsal_proxy::tap::Call;
+use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate};
+use rehearsal_proxy::intercept::Call;
 
 use super::message_tracker::MessageTracker;
 use super::shared::{Shared, State};
-use crate::rehearsal::correlation::deferred::About;
+use crate::rehearsal::correlation::deferred::RecordKind;
 use crate::rehearsal::correlation::delivered_message::DeliveredMessage;
-use crate::rehearsal::correlation::unattributed::Sighting;
+use crate::rehearsal::correlation::unattributed::TrafficKind;
 
 /// Turns the effects of queue calls into history entries.
 #[derive(Clone)]
@@ -31,27 +31,27 @@ impl QueueRecorder {
     pub(super) fn apply_queue_effect(
         &self,
         call: &Call,
-        effect: ProvenEffect,
+        effect: ConfirmedEffect,
         deliverable: bool,
     ) -> Option<Delivery> {
         let state = &mut *self.shared.state();
-        let (event, unnamed) = match effect {
-            ProvenEffect::Sent {
+        let (event, pending) = match effect {
+            ConfirmedEffect::Sent {
                 queue,
                 message_id,
                 ids,
                 item,
-            } => Self::sent(
+            } => Self::sent_event(
                 state,
                 call,
-                QueuedCopy {
+                QueueMessage {
                     queue,
                     message_id,
                     ids,
                     item,
                 },
             ),
-            ProvenEffect::Placed {
+            ConfirmedEffect::Sequenced {
                 queue,
                 message_id,
                 group,
@@ -59,7 +59,7 @@ impl QueueRecorder {
             } => {
                 let call = call.id;
                 (
-                    Event::Placed {
+                    Event::Sequenced {
                         call,
                         queue: queue.into(),
                         message_id,
@@ -69,80 +69,82 @@ impl QueueRecorder {
                     None,
                 )
             }
-            ProvenEffect::Delivered {
+            ConfirmedEffect::Delivered {
                 queue,
                 message_id,
                 receipt,
                 ids,
                 item,
             } => {
-                let copy = QueuedCopy {
+                let queued = QueueMessage {
                     queue,
                     message_id,
                     ids,
                     item,
                 };
-                self.delivered(state, call, copy, &receipt, deliverable)
+                self.delivered_event(state, call, queued, &receipt, deliverable)
             }
-            ProvenEffect::Unseen { queue, command } => {
-                state.journal.doubt_once(&format!(
+            ConfirmedEffect::Unobservable { queue, command } => {
+                state.journal.record_ambiguous_once(&format!(
                     "cannot tell which messages {command} by {} added to or removed from the \
                      queue `{queue}`, because the reply does not show them",
-                    call.author
+                    call.caller
                 ));
                 return None;
             }
-            ProvenEffect::Deleted {
+            ConfirmedEffect::Deleted {
                 receipt,
                 message_id,
                 kept,
-            } => deleted(state, call, receipt, message_id, kept),
-            ProvenEffect::VisibilityChanged { receipt, seconds } => {
-                visibility_changed(state, call, receipt, seconds)
+            } => deleted_event(state, call, receipt, message_id, kept),
+            ConfirmedEffect::VisibilityChanged { receipt, seconds } => {
+                visibility_event(state, call, receipt, seconds)
             }
         };
-        let orphan = Delivery::of(&event).and_then(|(delivery, deliverable)| {
+        let orphan = Delivery::from_event(&event).and_then(|(delivery, deliverable)| {
             let is_lost = state
                 .journal
                 .deliveries(|all| all.is_lost(&delivery.owner, deliverable));
             is_lost.then_some(delivery)
         });
         let seq = self.shared.history().append(event);
-        state.activity.note_effect(&call.author, seq);
-        if let Some((ids, about)) = unnamed {
-            state.correlator.defer_entry(seq, &ids, about);
+        state.activity.record_effect(&call.caller, seq);
+        if let Some((ids, deferred_kind)) = pending {
+            state.correlator.defer_entry(seq, &ids, deferred_kind);
         }
         self.messages.resolve(state);
         orphan
     }
 
-    fn sent(state: &mut State, call: &Call, copy: QueuedCopy) -> (Event, Unnamed) {
-        let QueuedCopy {
+    fn sent_event(state: &mut State, call: &Call, queued: QueueMessage) -> (Event, PendingIds) {
+        let QueueMessage {
             queue,
             message_id,
             ids,
             item,
-        } = copy;
-        let kind = Sighting::Sent {
+        } = queued;
+        let kind = TrafficKind::Sent {
             queue: queue.clone(),
         };
         let mut all = ids.clone();
         all.push(IdCandidate::Exact(message_id.clone()));
-        let message = state.correlator.name_or_note(call, kind, &all, &item);
+        let message = state
+            .correlator
+            .correlate_queue_message(call, kind, &all, &item);
         let mut ids = IdCandidate::exact_values(ids);
         if message.is_some() && ids.len() < 2 {
             ids.clear();
         }
-        let unnamed = if let Some(message) = &message {
+        let pending = if let Some(message) = &message {
             state.correlator.learn(&message_id, message);
             None
         } else {
-            let about = About::Copy {
+            let deferred_kind = RecordKind::QueueMessage {
                 message_id: message_id.clone(),
                 receipt: None,
                 body: None,
             };
-            Some((all, about))
+            Some((all, deferred_kind))
         };
         let event = Event::Sent {
             call: call.id,
@@ -151,55 +153,57 @@ impl QueueRecorder {
             ids,
             message,
         };
-        (event, unnamed)
+        (event, pending)
     }
 
-    fn delivered(
+    fn delivered_event(
         &self,
         state: &mut State,
         call: &Call,
-        copy: QueuedCopy,
+        queued: QueueMessage,
         receipt: &str,
         deliverable: bool,
-    ) -> (Event, Unnamed) {
-        let QueuedCopy {
+    ) -> (Event, PendingIds) {
+        let QueueMessage {
             queue,
             message_id,
             mut ids,
             item,
-        } = copy;
-        state.activity.note_delivery(call, &queue);
+        } = queued;
+        state.activity.record_delivery(call, &queue);
         let body = lookup::message_body(&item).unwrap_or_default();
         ids.push(IdCandidate::Exact(message_id.clone()));
         if state.correlator.messages_of(&ids).is_empty()
-            && let Some(message) = state.correlator.take_foreign(body)
+            && let Some(message) = state.correlator.take_pending_put(body)
         {
             state.correlator.learn(&message_id, &message);
         }
-        let kind = Sighting::Delivered {
+        let kind = TrafficKind::Delivered {
             queue: queue.clone(),
         };
-        let message = state.correlator.name_or_note(call, kind, &ids, &item);
-        let unnamed = if let Some(message) = &message {
+        let message = state
+            .correlator
+            .correlate_queue_message(call, kind, &ids, &item);
+        let pending = if let Some(message) = &message {
             state.correlator.learn(&message_id, message);
             state.correlator.learn(receipt, message);
             state
                 .correlator
-                .note_first_delivery(message, || DeliveredMessage::of(body, &item));
+                .record_first_delivery(message, || DeliveredMessage::from_item(body, &item));
             None
         } else {
-            let about = About::Copy {
+            let deferred_kind = RecordKind::QueueMessage {
                 message_id: message_id.clone(),
                 receipt: Some(receipt.to_owned()),
-                body: Some(DeliveredMessage::of(body, &item)),
+                body: Some(DeliveredMessage::from_item(body, &item)),
             };
-            Some((ids, about))
+            Some((ids, deferred_kind))
         };
 
         let event = Event::Delivered {
             call: call.id,
             via: (call.connection, call.dependency.clone()),
-            author: call.author.clone(),
+            caller: call.caller.clone(),
             queue: queue.into(),
             message_id: message_id.into(),
             receipt: receipt.into(),
@@ -207,12 +211,12 @@ impl QueueRecorder {
             deliverable,
             body: self.shared.history().content(body.as_bytes()),
         };
-        (event, unnamed)
+        (event, pending)
     }
 }
 
 /// A queue message that was sent or delivered.
-struct QueuedCopy {
+struct QueueMessage {
     queue: String,
     message_id: String,
     ids: Vec<IdCandidate>,
@@ -220,60 +224,60 @@ struct QueuedCopy {
 }
 
 /// The IDs that may correlate an entry later, if its message is not known yet.
-type Unnamed = Option<(Vec<IdCandidate>, About)>;
+type PendingIds = Option<(Vec<IdCandidate>, RecordKind)>;
 
-fn deleted(
+fn deleted_event(
     state: &State,
     call: &Call,
     receipt: String,
     message_id: Option<String>,
     kept: Option<bool>,
-) -> (Event, Unnamed) {
+) -> (Event, PendingIds) {
     let known = state
         .journal
-        .deliveries(|all| all.known(&receipt))
+        .deliveries(|all| all.lookup(&receipt))
         .or_else(|| {
             let message_id = message_id?;
             let message = state.correlator.message_of(&message_id).cloned();
-            Some(DeliveredCopy {
+            Some(KnownDelivery {
                 message_id: message_id.into(),
                 message,
             })
         });
-    let unnamed = of_copy(known.as_ref());
+    let pending = pending_ids(known.as_ref());
     let event = Event::Deleted {
         call: call.id,
-        author: call.author.clone(),
+        caller: call.caller.clone(),
         message_id: known.as_ref().map(|known| known.message_id.clone()),
         message: known.and_then(|known| known.message),
         receipt: receipt.into(),
         kept,
     };
-    (event, unnamed)
+    (event, pending)
 }
 
-fn visibility_changed(
+fn visibility_event(
     state: &State,
     call: &Call,
     receipt: String,
     seconds: i64,
-) -> (Event, Unnamed) {
-    let known = state.journal.deliveries(|all| all.known(&receipt));
-    let unnamed = of_copy(known.as_ref());
+) -> (Event, PendingIds) {
+    let known = state.journal.deliveries(|all| all.lookup(&receipt));
+    let pending = pending_ids(known.as_ref());
     let event = Event::VisibilityChanged {
         call: call.id,
         receipt: receipt.into(),
         message: known.and_then(|known| known.message),
         seconds,
     };
-    (event, unnamed)
+    (event, pending)
 }
 
 /// Returns the IDs to wait for if a queue message has not been correlated yet.
-fn of_copy(known: Option<&DeliveredCopy>) -> Unnamed {
+fn pending_ids(known: Option<&KnownDelivery>) -> PendingIds {
     let known = known.filter(|known| known.message.is_none())?;
     Some((
         vec![IdCandidate::Exact(known.message_id.to_string())],
-        About::Entry,
+        RecordKind::Entry,
     ))
 }

@@ -2,15 +2,15 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use rehearsal_core::ids::Author;
-use rehearsal_core::shape::Shape;
-use rehearsal_proxy::tap::{Call, Reply};
+use rehearsal_core::ids::Caller;
+use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_proxy::intercept::{Call, Reply};
 
-use super::survey::changes;
+use super::survey::is_durable_change;
 
 /// The calls that were made since the recording began.
 pub(crate) struct Recording {
-    recorded: Mutex<Option<Vec<Passed>>>,
+    recorded: Mutex<Option<Vec<RecordedCall>>>,
 }
 
 impl Recording {
@@ -20,15 +20,15 @@ impl Recording {
         }
     }
 
-    pub(crate) fn begin_recording(&self) {
+    pub(crate) fn start(&self) {
         self.recorded().get_or_insert_default();
     }
 
-    pub(crate) fn recording(&self) -> Vec<Passed> {
+    pub(crate) fn calls(&self) -> Vec<RecordedCall> {
         self.recorded().clone().unwrap_or_default()
     }
 
-    pub(super) fn keep_call(&self, call: &Arc<Call>, shape: &Shape) {
+    pub(super) fn record_call(&self, call: &Arc<Call>, normalized: &NormalizedCall) {
         let mut recorded = self.recorded();
         let Some(recorded) = recorded
             .as_mut()
@@ -36,26 +36,26 @@ impl Recording {
         else {
             return;
         };
-        recorded.push(Passed {
+        recorded.push(RecordedCall {
             call: Arc::clone(call),
-            shape: shape.clone(),
+            normalized: normalized.clone(),
             reply: None,
             durable: false,
         });
     }
 
-    pub(super) fn keep_reply(&self, call: &Call, reply: &Arc<Reply>) {
+    pub(super) fn record_reply(&self, call: &Call, reply: &Arc<Reply>) {
         let mut recorded = self.recorded();
-        let own = recorded
+        let entry = recorded
             .as_mut()
             .and_then(|recorded| recorded.iter_mut().rev().find(|one| one.call.id == call.id));
-        if let Some(own) = own {
-            own.reply = Some(Arc::clone(reply));
-            own.durable = changes(call, reply);
+        if let Some(entry) = entry {
+            entry.reply = Some(Arc::clone(reply));
+            entry.durable = is_durable_change(call, reply);
         }
     }
 
-    fn recorded(&self) -> MutexGuard<'_, Option<Vec<Passed>>> {
+    fn recorded(&self) -> MutexGuard<'_, Option<Vec<RecordedCall>>> {
         self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -65,16 +65,16 @@ const MAX_CALLS: usize = 20_000;
 
 /// A call with its reply.
 #[derive(Clone, Debug)]
-pub struct Passed {
+pub struct RecordedCall {
     pub call: Arc<Call>,
-    pub shape: Shape,
+    pub normalized: NormalizedCall,
     pub reply: Option<Arc<Reply>>,
     /// Whether the call made a durable change.
     pub durable: bool,
 }
 
-impl Passed {
-    pub fn author(&self) -> &Author {
-        &self.call.author
+impl RecordedCall {
+    pub fn caller(&self) -> &Caller {
+        &self.call.caller
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use rehearsal_checker::history::Event;
 use rehearsal_checker::model::Delivery;
 use rehearsal_core::ids::MessageName;
-use rehearsal_proxy::call::ProvenEffect;
-use rehearsal_proxy::tap::{Call, Reply};
+use rehearsal_proxy::call::ConfirmedEffect;
+use rehearsal_proxy::intercept::{Call, Reply};
 
 use super::shared::Shared;
 
@@ -26,13 +26,13 @@ impl Redelivery {
         self.shared
             .state()
             .journal
-            .deliveries(|all| all.unsettled_for(message))
+            .deliveries(|all| all.unsettled_by_message(message))
     }
 
     /// Makes deliveries visible and returns once they are.
-    pub(crate) async fn expire_now(&self, deliveries: Vec<Delivery>) -> Result<(), Unended> {
+    pub(crate) async fn expire_now(&self, deliveries: Vec<Delivery>) -> Result<(), ExpireError> {
         if deliveries.is_empty() {
-            return Err(Unended::NotInHand);
+            return Err(ExpireError::NotInFlight);
         }
         for Delivery {
             dependency, queue, ..
@@ -42,7 +42,9 @@ impl Redelivery {
                 .config
                 .has_visibility(queue)
             {
-                return Err(Unended::NoVisibility(format!("{dependency}/{queue}")));
+                return Err(ExpireError::NoVisibilityTimeout(format!(
+                    "{dependency}/{queue}"
+                )));
             }
         }
         let receipts: Vec<String> = deliveries
@@ -50,49 +52,51 @@ impl Redelivery {
             .map(|delivery| delivery.receipt.clone())
             .collect();
         let visible = match self.shared.injector() {
-            Some(injector) => tokio::spawn(injector.reveal(deliveries)).await.unwrap_or(0),
+            Some(injector) => tokio::spawn(injector.force_visible(deliveries))
+                .await
+                .unwrap_or(0),
             None => 0,
         };
         // The receiver may still be working, but no longer owns the delivery.
         self.shared.history().append(Event::Revoked { receipts });
         if visible == 0 {
-            Err(Unended::Kept)
+            Err(ExpireError::StillOwned)
         } else {
             Ok(())
         }
     }
 
     /// Marks the deliveries in a lost reply as having no owner, and returns them.
-    pub(super) fn forget_delivered(&self, call: &Call, reply: &Reply) -> Vec<Delivery> {
+    pub(super) fn orphan_lost_deliveries(&self, call: &Call, reply: &Reply) -> Vec<Delivery> {
         let state = self.shared.state();
-        let living = call
-            .author
+        let is_alive = call
+            .caller
             .incarnation()
-            .is_some_and(|author| state.lifecycles.contains(author));
-        if !living {
+            .is_some_and(|caller| state.lifecycles.contains(caller));
+        if !is_alive {
             // The deliveries of a dead process are released when it is drained.
             return Vec::new();
         }
-        let mut forgotten = Vec::new();
-        for fact in call.proves(self.shared.manifest(), reply) {
-            let ProvenEffect::Delivered { receipt, .. } = fact else {
+        let mut orphans = Vec::new();
+        for effect in call.confirmed_effects(self.shared.manifest(), reply) {
+            let ConfirmedEffect::Delivered { receipt, .. } = effect else {
                 continue;
             };
-            forgotten.extend(state.journal.deliveries(|all| all.get(&receipt).cloned()));
+            orphans.extend(state.journal.deliveries(|all| all.get(&receipt).cloned()));
         }
-        self.note_orphans(&forgotten);
-        forgotten
+        self.record_orphans(&orphans);
+        orphans
     }
 
     /// Records that a live process no longer owns these deliveries.
-    pub(super) fn note_orphans(&self, orphans: &[Delivery]) {
+    pub(super) fn record_orphans(&self, orphans: &[Delivery]) {
         if !orphans.is_empty() {
             let receipts = orphans.iter().map(|it| it.receipt.clone()).collect();
             self.shared.history().append(Event::Orphaned { receipts });
         }
     }
 
-    pub(super) fn give_back(&self, orphans: Vec<Delivery>) {
+    pub(super) fn requeue(&self, orphans: Vec<Delivery>) {
         if let (false, Some(injector)) = (orphans.is_empty(), self.shared.injector()) {
             tokio::spawn(injector.expire(orphans));
         }
@@ -101,29 +105,33 @@ impl Redelivery {
 
 /// The reason why a visibility timeout could not be ended early.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unended {
+pub enum ExpireError {
     /// The message is not in flight.
-    NotInHand,
+    NotInFlight,
     /// The requested queue message does not exist. Holds the number that do.
-    NoCopy(usize),
+    NoSuchQueueMessage(usize),
     /// The harness cannot end visibility timeouts on this queue.
-    NoVisibility(String),
+    NoVisibilityTimeout(String),
     /// The queue left the message with its consumer.
-    Kept,
+    StillOwned,
 }
 
-impl Unended {
+impl ExpireError {
     /// Describes the error for a message or queue message.
-    pub fn of(&self, what: &impl std::fmt::Display) -> String {
+    pub fn describe(&self, subject: &impl std::fmt::Display) -> String {
         match self {
-            Self::NotInHand => format!("{what} is not in flight"),
-            Self::NoCopy(count) => format!("{what} does not exist (queue messages sent: {count})"),
-            Self::NoVisibility(queue) => format!(
-                "cannot redeliver {what}: `{queue}` has no visibility timeout that the harness \
+            Self::NotInFlight => format!("{subject} is not in flight"),
+            Self::NoSuchQueueMessage(count) => {
+                format!("{subject} does not exist (queue messages sent: {count})")
+            }
+            Self::NoVisibilityTimeout(queue) => format!(
+                "cannot redeliver {subject}: `{queue}` has no visibility timeout that the harness \
                  can end; pause the consumer until the system reclaims the message, or set \
                  `expire` if the queue is a table"
             ),
-            Self::Kept => format!("cannot redeliver {what}: the queue left it with its current consumer"),
+            Self::StillOwned => {
+                format!("cannot redeliver {subject}: the queue left it with its current consumer")
+            }
         }
     }
 }

@@ -9,14 +9,14 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use nix::sys::signal::Signal;
 use rehearsal_checker::history::{Event, Handling, History};
-use rehearsal_checker::model::{Delivery, Landings};
-use rehearsal_core::boundary::Side;
-use rehearsal_core::ids::{Author, CallId, FaultId, Incarnation};
+use rehearsal_checker::model::{Delivery, FaultCounts};
+use rehearsal_core::call::Side;
+use rehearsal_core::ids::{CallId, Caller, FaultId, Incarnation};
 use rehearsal_manifest::Manifest;
 use rehearsal_process::Child;
-use rehearsal_proxy::tap::{Call, Line};
+use rehearsal_proxy::intercept::{Call, ListenerControl};
 
-use crate::fault::armed::{Armed, Faults};
+use crate::fault::armed::{ArmedFault, Faults};
 use crate::rehearsal::correlation::{Correlator, LateHit};
 use crate::rehearsal::tracking::QueueNames;
 use crate::rehearsal::tracking::activity::Activity;
@@ -45,10 +45,10 @@ pub(crate) trait Injector: Send + Sync {
     fn expire(&self, orphans: Vec<Delivery>) -> BoxFuture<'static, ()>;
 
     /// Takes deliveries from their owners, even in real-time mode. Returns the number made visible.
-    fn reveal(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize>;
+    fn force_visible(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize>;
 
     /// Repeats a request to a dependency after a delay, bypassing the proxies.
-    fn make_again(&self, call: Arc<Call>, later: Duration) -> BoxFuture<'static, ()>;
+    fn replay(&self, call: Arc<Call>, delay: Duration) -> BoxFuture<'static, ()>;
 }
 
 /// The parts that are guarded together. Each part keeps its own fields private.
@@ -61,7 +61,7 @@ pub(super) struct State {
     pub(super) lifecycles: Lifecycles,
     pub(super) activity: Activity,
     pub(super) consumers: Consumers,
-    pub(super) ends: TerminalStages,
+    pub(super) terminal_stages: TerminalStages,
 }
 
 impl State {
@@ -73,25 +73,28 @@ impl State {
 
     /// Resolves the deferred records that have an ID that became known.
     pub(super) fn resolve(&mut self) -> Vec<LateHit> {
-        self.correlator
-            .resolve(&mut self.ends, &mut self.activity, &mut self.faults)
+        self.correlator.resolve(
+            &mut self.terminal_stages,
+            &mut self.activity,
+            &mut self.faults,
+        )
     }
 
     /// Sets whether each proxy listener must refuse connections.
-    pub(super) fn want_lines(&self) -> Vec<(Line, bool)> {
+    pub(super) fn update_listeners(&self) -> Vec<(ListenerControl, bool)> {
         self.connections.set_refusals(&self.faults)
     }
 
     /// Returns the faults that trigger on each hit, with their progress.
-    pub(super) fn faults_at_hits(&self) -> impl Iterator<Item = (&Armed, Landings)> {
-        let faults = self.faults.at_hits();
-        faults.map(|armed| (armed, self.journal.landings(armed.id)))
+    pub(super) fn per_hit_faults(&self) -> impl Iterator<Item = (&ArmedFault, FaultCounts)> {
+        let faults = self.faults.per_hit();
+        faults.map(|armed| (armed, self.journal.fault_progress(armed.id)))
     }
 
     /// Returns the required faults that were never triggered.
-    pub(super) fn unmet(&self) -> impl Iterator<Item = &Armed> {
-        self.faults_at_hits()
-            .filter(|(armed, landings)| landings.triggered == 0 && !armed.fault.may)
+    pub(super) fn untriggered_faults(&self) -> impl Iterator<Item = &ArmedFault> {
+        self.per_hit_faults()
+            .filter(|(armed, progress)| progress.triggered == 0 && !armed.fault.optional)
             .map(|(armed, _)| armed)
     }
 }
@@ -118,7 +121,7 @@ impl Shared {
             lifecycles: Lifecycles::default(),
             activity: Activity::new(Arc::clone(&manifest), Arc::clone(&queues)),
             consumers: Consumers::new(Arc::clone(&manifest), Arc::clone(&queues)),
-            ends: TerminalStages::new(Arc::clone(&manifest), journal.clone()),
+            terminal_stages: TerminalStages::new(Arc::clone(&manifest), journal.clone()),
             journal,
         });
         Self {
@@ -145,8 +148,8 @@ impl Shared {
     }
 
     /// Records an ambiguous observation unless the history already has it.
-    pub(super) fn doubt_once(&self, reason: &str) {
-        self.state().journal.doubt_once(reason);
+    pub(super) fn record_ambiguous_once(&self, reason: &str) {
+        self.state().journal.record_ambiguous_once(reason);
     }
 
     pub(super) fn history(&self) -> &Arc<History> {
@@ -162,11 +165,11 @@ impl Shared {
     }
 
     /// Waits until `f` returns a value, calling it again after each new history entry.
-    pub(super) async fn until<T>(&self, mut look: impl FnMut() -> Option<T>) -> T {
+    pub(super) async fn wait_until<T>(&self, mut f: impl FnMut() -> Option<T>) -> T {
         let mut last = self.history.watch();
         loop {
             last.mark_unchanged();
-            if let Some(found) = look() {
+            if let Some(found) = f() {
                 return found;
             }
             // The sender lives as long as the history.
@@ -175,33 +178,33 @@ impl Shared {
     }
 
     /// Records an ambiguous observation, which makes the verdict an error.
-    pub(super) fn doubt(&self, reason: String) {
-        self.history.append(Event::Doubt { reason });
+    pub(super) fn record_ambiguous(&self, reason: String) {
+        self.history.append(Event::Ambiguous { reason });
     }
 
-    pub(super) fn is_ending(&self, author: &Author) -> bool {
-        let Some(incarnation) = author.incarnation() else {
+    pub(super) fn is_exiting(&self, caller: &Caller) -> bool {
+        let Some(incarnation) = caller.incarnation() else {
             return false;
         };
         !matches!(
             self.state().lifecycles.get(incarnation),
-            Some(Lifecycle::Running | Lifecycle::Stopped)
+            Some(Lifecycle::Running | Lifecycle::Suspended)
         )
     }
 
     /// Records what a fault did to a call or its reply.
-    pub(super) fn note_injection(
+    pub(super) fn record_injection(
         &self,
         call: &Call,
         side: Side,
         handling: Handling,
-        what: &str,
+        description: &str,
         fault: Option<FaultId>,
     ) {
         self.history.append(Event::Injected {
             call: call.id,
             side,
-            what: what.to_owned(),
+            description: description.to_owned(),
             handling,
             fault,
         });
@@ -216,13 +219,13 @@ pub(super) struct HeldGuard<'a> {
 
 impl<'a> HeldGuard<'a> {
     pub(super) fn new(shared: &'a Shared, call: &Call, side: Side) -> Self {
-        let what = format!(
+        let description = format!(
             "{} by {} ({side:?})",
-            call.request.asks().describe(),
-            call.author
+            call.request.inner().describe(),
+            call.caller
         );
 
-        shared.state().interventions.mark_held(call, what);
+        shared.state().interventions.mark_held(call, description);
         Self {
             shared,
             call: call.id,
@@ -233,6 +236,6 @@ impl<'a> HeldGuard<'a> {
 impl Drop for HeldGuard<'_> {
     fn drop(&mut self) {
         self.shared.state().interventions.unmark_held(self.call);
-        self.shared.history.nudge();
+        self.shared.history.wake_watchers();
     }
 }

@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rehearsal_checker::history::Event;
-use rehearsal_core::boundary::JOB;
+use rehearsal_core::call::JOB;
 use rehearsal_core::ids::{Incarnation, MessageName, StageName};
 use rehearsal_proxy::call::{Effect, IdCandidate, Subject};
-use rehearsal_proxy::tap::Call;
+use rehearsal_proxy::intercept::Call;
 
 use super::fault_schedule::FaultSchedule;
 use super::message_tracker::MessageTracker;
 use super::shared::Shared;
 use super::survey::announcement;
-use crate::rehearsal::correlation::deferred::About;
-use crate::rehearsal::correlation::{Correlation, Open};
+use crate::rehearsal::correlation::deferred::RecordKind;
+use crate::rehearsal::correlation::{Correlation, PendingCorrelation};
 use crate::stage;
 use crate::stage::StageHit;
 
@@ -42,14 +42,19 @@ impl StageRecorder {
     /// Returns the stage hit for a checkpoint request, or an error if it names no valid stage.
     pub(super) fn checkpoint(&self, call: &Call) -> Result<Vec<StageHit>, String> {
         let (Some(announcement), Some(incarnation)) =
-            (announcement(call), call.author.incarnation())
+            (announcement(call), call.caller.incarnation())
         else {
             return Ok(Vec::new());
         };
         let manifest = self.shared.manifest();
-        let Some(stage) = stage::announced(manifest, incarnation, &announcement.stage) else {
+        let Some(stage) = stage::checkpoint_stage(manifest, incarnation, &announcement.stage)
+        else {
             let role = &incarnation.role;
-            return Err(stage::unannounced(manifest, role, &announcement.stage));
+            return Err(stage::explain_unknown_checkpoint(
+                manifest,
+                role,
+                &announcement.stage,
+            ));
         };
         let ids = announcement
             .job
@@ -71,26 +76,29 @@ impl StageRecorder {
     pub(super) async fn record_hits(
         &self,
         call: &Call,
-        passages: Vec<StageHit>,
-    ) -> Vec<(StageName, Attributed)> {
-        let Some(incarnation) = call.author.incarnation().cloned() else {
+        stage_hits: Vec<StageHit>,
+    ) -> Vec<(StageName, HitAttribution)> {
+        let Some(incarnation) = call.caller.incarnation().cloned() else {
             return Vec::new();
         };
-        let mut noted = Vec::new();
-        for passage in passages {
-            let subjects = self.shared.state().correlator.subjects(&passage);
+        let mut recorded = Vec::new();
+        for hit in stage_hits {
+            let subjects = self.shared.state().correlator.subjects(&hit);
             for subject in subjects {
-                let all = self.record_hit(call, &passage.stage, subject, &incarnation);
-                for whose in all {
-                    let message = whose.message.as_ref().or(whose.presumed.as_ref());
+                let all = self.record_hit(call, &hit.stage, subject, &incarnation);
+                for attribution in all {
+                    let message = attribution
+                        .message
+                        .as_ref()
+                        .or(attribution.presumed.as_ref());
                     self.faults
-                        .advance_by_stage(&passage.stage, message, &incarnation, false)
+                        .advance_by_stage(&hit.stage, message, &incarnation, false)
                         .await;
-                    noted.push((passage.stage.clone(), whose));
+                    recorded.push((hit.stage.clone(), attribution));
                 }
             }
         }
-        noted
+        recorded
     }
 
     fn record_hit(
@@ -99,29 +107,33 @@ impl StageRecorder {
         stage: &StageName,
         subject: &Subject,
         incarnation: &Incarnation,
-    ) -> Vec<Attributed> {
+    ) -> Vec<HitAttribution> {
         let Correlation {
             messages,
             presumed,
-            open,
-        } = self.shared.state().correlator.passing(call, stage, subject);
-        let mut noted = Vec::new();
-        let mut entries = Vec::new();
-        let written = self
+            pending,
+        } = self
             .shared
             .state()
-            .ends
-            .written(stage, subject, one_or_nobody(messages));
+            .correlator
+            .correlate_hit(call, stage, subject);
+        let mut recorded = Vec::new();
+        let mut entries = Vec::new();
+        let written = self.shared.state().terminal_stages.confirmed_messages(
+            stage,
+            subject,
+            each_or_none(messages),
+        );
         for message in written {
             if let (Some(job), Some(message)) = (subject.captured.get(JOB), &message) {
                 self.messages.learn_alias(job, message);
             }
-            self.make(call, stage, subject, message.as_ref());
-            let repeats = self
-                .shared
-                .state()
-                .ends
-                .repeats(stage, subject, message.as_ref());
+            self.register_created_message(call, stage, subject, message.as_ref());
+            let repeats =
+                self.shared
+                    .state()
+                    .terminal_stages
+                    .is_repeat(stage, subject, message.as_ref());
             let seq = self.shared.history().append(Event::Stage {
                 stage: stage.clone(),
                 incarnation: incarnation.clone(),
@@ -131,99 +143,102 @@ impl StageRecorder {
                 repeats,
             });
             if message.is_some() {
-                self.shared.state().activity.note_effect(&call.author, seq);
+                self.shared
+                    .state()
+                    .activity
+                    .record_effect(&call.caller, seq);
             }
 
             entries.push(seq);
-            noted.push(Attributed {
+            recorded.push(HitAttribution {
                 message,
                 presumed: presumed.clone(),
-                open: None,
+                deferred: None,
             });
         }
-        if let Some(open) = open {
-            let more = self.reserve(call, stage, incarnation, subject, &open);
+        if let Some(open) = pending {
+            let more = self.reserve_entries(call, stage, incarnation, subject, &open);
             let first = open.guessed.then(|| entries.first().copied()).flatten();
-            let whom = noted.iter().filter_map(|one| one.message.clone());
-            let whom: BTreeSet<MessageName> = whom.collect();
-            let about = About::StageHit {
+            let hit_messages = recorded.iter().filter_map(|it| it.message.clone());
+            let hit_messages: BTreeSet<MessageName> = hit_messages.collect();
+            let kind = RecordKind::StageHit {
                 stage: stage.clone(),
                 incarnation: incarnation.clone(),
-                untold: matches!(subject.effect, Effect::Untold(_)),
+                rows_unknown: matches!(subject.effect, Effect::Unreported(_)),
                 job: subject.captured.get(JOB).cloned(),
-                told: whom.first().cloned().or(presumed),
+                reported: hit_messages.first().cloned().or(presumed),
             };
             let entries = first.into_iter().chain(more);
-            let number = self.messages.defer(open, &whom, entries, about);
-            for one in &mut noted {
-                one.open = Some(number);
+            let number = self.messages.defer(open, &hit_messages, entries, kind);
+            for it in &mut recorded {
+                it.deferred = Some(number);
             }
         }
-        noted
+        recorded
     }
 
     /// Registers a new message if the system creates one at this stage.
-    fn make(
+    fn register_created_message(
         &self,
         call: &Call,
         stage: &StageName,
         subject: &Subject,
         parent: Option<&MessageName>,
     ) {
-        let makes = self.shared.manifest().stages.get(stage);
-        let makes = makes.and_then(|stage| stage.makes.as_ref());
-        let Some(job) = makes.and_then(|name| subject.captured.get(name)) else {
+        let creates = self.shared.manifest().stages.get(stage);
+        let creates = creates.and_then(|stage| stage.creates.as_ref());
+        let Some(job) = creates.and_then(|name| subject.captured.get(name)) else {
             return;
         };
-        let mut known = self.shared.state();
-        if known.correlator.message_of(job).is_some() {
+        let mut state = self.shared.state();
+        if state.correlator.message_of(job).is_some() {
             return;
         }
-        let message = known.journal.read(|model| model.next_made(parent));
-        self.shared.history().append(Event::Made {
+        let message = state.journal.read(|model| model.next_created_name(parent));
+        self.shared.history().append(Event::Created {
             message: message.clone(),
             parent: parent.cloned(),
             job: job.as_str().into(),
             stage: stage.clone(),
             call: call.id,
         });
-        known.correlator.learn(job, &message);
-        self.messages.resolve(&mut known);
+        state.correlator.learn(job, &message);
+        self.messages.resolve(&mut state);
     }
 
     /// Appends placeholder entries for further messages that a hit may turn out to belong to.
-    fn reserve(
+    fn reserve_entries(
         &self,
         call: &Call,
         stage: &StageName,
         incarnation: &Incarnation,
         subject: &Subject,
-        open: &Open,
+        open: &PendingCorrelation,
     ) -> Vec<u64> {
         let deferred = |_| {
-            self.shared.history().append(Event::Unclear {
+            self.shared.history().append(Event::UnattributedStage {
                 stage: stage.clone(),
                 incarnation: incarnation.clone(),
                 call: call.id,
                 captured: subject.captured.clone().into(),
             })
         };
-        (0..open.more).map(deferred).collect()
+        (0..open.max_extra).map(deferred).collect()
     }
 }
 
 /// The correlation of one stage hit.
 #[derive(Debug)]
-pub(super) struct Attributed {
+pub(super) struct HitAttribution {
     pub(super) message: Option<MessageName>,
     /// The message that the hit probably belongs to, while its job ID is still unknown.
     pub(super) presumed: Option<MessageName>,
     /// The number of the deferred record.
-    pub(super) open: Option<u64>,
+    pub(super) deferred: Option<u64>,
 }
 
 /// Returns one item for each message, or a single `None`.
-pub(super) fn one_or_nobody(messages: BTreeSet<MessageName>) -> Vec<Option<MessageName>> {
+pub(super) fn each_or_none(messages: BTreeSet<MessageName>) -> Vec<Option<MessageName>> {
     if messages.is_empty() {
         vec![None]
     } else {

@@ -4,10 +4,10 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rehearsal_core::ids::{CallId, DependencyName, Incarnation, MessageName};
-use rehearsal_core::shape::Shape;
-use rehearsal_proxy::call::{Announcement, Answers, Subject};
+use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_proxy::call::{Announcement, ProtocolResponse, Subject};
 use rehearsal_proxy::checkpoint;
-use rehearsal_proxy::tap::{Call, Reply};
+use rehearsal_proxy::intercept::{Call, Reply};
 
 use super::fault_log::FaultLog;
 use super::shared::Shared;
@@ -18,7 +18,7 @@ use crate::fault::Point;
 pub(crate) struct Survey {
     shared: Arc<Shared>,
     log: FaultLog,
-    sites: Arc<Mutex<Option<Vec<Kept>>>>,
+    entries: Arc<Mutex<Option<Vec<StoredCall>>>>,
 }
 
 impl Survey {
@@ -26,129 +26,143 @@ impl Survey {
         Self {
             shared,
             log,
-            sites: Arc::default(),
+            entries: Arc::default(),
         }
     }
 
     /// Starts collecting calls.
-    pub(crate) fn begin_survey(&self) {
-        self.sites().get_or_insert_default();
+    pub(crate) fn start(&self) {
+        self.entries().get_or_insert_default();
     }
 
     /// Returns the collected calls, correlated with the IDs that are known now.
-    pub(crate) fn survey(&self) -> Vec<Site> {
-        let kept = self.sites().clone().unwrap_or_default();
+    pub(crate) fn calls(&self) -> Vec<SurveyedCall> {
+        let stored = self.entries().clone().unwrap_or_default();
         let state = self.shared.state();
-        let messages = |concerned: &Concerned| -> Vec<MessageName> {
-            let subjects = concerned.subjects.iter();
+        let messages = |input: &CorrelationInput| -> Vec<MessageName> {
+            let subjects = input.subjects.iter();
             let mut messages: Vec<MessageName> = subjects
                 .flat_map(|subject| state.correlator.messages_of_subject(subject))
                 .collect();
             if messages.is_empty() {
-                messages.extend(concerned.in_hand.clone());
+                messages.extend(input.in_flight.clone());
             }
             messages.sort();
             messages.dedup();
             messages
         };
-        kept.into_iter()
-            .map(|kept| Site {
-                call: kept.call,
-                named: std::iter::once(&kept.before)
-                    .chain(&kept.after)
-                    .flat_map(|concerned| &concerned.subjects)
+        stored
+            .into_iter()
+            .map(|stored| SurveyedCall {
+                call: stored.call,
+                has_id: std::iter::once(&stored.before)
+                    .chain(&stored.after)
+                    .flat_map(|input| &input.subjects)
                     .flat_map(|subject| state.correlator.messages_of_subject(subject))
                     .next()
                     .is_some(),
-                before: messages(&kept.before),
-                after: kept.after.as_ref().map(messages),
-                incarnation: kept.incarnation,
-                shape: kept.shape,
-                durable: kept.durable,
+                before: messages(&stored.before),
+                after: stored.after.as_ref().map(messages),
+                incarnation: stored.incarnation,
+                normalized: stored.normalized,
+                durable: stored.durable,
             })
             .collect()
     }
 
-    pub(super) fn survey_call(&self, call: &Call, shape: &Shape) {
-        let Some(incarnation) = self.surveyed(call) else {
+    pub(super) fn record_call(&self, call: &Call, normalized: &NormalizedCall) {
+        let Some(incarnation) = self.surveyed_process(call) else {
             return;
         };
-        let kept = Kept {
+        let stored = StoredCall {
             call: call.id,
             incarnation,
-            shape: shape.clone(),
-            before: Concerned {
-                subjects: call.concerned(self.shared.manifest()),
-                in_hand: self.shared.state().journal.sole_in_hand(&call.author),
+            normalized: normalized.clone(),
+            before: CorrelationInput {
+                subjects: call.subjects_before(self.shared.manifest()),
+                in_flight: self.shared.state().journal.sole_in_flight(&call.caller),
             },
             after: None,
             durable: false,
         };
-        if let Some(sites) = self.sites().as_mut() {
-            sites.push(kept);
+        if let Some(entries) = self.entries().as_mut() {
+            entries.push(stored);
         }
     }
 
-    pub(super) fn survey_reply(&self, call: &Call, reply: &Reply) {
-        if self.surveyed(call).is_none() {
+    pub(super) fn record_reply(&self, call: &Call, reply: &Reply) {
+        if self.surveyed_process(call).is_none() {
             return;
         }
-        let Some(subjects) = call.concerned_after(self.shared.manifest(), reply) else {
+        let Some(subjects) = call.subjects_after(self.shared.manifest(), reply) else {
             return;
         };
-        let in_hand = self.shared.state().journal.sole_in_hand(&call.author);
-        let durable = changes(call, reply) || reply.answers().is_some_and(Answers::ran_code);
-        let mut sites = self.sites();
-        let known = sites
-            .as_mut()
-            .and_then(|sites| sites.iter_mut().rev().find(|kept| kept.call == call.id));
-        if let Some(kept) = known {
-            kept.after = Some(Concerned { subjects, in_hand });
-            kept.durable = durable;
+        let in_flight = self.shared.state().journal.sole_in_flight(&call.caller);
+        let durable = is_durable_change(call, reply)
+            || reply
+                .response()
+                .is_some_and(ProtocolResponse::ran_server_code);
+        let mut entries = self.entries();
+        let known = entries.as_mut().and_then(|entries| {
+            entries
+                .iter_mut()
+                .rev()
+                .find(|stored| stored.call == call.id)
+        });
+        if let Some(stored) = known {
+            stored.after = Some(CorrelationInput {
+                subjects,
+                in_flight,
+            });
+            stored.durable = durable;
         }
     }
 
     /// Returns the calling process if the call should be collected.
-    fn surveyed(&self, call: &Call) -> Option<Incarnation> {
-        if self.sites().is_none() || is_announcement(&call.dependency) {
+    fn surveyed_process(&self, call: &Call) -> Option<Incarnation> {
+        if self.entries().is_none() || is_checkpoint(&call.dependency) {
             return None;
         }
-        call.author.incarnation().cloned()
+        call.caller.incarnation().cloned()
     }
 
     /// Marks each fault whose call was never made as unconfirmed, and lists the most similar calls.
-    pub(crate) fn note_unmet(&self) {
-        let sites = self.sites().clone().unwrap_or_default();
-        let unmet: Vec<_> = {
+    pub(crate) fn report_untriggered_faults(&self) {
+        let entries = self.entries().clone().unwrap_or_default();
+        let untriggered: Vec<_> = {
             let state = self.shared.state();
             state
-                .unmet()
+                .untriggered_faults()
                 .filter_map(|armed| match &armed.fault.scope.point {
-                    Point::Call { role, wanted, .. } => {
-                        Some((armed.id, role.clone(), wanted.clone()))
+                    Point::Call { role, pattern, .. } => {
+                        Some((armed.id, role.clone(), pattern.clone()))
                     }
                     _ => None,
                 })
                 .collect()
         };
-        for (fault, role, wanted) in unmet {
-            let shapes = || {
-                let own = sites.iter().filter(|site| site.incarnation.role == role);
-                own.map(|site| &site.shape)
+        for (fault, role, pattern) in untriggered {
+            let calls = || {
+                let own = entries
+                    .iter()
+                    .filter(|entry| entry.incarnation.role == role);
+                own.map(|entry| &entry.normalized)
             };
-            let made = shapes().filter(|shape| wanted.is(shape)).count();
-            if made > 0 {
+            let count = calls()
+                .filter(|normalized| pattern.matches(normalized))
+                .count();
+            if count > 0 {
                 let reason = format!(
-                    "the {role} made {made} matching calls, but none had the targeted message, \
+                    "the {role} made {count} matching calls, but none had the targeted message, \
                      instance or position"
                 );
-                self.log.miss(fault, reason);
+                self.log.record_unconfirmed(fault, reason);
                 continue;
             }
-            let nearest: Vec<String> = wanted
-                .nearest(shapes(), 3)
+            let nearest: Vec<String> = pattern
+                .nearest(calls(), 3)
                 .into_iter()
-                .map(|shape| format!("\"{shape}\""))
+                .map(|normalized| format!("\"{normalized}\""))
                 .collect();
             let reason = if nearest.is_empty() {
                 format!("the {role} made no calls")
@@ -158,21 +172,21 @@ impl Survey {
                     nearest.join(", ")
                 )
             };
-            self.log.miss(fault, reason);
+            self.log.record_unconfirmed(fault, reason);
         }
     }
 
-    fn sites(&self) -> MutexGuard<'_, Option<Vec<Kept>>> {
-        self.sites.lock().unwrap_or_else(PoisonError::into_inner)
+    fn entries(&self) -> MutexGuard<'_, Option<Vec<StoredCall>>> {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A call that a process made.
 #[derive(Clone, Debug)]
-pub struct Site {
+pub struct SurveyedCall {
     pub call: CallId,
     pub incarnation: Incarnation,
-    pub shape: Shape,
+    pub normalized: NormalizedCall,
     /// The messages that the request identifies.
     pub before: Vec<MessageName>,
     /// The messages that the call identifies once its reply is known. `None` if it had no effect.
@@ -181,10 +195,10 @@ pub struct Site {
     pub durable: bool,
     /// Whether the messages were identified by an ID in the call, rather than by the caller's
     /// in-flight delivery.
-    pub named: bool,
+    pub has_id: bool,
 }
 
-impl Site {
+impl SurveyedCall {
     /// Returns the messages of the call, preferring those from its reply.
     pub fn messages(&self) -> &[MessageName] {
         match &self.after {
@@ -196,36 +210,38 @@ impl Site {
 
 /// A call, stored until its IDs are known.
 #[derive(Clone, Debug)]
-struct Kept {
+struct StoredCall {
     call: CallId,
     incarnation: Incarnation,
-    shape: Shape,
-    before: Concerned,
-    after: Option<Concerned>,
+    normalized: NormalizedCall,
+    before: CorrelationInput,
+    after: Option<CorrelationInput>,
     durable: bool,
 }
 
 /// The evidence for correlating a call.
 #[derive(Clone, Debug)]
-struct Concerned {
+struct CorrelationInput {
     subjects: Vec<Subject>,
     /// The caller's in-flight message at the time, if it had exactly one.
-    in_hand: Option<MessageName>,
+    in_flight: Option<MessageName>,
 }
 
 /// Returns whether this is the checkpoint endpoint. Its requests are not calls to a dependency.
-pub(super) fn is_announcement(dependency: &DependencyName) -> bool {
+pub(super) fn is_checkpoint(dependency: &DependencyName) -> bool {
     dependency.as_str() == checkpoint::DEPENDENCY
 }
 
 /// Returns the announcement in a call to the checkpoint URL.
 pub(super) fn announcement(call: &Call) -> Option<Announcement> {
-    is_announcement(&call.dependency).then(|| call.request.asks().announcement())?
+    is_checkpoint(&call.dependency).then(|| call.request.inner().announcement())?
 }
 
 /// Returns whether a call made a durable change.
-pub(super) fn changes(call: &Call, reply: &Reply) -> bool {
-    call.request.asks().may_change()
-        || reply.answers().is_some_and(Answers::may_have_written)
+pub(super) fn is_durable_change(call: &Call, reply: &Reply) -> bool {
+    call.request.inner().may_change_state()
+        || reply
+            .response()
+            .is_some_and(ProtocolResponse::may_have_written)
         || call.wrote(reply)
 }

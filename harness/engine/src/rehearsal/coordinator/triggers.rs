@@ -6,24 +6,24 @@ use std::sync::Arc;
 
 use nix::sys::signal::Signal;
 use rehearsal_checker::model::Delivery;
-use rehearsal_core::boundary::Side;
-use rehearsal_core::ids::{Author, FaultId, MessageName, RoleName, StageName};
-use rehearsal_core::shape::Shape;
-use rehearsal_core::whose::Whose;
+use rehearsal_core::call::Side;
+use rehearsal_core::ids::{Caller, FaultId, MessageName, RoleName, StageName};
+use rehearsal_core::message_filter::MessageFilter;
+use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_manifest::{Binding, Stage};
 use rehearsal_proxy::call::Subject;
-use rehearsal_proxy::tap::{Call, Reply};
+use rehearsal_proxy::intercept::{Call, Reply};
 
-use super::fault_effects::Triggered;
+use super::fault_effects::TriggeredFault;
 use super::fault_log::FaultLog;
 use super::message_tracker::MessageTracker;
 use super::pending_kill::Signals;
 use super::shared::{Shared, State};
-use super::stage_recorder::{Attributed, one_or_nobody};
-use super::survey::is_announcement;
+use super::stage_recorder::{HitAttribution, each_or_none};
+use super::survey::is_checkpoint;
 use crate::fault::{Effect, Point, inject};
 use crate::rehearsal::correlation::Correlation;
-use crate::rehearsal::correlation::deferred::{About, Strike, Waiting};
+use crate::rehearsal::correlation::deferred::{ProvisionalInjection, RecordKind, UndecidedFault};
 use crate::stage;
 use crate::stage::StageHit;
 
@@ -54,21 +54,23 @@ impl Triggers {
     pub(super) fn match_call(&self, call: &Call, reply: Option<&Reply>) -> Matched {
         let (manifest, queues) = (&**self.shared.manifest(), self.shared.queues());
         let side = reply.map_or(Side::Before, |_| Side::After);
-        let awaited = Awaited::of(&mut self.shared.state(), &call.author, side);
+        let awaited = Awaited::new(&mut self.shared.state(), &call.caller, side);
         let is_awaited = |stage: &StageName| awaited.any_stage || awaited.stages.contains(stage);
-        let is_bound_here = |stage: &Stage| matches!(&stage.binding, Binding::Boundary { side: at, .. } if *at == side);
-        let wanted = |name: &StageName, stage: &Stage| is_bound_here(stage) || is_awaited(name);
-        let mut hits = stage::hits(manifest, call, reply, queues, wanted);
+        let is_bound_here =
+            |stage: &Stage| matches!(&stage.binding, Binding::Call { side: at, .. } if *at == side);
+        let is_relevant =
+            |name: &StageName, stage: &Stage| is_bound_here(stage) || is_awaited(name);
+        let mut hits = stage::hits(manifest, call, reply, queues, is_relevant);
         let stages = hits.iter().filter(|hit| is_awaited(&hit.stage));
         let mut targets: Vec<Target> = stages.cloned().map(Target::Stage).collect();
         hits.retain(|hit| is_bound_here(&manifest.stages[&hit.stage]));
-        if awaited.shape && !is_announcement(&call.dependency) {
-            targets.extend(self.named_call(call, side, reply));
+        if awaited.call && !is_checkpoint(&call.dependency) {
+            targets.extend(self.targeted_call(call, side, reply));
         }
         if awaited.submission
             && call
                 .request
-                .asks()
+                .inner()
                 .is_submission(manifest, &call.dependency)
         {
             targets.push(Target::Submission);
@@ -77,61 +79,72 @@ impl Triggers {
     }
 
     /// Returns the normalized call and its subjects if a fault targets such calls at this side.
-    fn named_call(&self, call: &Call, side: Side, reply: Option<&Reply>) -> Option<Target> {
-        let shape = call.shape(self.shared.manifest(), self.shared.queues());
-        let is_named = self.shared.state().faults.waiting_for_hits().any(|armed| {
-            armed.side == Some(side) && Spot::Call(&shape).is(&armed.fault.scope.point, call)
+    fn targeted_call(&self, call: &Call, side: Side, reply: Option<&Reply>) -> Option<Target> {
+        let normalized = call.normalize(self.shared.manifest(), self.shared.queues());
+        let is_targeted = self.shared.state().faults.waiting_for_hits().any(|armed| {
+            armed.side == Some(side)
+                && HitPoint::Call(&normalized).matches(&armed.fault.scope.point, call)
         });
-        if !is_named {
+        if !is_targeted {
             return None;
         }
         let subjects = match reply {
-            None => call.concerned(self.shared.manifest()),
-            Some(reply) => call.concerned_after(self.shared.manifest(), reply)?,
+            None => call.subjects_before(self.shared.manifest()),
+            Some(reply) => call.subjects_after(self.shared.manifest(), reply)?,
         };
-        Some(Target::Call(shape, subjects))
+        Some(Target::Call(normalized, subjects))
     }
 
     /// Triggers the faults that act on the call itself.
-    pub(super) fn trigger_at(&self, call: &Call, side: Side, target: Target) -> Vec<Triggered> {
+    pub(super) fn trigger_at(
+        &self,
+        call: &Call,
+        side: Side,
+        target: Target,
+    ) -> Vec<TriggeredFault> {
         let side = Some(side);
         let mut triggered = Vec::new();
         match target {
             Target::Stage(hit) => {
                 let subjects = self.shared.state().correlator.subjects(&hit);
                 for subject in subjects {
-                    let whom = self
+                    let correlation = self
                         .shared
                         .state()
                         .correlator
-                        .passing(call, &hit.stage, subject);
-                    triggered.extend(self.trigger_each(call, Spot::Stage(&hit.stage), side, whom));
+                        .correlate_hit(call, &hit.stage, subject);
+                    triggered.extend(self.trigger_each(
+                        call,
+                        HitPoint::Stage(&hit.stage),
+                        side,
+                        correlation,
+                    ));
                 }
             }
-            Target::Call(shape, mut subjects) => {
-                let spot = Spot::Call(&shape);
+            Target::Call(normalized, mut subjects) => {
+                let hit_point = HitPoint::Call(&normalized);
                 // A Redis command without IDs has no subjects.
                 if subjects.is_empty() {
                     subjects.push(Subject::default());
                 }
                 for subject in &subjects {
-                    let is_unrelated = self.shared.state().correlator.is_nobodys(subject);
+                    let is_unrelated = self.shared.state().correlator.is_unrelated(subject);
                     triggered.extend(if is_unrelated {
                         // An unrelated call cannot be the one that a targeted fault waits for.
-                        self.trigger(call, spot, side, None).0
+                        self.trigger(call, hit_point, side, None).0
                     } else {
-                        let whom = self.shared.state().correlator.whom(call, subject);
-                        self.trigger_each(call, spot, side, whom)
+                        let correlation = self.shared.state().correlator.correlate(call, subject);
+                        self.trigger_each(call, hit_point, side, correlation)
                     });
                 }
             }
             Target::Submission => {
-                let whose = Attributed {
+                let attribution = HitAttribution {
                     message: self.messages.submitted_by(call),
                     presumed: None,
-                    open: None,
+                    deferred: None,
                 };
-                triggered = self.trigger_for(call, Spot::Submission, side, whose);
+                triggered = self.trigger_for(call, HitPoint::Submission, side, attribution);
             }
         }
         triggered
@@ -140,22 +153,23 @@ impl Triggers {
     fn trigger_each(
         &self,
         call: &Call,
-        spot: Spot<'_>,
+        hit_point: HitPoint<'_>,
         side: Option<Side>,
-        whom: Correlation,
-    ) -> Vec<Triggered> {
-        let open = whom
-            .open
-            .map(|open| self.messages.defer(open, &whom.messages, [], About::Entry));
-        let each = one_or_nobody(whom.messages)
+        correlation: Correlation,
+    ) -> Vec<TriggeredFault> {
+        let deferred = correlation.pending.map(|deferred| {
+            self.messages
+                .defer(deferred, &correlation.messages, [], RecordKind::Entry)
+        });
+        let each = each_or_none(correlation.messages)
             .into_iter()
             .flat_map(|message| {
-                let whose = Attributed {
+                let attribution = HitAttribution {
                     message,
-                    presumed: whom.presumed.clone(),
-                    open,
+                    presumed: correlation.presumed.clone(),
+                    deferred,
                 };
-                self.trigger_for(call, spot, side, whose)
+                self.trigger_for(call, hit_point, side, attribution)
             });
         each.collect()
     }
@@ -165,47 +179,51 @@ impl Triggers {
     pub(super) fn trigger_for(
         &self,
         call: &Call,
-        spot: Spot<'_>,
+        hit_point: HitPoint<'_>,
         side: Option<Side>,
-        whose: Attributed,
-    ) -> Vec<Triggered> {
-        let Some(open) = whose.open else {
-            let (triggered, undecided) = self.trigger(call, spot, side, whose.message.as_ref());
-            for it in undecided {
-                self.shared.doubt(it.doubt);
+        attribution: HitAttribution,
+    ) -> Vec<TriggeredFault> {
+        let Some(deferred) = attribution.deferred else {
+            let (triggered, undecided) =
+                self.trigger(call, hit_point, side, attribution.message.as_ref());
+            for waiting in undecided {
+                self.shared.record_ambiguous(waiting.ambiguity);
             }
             return triggered;
         };
-        let message = whose
+        let message = attribution
             .message
-            .or_else(|| self.shared.state().correlator.resolved(open));
+            .or_else(|| self.shared.state().correlator.resolved(deferred));
         // An API that crashes during a request never returns the ID that it generated.
-        let author = call.author.incarnation().map(|author| &author.role);
-        let serves = author.is_some() && author == self.shared.manifest().messages.submit.role();
-        let is_submitted = |one: &MessageName| {
+        let caller = call.caller.incarnation().map(|caller| &caller.role);
+        let is_api = caller.is_some() && caller == self.shared.manifest().messages.submit.role();
+        let is_submitted = |it: &MessageName| {
             let state = self.shared.state();
-            state.journal.read(|model| model.submitting().contains(one))
+            state.journal.read(|model| model.submitting().contains(it))
         };
-        let is_served = serves && whose.presumed.as_ref().is_some_and(is_submitted);
-        let presumed = message.is_none() && !is_served;
-        let Some(message) = message.or(whose.presumed.clone()) else {
-            let (triggered, undecided) = self.trigger(call, spot, side, None);
+        let is_own_submission = is_api && attribution.presumed.as_ref().is_some_and(is_submitted);
+        let presumed = message.is_none() && !is_own_submission;
+        let Some(message) = message.or(attribution.presumed.clone()) else {
+            let (triggered, undecided) = self.trigger(call, hit_point, side, None);
             let state = &mut *self.shared.state();
             state
                 .correlator
-                .note_waiting(&mut state.faults, open, undecided);
+                .record_undecided(&mut state.faults, deferred, undecided);
             return triggered;
         };
-        let (triggered, _) = self.trigger(call, spot, side, Some(&message));
-        let aimed = triggered.iter().filter_map(|one| one.aimed.clone());
-        let strikes = aimed.map(|fault| Strike {
+        let (triggered, _) = self.trigger(call, hit_point, side, Some(&message));
+        let targeted = triggered.iter().filter_map(|it| it.targeted.clone());
+        let injections = targeted.map(|fault| ProvisionalInjection {
             fault,
-            at: format!("{spot} ({})", call.id),
-            taken_for: message.clone(),
+            location: format!("{hit_point} ({})", call.id),
+            assumed_message: message.clone(),
             presumed,
         });
-        let strikes = strikes.collect();
-        self.shared.state().correlator.note_strikes(open, strikes);
+        let injections = injections.collect();
+        self.shared
+            .state()
+            .correlator
+            .record_injections(deferred, injections);
         triggered
     }
 
@@ -213,49 +231,51 @@ impl Triggers {
     pub(super) fn trigger(
         &self,
         call: &Call,
-        spot: Spot<'_>,
+        hit_point: HitPoint<'_>,
         side: Option<Side>,
         message: Option<&MessageName>,
-    ) -> (Vec<Triggered>, Vec<Waiting>) {
+    ) -> (Vec<TriggeredFault>, Vec<UndecidedFault>) {
         let (mut triggered, mut undecided) = (Vec::new(), Vec::new());
         let state = &mut *self.shared.state();
-        let here = state.faults.waiting_for_hits();
-        let here =
-            here.filter(|armed| armed.side == side && spot.is(&armed.fault.scope.point, call));
-        let here = here.filter(|armed| !inject::is_its_own(&armed.fault.effect, call));
-        for id in here.map(|armed| armed.id).collect::<Vec<_>>() {
-            let is_meant = is_meant(state, id, call, message);
+        let candidates = state.faults.waiting_for_hits();
+        let candidates = candidates.filter(|armed| {
+            armed.side == side && hit_point.matches(&armed.fault.scope.point, call)
+        });
+        let candidates =
+            candidates.filter(|armed| !inject::is_replayed_call(&armed.fault.effect, call));
+        for id in candidates.map(|armed| armed.id).collect::<Vec<_>>() {
+            let is_targeted = is_targeted(state, id, call, message);
             let in_flight = in_flight(state, call, message);
             let armed = state.faults.get(id);
-            let invocation = call.request.asks().invocation();
-            match is_meant {
+            let invocation = call.request.inner().invocation_id();
+            match is_targeted {
                 Some(true) if armed.acts_on(invocation, message) => {
-                    triggered.push(Triggered::of(armed, message, in_flight));
+                    triggered.push(TriggeredFault::new(armed, message, in_flight));
                 }
-                None if !armed.is_spent() => undecided.push(Waiting {
+                None if !armed.is_exhausted() => undecided.push(UndecidedFault {
                     fault: id,
-                    at: format!("{spot} ({})", call.id),
-                    doubt: format!(
-                        "cannot determine which message reached {spot} ({}), so the fault `{}` \
+                    location: format!("{hit_point} ({})", call.id),
+                    ambiguity: format!(
+                        "cannot determine which message reached {hit_point} ({}), so the fault `{}` \
                          cannot be applied; {}",
                         call.id,
                         armed.fault,
-                        self.shared.manifest().how_to_recognise(&call.dependency)
+                        self.shared.manifest().correlation_hint(&call.dependency)
                     ),
                 }),
                 _ => {}
             }
         }
-        if let Some(author) = call.author.incarnation() {
-            for one in &mut triggered {
-                if one.effect == Effect::Signal(Signal::SIGKILL) {
-                    one.pending_kill = Some(self.signals.prepare_kill(state, author, one.fault));
+        if let Some(caller) = call.caller.incarnation() {
+            for it in &mut triggered {
+                if it.effect == Effect::Signal(Signal::SIGKILL) {
+                    it.pending_kill = Some(self.signals.prepare_kill(state, caller, it.fault));
                 }
             }
         }
-        for one in &triggered {
+        for it in &triggered {
             self.log
-                .record_trigger(one.fault, Some(call.id), message.cloned());
+                .record_trigger(it.fault, Some(call.id), message.cloned());
         }
         (triggered, undecided)
     }
@@ -273,7 +293,7 @@ pub(super) struct Matched {
 pub(super) enum Target {
     /// The call is bound to this stage, at either side.
     Stage(StageHit),
-    Call(Shape, Vec<Subject>),
+    Call(NormalizedCall, Vec<Subject>),
     Submission,
 }
 
@@ -282,12 +302,12 @@ pub(super) enum Target {
 struct Awaited {
     stages: Vec<StageName>,
     any_stage: bool,
-    shape: bool,
+    call: bool,
     submission: bool,
 }
 
 impl Awaited {
-    pub(super) fn of(state: &mut State, author: &Author, side: Side) -> Self {
+    pub(super) fn new(state: &mut State, caller: &Caller, side: Side) -> Self {
         let mut awaited = Self::default();
         let faults = state.faults.waiting_for_hits();
         for armed in faults.filter(|armed| armed.side == Some(side)) {
@@ -295,9 +315,11 @@ impl Awaited {
                 Point::Stage { stage, .. } => awaited.stages.push(stage.clone()),
                 Point::AnyStage { .. } => awaited.any_stage = true,
                 Point::Call { role, .. } => {
-                    awaited.shape |= author.incarnation().is_some_and(|by| by.role == *role);
+                    awaited.call |= caller
+                        .incarnation()
+                        .is_some_and(|process| process.role == *role);
                 }
-                Point::Submission => awaited.submission = *author == Author::Client,
+                Point::Submission => awaited.submission = *caller == Caller::Client,
                 Point::Dependency(_) | Point::Network(_) => {}
             }
         }
@@ -307,67 +329,68 @@ impl Awaited {
 
 /// The location of a hit.
 #[derive(Clone, Copy)]
-pub(super) enum Spot<'a> {
+pub(super) enum HitPoint<'a> {
     Stage(&'a StageName),
-    Call(&'a Shape),
+    Call(&'a NormalizedCall),
     Submission,
 }
 
-impl Spot<'_> {
-    pub(super) fn is(self, point: &Point, call: &Call) -> bool {
-        let author = call.author.incarnation();
-        let is_role = |role: &RoleName| author.is_some_and(|author| author.role == *role);
-        let is_instance = |wanted: &Option<u32>| {
-            wanted.is_none_or(|wanted| author.is_some_and(|author| author.instance == wanted))
+impl HitPoint<'_> {
+    pub(super) fn matches(self, point: &Point, call: &Call) -> bool {
+        let caller = call.caller.incarnation();
+        let is_role = |role: &RoleName| caller.is_some_and(|caller| caller.role == *role);
+        let is_instance = |expected: &Option<u32>| {
+            expected.is_none_or(|expected| caller.is_some_and(|caller| caller.instance == expected))
         };
         match (self, point) {
-            (Self::Stage(passed), Point::Stage { stage, instance }) => {
-                passed == stage && is_instance(instance)
+            (Self::Stage(reached), Point::Stage { stage, instance }) => {
+                reached == stage && is_instance(instance)
             }
             (Self::Stage(_), Point::AnyStage { role }) => is_role(role),
             (
-                Self::Call(shape),
+                Self::Call(normalized),
                 Point::Call {
                     role,
                     instance,
-                    wanted,
+                    pattern: expected,
                     ..
                 },
-            ) => is_role(role) && is_instance(instance) && wanted.is(shape),
+            ) => is_role(role) && is_instance(instance) && expected.matches(normalized),
             (Self::Submission, Point::Submission) => true,
             _ => false,
         }
     }
 }
 
-impl fmt::Display for Spot<'_> {
+impl fmt::Display for HitPoint<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Stage(stage) => write!(f, "{stage}"),
-            Self::Call(shape) => write!(f, "\"{shape}\""),
+            Self::Call(normalized) => write!(f, "\"{normalized}\""),
             Self::Submission => write!(f, "the submission"),
         }
     }
 }
 
 /// Returns whether a fault waits for the message of a hit, or `None` if that is unknown.
-fn is_meant(
+fn is_targeted(
     state: &mut State,
     fault: FaultId,
     call: &Call,
-    seen: Option<&MessageName>,
+    message: Option<&MessageName>,
 ) -> Option<bool> {
     let armed = state.faults.get(fault);
-    match (&armed.fault.scope.whose, seen) {
-        (Whose::Any, _) | (Whose::Each, Some(_)) => Some(true),
-        (Whose::Each, None) => None,
-        (Whose::These(_), Some(seen)) => Some(armed.names(seen)),
+    match (&armed.fault.scope.messages, message) {
+        (MessageFilter::Any, _) | (MessageFilter::Each, Some(_)) => Some(true),
+        (MessageFilter::Each, None) => None,
+        (MessageFilter::Only(_), Some(message)) => Some(armed.targets_message(message)),
         // The caller's in-flight deliveries may rule out the targeted messages.
-        (Whose::These(_), None) => {
-            let in_hand = state.journal.may_have_in_hand(&call.author);
+        (MessageFilter::Only(_), None) => {
+            let in_flight = state.journal.possibly_in_flight(&call.caller);
             let armed = state.faults.get(fault);
-            let may_be = in_hand.is_empty() || in_hand.iter().any(|one| armed.names(one));
-            (!may_be).then_some(false)
+            let is_possible =
+                in_flight.is_empty() || in_flight.iter().any(|it| armed.targets_message(it));
+            (!is_possible).then_some(false)
         }
     }
 }
@@ -377,10 +400,12 @@ fn in_flight(state: &State, call: &Call, message: Option<&MessageName>) -> Vec<D
     let Some(message) = message else {
         return Vec::new();
     };
-    let all = state.journal.deliveries(|all| all.unsettled_for(message));
+    let all = state
+        .journal
+        .deliveries(|all| all.unsettled_by_message(message));
     let own: Vec<_> = all
         .iter()
-        .filter(|delivery| call.author.incarnation() == Some(&delivery.owner))
+        .filter(|delivery| call.caller.incarnation() == Some(&delivery.owner))
         .cloned()
         .collect();
     if own.is_empty() { all } else { own }

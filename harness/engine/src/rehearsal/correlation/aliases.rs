@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::MessageName;
-use rehearsal_proxy::call::{IdCandidate, Subject, is_telling};
+use rehearsal_proxy::call::{IdCandidate, Subject, is_distinctive};
 
 use super::occurrences::occurrences;
 use super::search;
@@ -39,13 +39,13 @@ impl Aliases {
         ids: impl IntoIterator<Item = &'a IdCandidate>,
     ) -> BTreeSet<MessageName> {
         ids.into_iter()
-            .flat_map(|id| meanings(&self.known, id))
+            .flat_map(|id| identified_messages(&self.known, id))
             .cloned()
             .collect()
     }
 
     /// Returns the messages that any of these whole values identify.
-    pub(super) fn of_values<'a>(
+    pub(super) fn messages_of_values<'a>(
         &self,
         values: impl IntoIterator<Item = &'a String>,
     ) -> BTreeSet<MessageName> {
@@ -64,7 +64,7 @@ impl Aliases {
     }
 
     /// Returns the messages of a subject's own IDs, or else of its inherited IDs.
-    pub(super) fn of_subject(&self, subject: &Subject) -> BTreeSet<MessageName> {
+    pub(super) fn messages_of_subject(&self, subject: &Subject) -> BTreeSet<MessageName> {
         let own = self.messages(&subject.ids);
         if own.is_empty() {
             self.messages(&*subject.inherited)
@@ -75,53 +75,58 @@ impl Aliases {
 }
 
 /// An ID of at least this length does not occur in other text by chance.
-const UNMISTAKABLE: usize = 16;
+const MIN_UNIQUE_LEN: usize = 16;
 
 /// Returns the message of an ID, or the messages of the IDs in a text.
-pub(crate) fn meanings<'k>(
+pub(crate) fn identified_messages<'k>(
     known: &'k BTreeMap<String, MessageName>,
     candidate: &IdCandidate,
 ) -> Vec<&'k MessageName> {
-    let (text, small_numbers_count) = match candidate {
+    let (text, allow_small_numbers) = match candidate {
         IdCandidate::Exact(id) => return known.get(id).into_iter().collect(),
         IdCandidate::Text(text) => (text.as_str(), true),
         IdCandidate::TextWithoutSmallNumbers(text) => (text.as_str(), false),
     };
-    let counts = |id: &str| small_numbers_count || is_telling(id);
+    let is_usable = |id: &str| allow_small_numbers || is_distinctive(id);
     if let Some(whole) = known.get(text) {
         return vec![whole];
     }
     // A short ID can appear by chance between two punctuation characters in base64.
-    let is_encoded = search::meaningful_base64(text).is_some();
-    let within = occurrences(known, text.as_bytes())
+    let is_encoded = search::decode_likely_base64(text).is_some();
+    let embedded = occurrences(known, text.as_bytes())
         .into_iter()
-        .filter(|(id, _)| counts(id))
-        .filter(|(id, _)| (!is_encoded || id.len() >= UNMISTAKABLE) && stands_in(text, id));
-    let found: Vec<&MessageName> = within.map(|(_, message)| message).collect();
+        .filter(|(id, _)| is_usable(id))
+        .filter(|(id, _)| {
+            (!is_encoded || id.len() >= MIN_UNIQUE_LEN) && contains_as_word(text, id)
+        });
+    let found: Vec<&MessageName> = embedded.map(|(_, message)| message).collect();
     if !found.is_empty() {
         return found;
     }
     // The ID may be inside an encoded value.
-    let finds = search::find(known, &search::Root::Body, text.as_bytes());
-    let sure = finds
-        .iter()
-        .filter(|find| counts(&find.id) && (find.exact || find.id.len() >= UNMISTAKABLE));
-    sure.filter_map(|find| known.get(&find.id)).collect()
+    let matches = search::find(known, &search::Root::Body, text.as_bytes());
+    let reliable = matches.iter().filter(|found_id| {
+        is_usable(&found_id.id) && (found_id.exact || found_id.id.len() >= MIN_UNIQUE_LEN)
+    });
+    reliable
+        .filter_map(|found_id| known.get(&found_id.id))
+        .collect()
 }
 
 /// Returns whether a text contains an ID, plain or encoded.
-pub(crate) fn holds(text: &IdCandidate, id: &str) -> bool {
+pub(crate) fn contains_id(text: &IdCandidate, id: &str) -> bool {
     let known = BTreeMap::from([(id.to_owned(), MessageName::new(""))]);
-    !meanings(&known, text).is_empty()
+    !identified_messages(&known, text).is_empty()
 }
 
-fn stands_in(text: &str, id: &str) -> bool {
-    if id.len() >= UNMISTAKABLE {
+fn contains_as_word(text: &str, id: &str) -> bool {
+    if id.len() >= MIN_UNIQUE_LEN {
         return text.contains(id);
     }
-    let word = |c: Option<char>| c.is_some_and(char::is_alphanumeric);
+    let is_word_char = |c: Option<char>| c.is_some_and(char::is_alphanumeric);
     text.match_indices(id).any(|(at, _)| {
-        !word(text[..at].chars().next_back()) && !word(text[at + id.len()..].chars().next())
+        !is_word_char(text[..at].chars().next_back())
+            && !is_word_char(text[at + id.len()..].chars().next())
     })
 }
 
@@ -130,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_known_id_is_found_within_a_text() {
+    fn finds_id_inside_text() {
         let mut aliases = Aliases::default();
         aliases.learn("M1", &"M1".into());
         aliases.learn("0190b2c4-7d1e-7c3f", &"M2".into());
@@ -142,8 +147,8 @@ mod tests {
         assert!(find(b"M10").is_empty());
         assert_eq!(find(b"X0190b2c4-7d1e-7c3fq"), BTreeSet::from(["M2".into()]));
         // Pickled, compressed with zlib, and encoded as base64.
-        let packed = b"eJxrYKotZIhgZmBgyMpPKmSMEAKyDAwtDZKMkk10zVMMU3XNk43TCpmK9QDFOgmq";
-        assert_eq!(find(packed), BTreeSet::from(["M2".into()]));
+        let encoded_pickle = b"eJxrYKotZIhgZmBgyMpPKmSMEAKyDAwtDZKMkk10zVMMU3XNk43TCpmK9QDFOgmq";
+        assert_eq!(find(encoded_pickle), BTreeSet::from(["M2".into()]));
         assert!(
             find(b"gAJ+M1+A").is_empty(),
             "a short ID inside base64 is not a match"
@@ -153,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_text_is_searched_and_small_numbers_can_be_excluded() {
+    fn searches_only_text_and_can_skip_small_numbers() {
         let mut aliases = Aliases::default();
         aliases.learn("7", &"M1".into());
         let matches = |candidate| !aliases.messages(&[candidate]).is_empty();
@@ -166,18 +171,24 @@ mod tests {
     }
 
     #[test]
-    fn own_ids_decide_before_inherited_ones() {
+    fn prefers_own_ids_to_inherited() {
         let mut aliases = Aliases::default();
         assert!(aliases.learn("a", &"M1".into()));
         assert!(aliases.learn("b", &"M2".into()));
         assert!(!aliases.learn("a", &"M2".into()));
         let mut subject = Subject {
-            ids: IdCandidate::each(["b".to_owned()]),
-            inherited: IdCandidate::each(["a".to_owned()]).into(),
+            ids: IdCandidate::from_values(["b".to_owned()]),
+            inherited: IdCandidate::from_values(["a".to_owned()]).into(),
             ..Subject::default()
         };
-        assert_eq!(aliases.of_subject(&subject), BTreeSet::from(["M2".into()]));
-        subject.ids = IdCandidate::each(["unknown".to_owned()]);
-        assert_eq!(aliases.of_subject(&subject), BTreeSet::from(["M1".into()]));
+        assert_eq!(
+            aliases.messages_of_subject(&subject),
+            BTreeSet::from(["M2".into()])
+        );
+        subject.ids = IdCandidate::from_values(["unknown".to_owned()]);
+        assert_eq!(
+            aliases.messages_of_subject(&subject),
+            BTreeSet::from(["M1".into()])
+        );
     }
 }

@@ -16,16 +16,16 @@ pub(crate) struct CoOccurrences(BTreeMap<String, Option<MessageName>>);
 
 impl CoOccurrences {
     /// Records values that appeared together, such as in one row or one body.
-    pub(crate) fn note(&mut self, together: &[String], aliases: &Aliases) {
-        let messages = aliases.of_values(together);
+    pub(crate) fn record(&mut self, values: &[String], aliases: &Aliases) {
+        let messages = aliases.messages_of_values(values);
         if messages.is_empty() {
             return;
         }
         let sole = messages.first().filter(|_| messages.len() == 1);
-        for value in together {
+        for value in values {
             if !value.is_empty() && aliases.get(value).is_none() {
-                let beside = self.0.entry(value.clone()).or_insert_with(|| sole.cloned());
-                beside.take_if(|earlier| Some(&*earlier) != sole);
+                let neighbor = self.0.entry(value.clone()).or_insert_with(|| sole.cloned());
+                neighbor.take_if(|earlier| Some(&*earlier) != sole);
             }
         }
     }
@@ -36,8 +36,8 @@ impl CoOccurrences {
         ids: impl IntoIterator<Item = &'a String>,
         among: &BTreeSet<MessageName>,
     ) -> Option<MessageName> {
-        let kept = ids.into_iter().filter_map(|id| self.0.get(id));
-        let sole: BTreeSet<&MessageName> = kept
+        let neighbors = ids.into_iter().filter_map(|id| self.0.get(id));
+        let sole: BTreeSet<&MessageName> = neighbors
             .flatten()
             .filter(|message| among.contains(*message))
             .collect();
@@ -57,21 +57,24 @@ mod tests {
     }
 
     #[test]
-    fn an_id_is_known_by_the_one_message_it_stood_beside() {
+    fn presumes_message_from_sole_neighbor() {
         let mut aliases = Aliases::default();
         aliases.learn("M1", &"M1".into());
         aliases.learn("M2", &"M2".into());
         let among = BTreeSet::from(["M1".into(), "M2".into()]);
-        let mut company = CoOccurrences::default();
-        company.note(&texts(&["7f", "pending", "M1"]), &aliases);
-        company.note(&texts(&["8a", "pending", "M2"]), &aliases);
-        company.note(&texts(&["pending", "else"]), &aliases);
-        let presumed = |ids: &[&str]| company.presume(&texts(ids), &among);
+        let mut co_occurrences = CoOccurrences::default();
+        co_occurrences.record(&texts(&["7f", "pending", "M1"]), &aliases);
+        co_occurrences.record(&texts(&["8a", "pending", "M2"]), &aliases);
+        co_occurrences.record(&texts(&["pending", "else"]), &aliases);
+        let presumed = |ids: &[&str]| co_occurrences.presume(&texts(ids), &among);
         assert_eq!(presumed(&["7f"]), Some("M1".into()));
         assert_eq!(presumed(&["pending", "8a"]), Some("M2".into()));
         assert_eq!(presumed(&["pending"]), None);
         assert_eq!(presumed(&["7f", "8a"]), None);
         assert_eq!(presumed(&["else"]), None);
-        assert_eq!(company.presume(&texts(&["7f"]), &BTreeSet::new()), None);
+        assert_eq!(
+            co_occurrences.presume(&texts(&["7f"]), &BTreeSet::new()),
+            None
+        );
     }
 }

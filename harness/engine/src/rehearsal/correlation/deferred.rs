@@ -10,19 +10,19 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use rehearsal_core::ids::{FaultId, Incarnation, MessageName, StageName};
 use rehearsal_proxy::call::IdCandidate;
 
-use super::aliases::holds;
+use super::aliases::contains_id;
 use super::delivered_message::DeliveredMessage;
 
 /// The deferred records, indexed by the IDs that they wait for.
 #[derive(Debug, Default)]
 pub(crate) struct Deferrals {
     next: u64,
-    all: BTreeMap<u64, Deferred>,
+    all: BTreeMap<u64, DeferredRecord>,
     by_id: HashMap<String, Vec<u64>>,
     /// Records indexed by a text that may contain an ID.
     by_text: BTreeMap<IdCandidate, Vec<u64>>,
     /// Records of queue messages, indexed by queue message ID.
-    by_copy: HashMap<String, Vec<u64>>,
+    by_queue_message: HashMap<String, Vec<u64>>,
     /// Records with an ID that has just become known.
     due: Vec<u64>,
     /// The messages of the resolved records.
@@ -40,19 +40,19 @@ impl Deferrals {
     }
 
     /// Removes a record, to be passed to `put_back` or `forget`.
-    pub(crate) fn take(&mut self, number: u64) -> Option<Deferred> {
+    pub(crate) fn take(&mut self, number: u64) -> Option<DeferredRecord> {
         self.all.remove(&number)
     }
 
-    pub(super) fn put_back(&mut self, number: u64, deferred: Deferred) {
+    pub(super) fn put_back(&mut self, number: u64, deferred: DeferredRecord) {
         self.all.insert(number, deferred);
     }
 
-    pub(crate) fn get_mut(&mut self, number: u64) -> Option<&mut Deferred> {
+    pub(crate) fn get_mut(&mut self, number: u64) -> Option<&mut DeferredRecord> {
         self.all.get_mut(&number)
     }
 
-    pub(crate) fn pending(&self) -> impl Iterator<Item = &Deferred> {
+    pub(crate) fn pending(&self) -> impl Iterator<Item = &DeferredRecord> {
         self.all.values()
     }
 
@@ -65,15 +65,15 @@ impl Deferrals {
         self.resolved.get(&number)
     }
 
-    pub(super) fn is_known(&mut self, id: &str) {
+    pub(super) fn on_id_learned(&mut self, id: &str) {
         self.due.extend(self.by_id.remove(id).unwrap_or_default());
         let due = &mut self.due;
         self.by_text.retain(|text, waiting| {
-            let told = holds(text, id);
-            if told {
+            let matches = contains_id(text, id);
+            if matches {
                 due.append(waiting);
             }
-            !told
+            !matches
         });
     }
 
@@ -88,14 +88,14 @@ impl Deferrals {
         }
     }
 
-    pub(super) fn add(&mut self, deferred: Deferred) -> u64 {
+    pub(super) fn add(&mut self, deferred: DeferredRecord) -> u64 {
         self.next += 1;
-        for id in deferred.ids.iter().chain(&deferred.instead) {
+        for id in deferred.ids.iter().chain(&deferred.fallback_ids) {
             self.await_id(id, self.next);
         }
-        if let About::Copy { message_id, .. } = &deferred.about {
-            let of_copy = self.by_copy.entry(message_id.clone()).or_default();
-            of_copy.push(self.next);
+        if let RecordKind::QueueMessage { message_id, .. } = &deferred.kind {
+            let numbers = self.by_queue_message.entry(message_id.clone()).or_default();
+            numbers.push(self.next);
         }
         self.all.insert(self.next, deferred);
         self.next
@@ -103,26 +103,29 @@ impl Deferrals {
 
     /// Removes a finished record from the indexes, so that new IDs are not searched for in its
     /// texts.
-    pub(crate) fn forget(&mut self, number: u64, deferred: &Deferred) {
+    pub(crate) fn forget(&mut self, number: u64, deferred: &DeferredRecord) {
         let is_last = |waiting: &mut Vec<u64>| {
             waiting.retain(|one| *one != number);
             waiting.is_empty()
         };
-        for id in deferred.ids.iter().chain(&deferred.instead) {
+        for id in deferred.ids.iter().chain(&deferred.fallback_ids) {
             if self.by_text.get_mut(id).is_some_and(is_last) {
                 self.by_text.remove(id);
             }
         }
-        if let About::Copy { message_id, .. } = &deferred.about
-            && self.by_copy.get_mut(message_id).is_some_and(is_last)
+        if let RecordKind::QueueMessage { message_id, .. } = &deferred.kind
+            && self
+                .by_queue_message
+                .get_mut(message_id)
+                .is_some_and(is_last)
         {
-            self.by_copy.remove(message_id);
+            self.by_queue_message.remove(message_id);
         }
     }
 
     /// Returns the IDs that a queue message was sent or received with.
-    pub(super) fn ids_of_copy(&self, wanted: &str) -> Vec<IdCandidate> {
-        let numbers = self.by_copy.get(wanted).into_iter().flatten();
+    pub(super) fn ids_of_queue_message(&self, message_id: &str) -> Vec<IdCandidate> {
+        let numbers = self.by_queue_message.get(message_id).into_iter().flatten();
         let all = numbers.filter_map(|number| self.all.get(number));
         all.flat_map(|deferred| deferred.ids.iter().cloned())
             .collect()
@@ -131,33 +134,33 @@ impl Deferrals {
 
 /// A record whose message may become known later.
 #[derive(Debug)]
-pub(crate) struct Deferred {
+pub(crate) struct DeferredRecord {
     /// The history entries that wait for a message.
     pub(crate) entries: VecDeque<u64>,
     pub(crate) ids: Vec<IdCandidate>,
     /// Fallback IDs, used if none of `ids` is known.
-    pub(crate) instead: Vec<IdCandidate>,
+    pub(crate) fallback_ids: Vec<IdCandidate>,
     /// The provisional message of the first entry.
     pub(crate) guessed: Option<MessageName>,
     /// The messages that `ids` have identified so far.
-    pub(crate) named: BTreeSet<MessageName>,
-    pub(crate) about: About,
-    pub(crate) struck: Vec<Strike>,
-    pub(crate) waiting: Vec<Waiting>,
+    pub(crate) messages: BTreeSet<MessageName>,
+    pub(crate) kind: RecordKind,
+    pub(crate) injections: Vec<ProvisionalInjection>,
+    pub(crate) undecided: Vec<UndecidedFault>,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum About {
+pub(crate) enum RecordKind {
     StageHit {
         stage: StageName,
         incarnation: Incarnation,
         /// Whether the protocol hides if the statement wrote a row.
-        untold: bool,
+        rows_unknown: bool,
         job: Option<String>,
         /// The message that was reported to the fault triggers.
-        told: Option<MessageName>,
+        reported: Option<MessageName>,
     },
-    Copy {
+    QueueMessage {
         message_id: String,
         receipt: Option<String>,
         body: Option<DeliveredMessage>,
@@ -167,38 +170,38 @@ pub(crate) enum About {
 
 /// A fault that acted on a provisionally correlated hit.
 #[derive(Clone, Debug)]
-pub(crate) struct Strike {
+pub(crate) struct ProvisionalInjection {
     pub(crate) fault: String,
-    pub(crate) at: String,
-    pub(crate) taken_for: MessageName,
+    pub(crate) location: String,
+    pub(crate) assumed_message: MessageName,
     /// Whether `assumed_message` was only presumed, rather than identified by an ID or a delivery.
     pub(crate) presumed: bool,
 }
 
-impl Strike {
+impl ProvisionalInjection {
     /// Describes the mistake if the hit turned out to belong to another message.
-    pub(super) fn mistaken(&self, named: &BTreeSet<MessageName>) -> Option<String> {
-        if named.is_empty() || named.contains(&self.taken_for) {
+    pub(super) fn describe_if_wrong(&self, messages: &BTreeSet<MessageName>) -> Option<String> {
+        if messages.is_empty() || messages.contains(&self.assumed_message) {
             return None;
         }
-        let named: Vec<&str> = named.iter().map(MessageName::as_str).collect();
+        let messages: Vec<&str> = messages.iter().map(MessageName::as_str).collect();
         Some(format!(
             "the fault `{}` was injected at {} on the assumption that the call belonged to {}, \
              but a job ID that arrived later shows that it belonged to {}",
             self.fault,
-            self.at,
-            self.taken_for,
-            named.join(" and "),
+            self.location,
+            self.assumed_message,
+            messages.join(" and "),
         ))
     }
 
     /// Describes the assumption if the message was only presumed.
-    pub(super) fn unproven(&self) -> Option<String> {
+    pub(super) fn describe_if_presumed(&self) -> Option<String> {
         self.presumed.then(|| {
             format!(
                 "the fault `{}` was injected at {} on the assumption that the call belonged to \
                  {}, but no ID in the call ever confirmed this",
-                self.fault, self.at, self.taken_for,
+                self.fault, self.location, self.assumed_message,
             )
         })
     }
@@ -206,8 +209,8 @@ impl Strike {
 
 /// A fault that could not act because the message of a hit was unknown.
 #[derive(Clone, Debug)]
-pub(crate) struct Waiting {
+pub(crate) struct UndecidedFault {
     pub(crate) fault: FaultId,
-    pub(crate) at: String,
-    pub(crate) doubt: String,
+    pub(crate) location: String,
+    pub(crate) ambiguity: String,
 }

@@ -12,7 +12,7 @@ pub(crate) struct DeliveredMessage {
 
 impl DeliveredMessage {
     /// Builds the content from an item in the reply to a receive.
-    pub(crate) fn of(body: &str, item: &Value) -> Self {
+    pub(crate) fn from_item(body: &str, item: &Value) -> Self {
         let attributes = item.get("MessageAttributes").and_then(Value::as_object);
         Self {
             body: body.to_owned(),

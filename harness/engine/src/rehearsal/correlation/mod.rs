@@ -48,19 +48,19 @@ use std::sync::Arc;
 
 use indexmap::IndexSet;
 use rehearsal_checker::history::Event;
-use rehearsal_core::ids::{Author, DependencyName, Incarnation, MessageName, StageName};
+use rehearsal_core::ids::{Caller, DependencyName, Incarnation, MessageName, StageName};
 use rehearsal_core::url::match_path;
 use rehearsal_manifest::{Manifest, Stage};
 use rehearsal_proxy::call::{Effect, IdCandidate, Request, Subject};
-use rehearsal_proxy::dependency::stub::Performed;
-use rehearsal_proxy::tap::Call;
+use rehearsal_proxy::dependency::stub::HandledRequest;
+use rehearsal_proxy::intercept::Call;
 
 use self::aliases::Aliases;
 use self::co_occurrence::CoOccurrences;
-use self::deferred::{About, Deferrals, Deferred, Strike, Waiting};
+use self::deferred::{Deferrals, DeferredRecord, ProvisionalInjection, RecordKind, UndecidedFault};
 use self::delivered_message::DeliveredMessage;
 use self::search::KnownIds;
-use self::unattributed::{Content, Diagnosis, Sighting, Unattributed};
+use self::unattributed::{Content, Diagnosis, TrafficKind, Unattributed};
 use crate::fault::armed::Faults;
 use crate::rehearsal::tracking::QueueNames;
 use crate::rehearsal::tracking::activity::Activity;
@@ -78,27 +78,27 @@ pub(crate) struct Correlation {
     /// The message that rules 4 to 6 infer when no ID is known.
     pub(crate) presumed: Option<MessageName>,
     /// The IDs that may identify a message later.
-    pub(crate) open: Option<Open>,
+    pub(crate) pending: Option<PendingCorrelation>,
 }
 
 impl Correlation {
-    fn nobody() -> Self {
+    fn none() -> Self {
         Self {
             messages: BTreeSet::new(),
             presumed: None,
-            open: None,
+            pending: None,
         }
     }
 }
 
 #[derive(Debug)]
-pub(crate) struct Open {
+pub(crate) struct PendingCorrelation {
     pub(crate) ids: Vec<IdCandidate>,
-    pub(crate) instead: Vec<IdCandidate>,
+    pub(crate) fallback_ids: Vec<IdCandidate>,
     /// Whether the messages are provisional.
     pub(crate) guessed: bool,
     /// The maximum number of further messages.
-    pub(crate) more: usize,
+    pub(crate) max_extra: usize,
 }
 
 /// Returns the candidates that are whole values.
@@ -121,7 +121,7 @@ pub(crate) struct Correlator {
     /// The messages of the scenario, in order.
     declared: IndexSet<MessageName>,
     /// The bodies of the messages that the harness is putting on a queue.
-    foreign: Vec<(String, MessageName)>,
+    pending_puts: Vec<(String, MessageName)>,
 }
 
 impl Correlator {
@@ -136,7 +136,7 @@ impl Correlator {
             unrelated: BTreeSet::new(),
             bodies: BTreeMap::new(),
             declared: IndexSet::new(),
-            foreign: Vec::new(),
+            pending_puts: Vec::new(),
         }
     }
 
@@ -158,12 +158,12 @@ impl Correlator {
         &self,
         values: impl IntoIterator<Item = &'a String>,
     ) -> BTreeSet<MessageName> {
-        self.aliases.of_values(values)
+        self.aliases.messages_of_values(values)
     }
 
     /// Applies rules 1 and 2 only.
     pub(crate) fn messages_of_subject(&self, subject: &Subject) -> BTreeSet<MessageName> {
-        self.aliases.of_subject(subject)
+        self.aliases.messages_of_subject(subject)
     }
 
     pub(crate) fn known(&self) -> &KnownIds {
@@ -184,16 +184,16 @@ impl Correlator {
     }
 
     /// Records that the harness is about to put this body on a queue.
-    pub(crate) fn expect_foreign(&mut self, message: &MessageName, body: &str) {
-        self.foreign.push((body.to_owned(), message.clone()));
+    pub(crate) fn expect_put(&mut self, message: &MessageName, body: &str) {
+        self.pending_puts.push((body.to_owned(), message.clone()));
     }
 
-    pub(crate) fn forget_foreign(&mut self, message: &MessageName) {
-        self.foreign.retain(|(_, waiting)| waiting != message);
+    pub(crate) fn forget_put(&mut self, message: &MessageName) {
+        self.pending_puts.retain(|(_, pending)| pending != message);
     }
 
     /// Stores the content of a message unless it was delivered before.
-    pub(crate) fn note_first_delivery(
+    pub(crate) fn record_first_delivery(
         &mut self,
         message: &MessageName,
         content: impl FnOnce() -> DeliveredMessage,
@@ -208,46 +208,53 @@ impl Correlator {
     /// Resolves the deferred records that have an ID that became known.
     pub(crate) fn resolve(
         &mut self,
-        ends: &mut TerminalStages,
+        terminal_stages: &mut TerminalStages,
         activity: &mut Activity,
         faults: &mut Faults,
     ) -> Vec<LateHit> {
         let mut late = Vec::new();
         while let Some(number) = self.deferred.pop_due() {
-            late.extend(self.resolve_one(ends, activity, faults, number));
+            late.extend(self.resolve_one(terminal_stages, activity, faults, number));
         }
         late
     }
 
     /// Records an ambiguous observation for each group of uncorrelated traffic.
-    pub(crate) fn doubt_unresolved_traffic(&self, queues: &QueueNames) {
+    pub(crate) fn report_uncorrelated_traffic(&self, queues: &QueueNames) {
         let diagnosis = Diagnosis::new(&self.manifest, queues);
-        let all = self.unattributed.told(self.aliases.known());
-        for telling in all.iter().filter(|telling| telling.is_doubt()) {
-            self.journal.doubt_once(&diagnosis.explain(telling));
+        let all = self.unattributed.summarize(self.aliases.known());
+        for summary in all.iter().filter(|summary| summary.is_ambiguous()) {
+            self.journal
+                .record_ambiguous_once(&diagnosis.explain(summary));
         }
     }
 
     /// Records an ambiguous observation for each fault decision that depends on an unresolved ID.
-    pub(crate) fn doubt_unresolved_faults(&self) {
+    pub(crate) fn report_unresolved_faults(&self) {
         for deferred in self.deferred.pending() {
-            let struck = deferred.struck.iter().filter_map(Strike::unproven);
-            let waiting = deferred.waiting.iter().map(|waiting| waiting.doubt.clone());
-            for doubt in struck.chain(waiting) {
-                self.journal.doubt_once(&doubt);
+            let presumptions = deferred
+                .injections
+                .iter()
+                .filter_map(ProvisionalInjection::describe_if_presumed);
+            let undecided = deferred
+                .undecided
+                .iter()
+                .map(|undecided| undecided.ambiguity.clone());
+            for ambiguity in presumptions.chain(undecided) {
+                self.journal.record_ambiguous_once(&ambiguity);
             }
         }
     }
 
     /// Correlates a part of a call, in the order of precedence at the top of this file.
-    pub(crate) fn whom(&self, call: &Call, subject: &Subject) -> Correlation {
+    pub(crate) fn correlate(&self, call: &Call, subject: &Subject) -> Correlation {
         let own = self.aliases.messages(&subject.ids);
-        let mut messages = self.aliases.of_subject(subject);
+        let mut messages = self.aliases.messages_of_subject(subject);
         let guessed = own.is_empty();
         if messages.is_empty() {
-            messages.extend(self.journal.sole_in_hand(&call.author));
+            messages.extend(self.journal.sole_in_flight(&call.caller));
         }
-        let untold = self.journal.untold();
+        let outstanding = self.journal.outstanding_messages();
         let unknown = |ids: &[IdCandidate]| -> Vec<IdCandidate> {
             let unknown = |id: &&IdCandidate| {
                 !id.as_exact().is_some_and(String::is_empty) && !self.aliases.knows(id)
@@ -255,124 +262,129 @@ impl Correlator {
             ids.iter().filter(unknown).cloned().collect()
         };
         let ids = unknown(&subject.ids);
-        let mut instead = Vec::new();
+        let mut fallback_ids = Vec::new();
         if messages.is_empty() {
-            instead = unknown(&subject.inherited);
-            if let [one] = self.journal.glance_at_hand(&call.author).as_slice() {
-                instead.push(IdCandidate::Exact(one.message_id.clone()));
+            fallback_ids = unknown(&subject.inherited);
+            if let [only] = self.journal.peek_in_flight(&call.caller).as_slice() {
+                fallback_ids.push(IdCandidate::Exact(only.message_id.clone()));
             }
         }
-        let nothing = ids.is_empty() && instead.is_empty();
-        if untold.is_empty() || nothing {
+        let no_candidates = ids.is_empty() && fallback_ids.is_empty();
+        if outstanding.is_empty() || no_candidates {
             return Correlation {
                 messages,
                 presumed: None,
-                open: None,
+                pending: None,
             };
         }
         let presumed = messages
             .is_empty()
-            .then(|| self.presume(&call.author, &ids, &instead))
+            .then(|| self.presume(&call.caller, &ids, &fallback_ids))
             .flatten();
         if let Some(message) = &presumed {
             tracing::trace!(call = %call.id, %message, "presumed the message of a call");
         }
-        let others = untold.len() - untold.intersection(&messages).count();
+        let others = outstanding.len() - outstanding.intersection(&messages).count();
         let rows_left = match subject.effect {
             Effect::Rows(rows) => usize::try_from(rows)
                 .unwrap_or(usize::MAX)
                 .saturating_sub(messages.len().max(1)),
-            Effect::Whole | Effect::Untold(_) => usize::MAX,
+            Effect::Applied | Effect::Unreported(_) => usize::MAX,
         };
         // A guess uses up one candidate message and one unknown ID.
-        let more = others
+        let max_extra = others
             .min(ids.len())
             .saturating_sub(usize::from(guessed))
             .min(rows_left);
-        if !guessed && more == 0 {
+        if !guessed && max_extra == 0 {
             return Correlation {
                 messages,
                 presumed: None,
-                open: None,
+                pending: None,
             };
         }
         Correlation {
             messages,
             presumed,
-            open: Some(Open {
+            pending: Some(PendingCorrelation {
                 ids,
-                instead,
+                fallback_ids,
                 guessed,
-                more,
+                max_extra,
             }),
         }
     }
 
     /// Correlates a stage hit.
-    pub(crate) fn passing(&self, call: &Call, stage: &StageName, subject: &Subject) -> Correlation {
+    pub(crate) fn correlate_hit(
+        &self,
+        call: &Call,
+        stage: &StageName,
+        subject: &Subject,
+    ) -> Correlation {
         let stage = self.manifest.stages.get(stage);
-        if stage.is_some_and(Stage::is_nobodys) {
-            return Correlation::nobody();
+        if stage.is_some_and(Stage::is_global) {
+            return Correlation::none();
         }
-        self.whom(call, subject)
+        self.correlate(call, subject)
     }
 
     /// Returns the parts of a call that reach a stage. A part that is unrelated to all messages
     /// reaches only global stages.
-    pub(crate) fn subjects<'p>(&self, passage: &'p StageHit) -> Vec<&'p Subject> {
-        let stage = self.manifest.stages.get(&passage.stage);
-        let of_fleet = stage.is_some_and(Stage::is_nobodys);
-        let all = passage.subjects.iter();
-        let is_named = |subject: &Subject| !self.aliases.messages(&subject.ids).is_empty();
-        all.filter(|subject| !subject.repeats_row || (!of_fleet && is_named(subject)))
-            .filter(|subject| of_fleet || !self.is_nobodys(subject))
+    pub(crate) fn subjects<'p>(&self, hit: &'p StageHit) -> Vec<&'p Subject> {
+        let stage = self.manifest.stages.get(&hit.stage);
+        let is_global = stage.is_some_and(Stage::is_global);
+        let all = hit.subjects.iter();
+        let has_known_id = |subject: &Subject| !self.aliases.messages(&subject.ids).is_empty();
+        all.filter(|subject| !subject.is_repeated_row || (!is_global && has_known_id(subject)))
+            .filter(|subject| is_global || !self.is_unrelated(subject))
             .collect()
     }
 
     /// Returns whether a part of a call has an unrelated ID, and no ID that could identify a
     /// message.
-    pub(crate) fn is_nobodys(&self, subject: &Subject) -> bool {
+    pub(crate) fn is_unrelated(&self, subject: &Subject) -> bool {
         let ids = || exact(&subject.ids).chain(exact(&subject.inherited));
         !self.unrelated.is_empty()
             && ids().any(|id| self.unrelated.contains(id))
-            && self.aliases.of_subject(subject).is_empty()
-            && ids().all(|id| self.deferred.ids_of_copy(id).is_empty())
+            && self.aliases.messages_of_subject(subject).is_empty()
+            && ids().all(|id| self.deferred.ids_of_queue_message(id).is_empty())
     }
 
     /// Returns the only message that a job can belong to.
-    pub(crate) fn job_can_only_be(&self, job: &str) -> Option<MessageName> {
+    pub(crate) fn infer_job_message(&self, job: &str) -> Option<MessageName> {
         if let Some(message) = self.aliases.get(job) {
             return Some(message.clone());
         }
-        let untold = self.journal.untold();
-        let by_company = self.co_occurrences.presume([&job.to_owned()], &untold);
-        by_company.or_else(|| match untold.len() {
-            1 => untold.first().cloned(),
+        let outstanding = self.journal.outstanding_messages();
+        let by_co_occurrence = self.co_occurrences.presume([&job.to_owned()], &outstanding);
+        by_co_occurrence.or_else(|| match outstanding.len() {
+            1 => outstanding.first().cloned(),
             _ => None,
         })
     }
 
     /// Records the values that appear together in a call while a job ID is outstanding.
-    pub(crate) fn note_company(&mut self, call: &Call) {
+    pub(crate) fn record_co_occurrences(&mut self, call: &Call) {
         if !self.journal.is_submitting() {
             return;
         }
 
-        for together in call.together(&self.manifest) {
-            self.co_occurrences.note(&together, &self.aliases);
+        for values in call.value_groups(&self.manifest) {
+            self.co_occurrences.record(&values, &self.aliases);
         }
     }
 
     /// Assigns these IDs to a message whose submission got no reply, if they co-occurred with it.
     fn adopt(&mut self, ids: &[IdCandidate]) -> Option<MessageName> {
-        let company = &self.co_occurrences;
+        let co_occurrences = &self.co_occurrences;
         let message = self
             .journal
-            .read(|model| company.presume(exact(ids), model.unanswered()))?;
+            .read(|model| co_occurrences.presume(exact(ids), model.unanswered()))?;
         tracing::debug!(%message, "correlated a job with an unanswered submission");
-        let of = BTreeSet::from([message.clone()]);
-        let meant = exact(ids).filter(|id| company.presume([*id], &of).is_some());
-        for id in meant.cloned().collect::<Vec<_>>() {
+        let candidates = BTreeSet::from([message.clone()]);
+        let matching = exact(ids).filter(|id| co_occurrences.presume([*id], &candidates).is_some());
+        for id in matching.cloned().collect::<Vec<_>>() {
             if self.learn(&id, &message) {
                 self.journal.append(Event::Alias {
                     id: id.into(),
@@ -384,10 +396,10 @@ impl Correlator {
     }
 
     /// Applies [`Self::adopt`] to every uncorrelated queue message.
-    pub(crate) fn adopt_copies(&mut self) {
-        let copies = self.deferred.pending();
-        let ids: Vec<Vec<IdCandidate>> = copies
-            .filter(|deferred| matches!(deferred.about, About::Copy { .. }))
+    pub(crate) fn adopt_queue_messages(&mut self) {
+        let records = self.deferred.pending();
+        let ids: Vec<Vec<IdCandidate>> = records
+            .filter(|deferred| matches!(deferred.kind, RecordKind::QueueMessage { .. }))
             .map(|deferred| deferred.ids.clone())
             .collect();
         for ids in ids {
@@ -396,19 +408,19 @@ impl Correlator {
     }
 
     /// Correlates a queue message. If that fails, stores it as unattributed traffic.
-    pub(crate) fn name_or_note(
+    pub(crate) fn correlate_queue_message(
         &mut self,
         call: &Call,
-        kind: Sighting,
+        kind: TrafficKind,
         ids: &[IdCandidate],
         item: &serde_json::Value,
     ) -> Option<MessageName> {
         let message = self.aliases.messages(ids).into_iter().next();
         let message = message.or_else(|| self.adopt(ids));
-        if message.is_none() && call.author.incarnation().is_some() {
-            self.unattributed.note(
+        if message.is_none() && call.caller.incarnation().is_some() {
+            self.unattributed.record(
                 (call.dependency.clone(), kind),
-                call.author.to_string(),
+                call.caller.to_string(),
                 ids.to_vec(),
                 || Content::Message(item.clone()),
                 self.aliases.known(),
@@ -418,24 +430,24 @@ impl Correlator {
     }
 
     /// Records whether a call to a service was correlated by an ID.
-    pub(crate) fn note_recognition(&mut self, call: &Call, ids: &[IdCandidate], by_id: bool) {
-        if !call.request.asks().is_service_request()
-            || call.author.incarnation().is_none()
+    pub(crate) fn record_service_call(&mut self, call: &Call, ids: &[IdCandidate], by_id: bool) {
+        if !call.request.inner().is_service_request()
+            || call.caller.incarnation().is_none()
             || !self
                 .manifest
                 .messages
-                .recognise
+                .correlate
                 .contains_key(&call.dependency)
         {
             return;
         }
         if by_id {
-            self.unattributed.note_named(&call.dependency);
+            self.unattributed.mark_correlated(&call.dependency);
             return;
         }
-        self.unattributed.note(
-            (call.dependency.clone(), Sighting::Called),
-            call.author.to_string(),
+        self.unattributed.record(
+            (call.dependency.clone(), TrafficKind::Called),
+            call.caller.to_string(),
             ids.to_vec(),
             || Content::Request(call.request.clone()),
             self.aliases.known(),
@@ -443,32 +455,32 @@ impl Correlator {
     }
 
     /// Records a write to a stub service whose job belongs to no message.
-    pub(crate) fn note_strange_write(
+    pub(crate) fn record_uncorrelated_write(
         &mut self,
         dependency: &DependencyName,
-        performed: &Performed,
+        performed: &HandledRequest,
     ) {
         let request = &performed.request;
         let Some(service) = self.manifest.dependencies.get(dependency) else {
             return;
         };
-        let fits = |method: &str, path: &str| {
+        let matches = |method: &str, path: &str| {
             (method == "*" || method == request.method) && match_path(path, &request.path).is_some()
         };
         let mut routes = service.routes().iter();
-        let Some(route) = routes.find(|route| fits(&route.method, &route.path)) else {
+        let Some(route) = routes.find(|route| matches(&route.method, &route.path)) else {
             return;
         };
         if route.job.is_none() {
             return;
         }
-        let kind = Sighting::Written {
+        let kind = TrafficKind::Written {
             route: format!("{} {}", route.method, route.path),
         };
-        self.unattributed.note(
+        self.unattributed.record(
             (dependency.clone(), kind),
             dependency.to_string(),
-            IdCandidate::each(performed.job.clone()),
+            IdCandidate::from_values(performed.job.clone()),
             || Content::Request(Request::new(request.clone())),
             self.aliases.known(),
         );
@@ -477,33 +489,36 @@ impl Correlator {
     /// Keeps a record open until its IDs are known, and returns the record's number.
     pub(crate) fn defer(
         &mut self,
-        open: Open,
-        whom: &BTreeSet<MessageName>,
+        pending: PendingCorrelation,
+        messages: &BTreeSet<MessageName>,
         entries: impl IntoIterator<Item = u64>,
-        about: About,
+        kind: RecordKind,
     ) -> u64 {
-        let Open {
+        let PendingCorrelation {
             ids,
-            instead,
+            fallback_ids,
             guessed,
             ..
-        } = open;
+        } = pending;
         // An ID may have become known since the call was correlated.
-        let known = !self.aliases.messages(ids.iter().chain(&instead)).is_empty();
-        let number = self.deferred.add(Deferred {
+        let known = !self
+            .aliases
+            .messages(ids.iter().chain(&fallback_ids))
+            .is_empty();
+        let number = self.deferred.add(DeferredRecord {
             entries: entries.into_iter().collect(),
             ids,
-            instead,
-            guessed: whom.first().filter(|_| guessed).cloned(),
+            fallback_ids,
+            guessed: messages.first().filter(|_| guessed).cloned(),
             // Another ID of these messages must not count as a second hit.
-            named: if guessed {
+            messages: if guessed {
                 BTreeSet::new()
             } else {
-                whom.clone()
+                messages.clone()
             },
-            about,
-            struck: Vec::new(),
-            waiting: Vec::new(),
+            kind,
+            injections: Vec::new(),
+            undecided: Vec::new(),
         });
         if known {
             self.deferred.mark_due(number);
@@ -512,52 +527,61 @@ impl Correlator {
     }
 
     /// Keeps a history entry without a message open until one of these IDs is known.
-    pub(crate) fn defer_entry(&mut self, entry: u64, ids: &[IdCandidate], about: About) {
-        self.deferred.add(Deferred {
+    pub(crate) fn defer_entry(&mut self, entry: u64, ids: &[IdCandidate], kind: RecordKind) {
+        self.deferred.add(DeferredRecord {
             entries: VecDeque::from([entry]),
             ids: ids.to_vec(),
-            instead: Vec::new(),
+            fallback_ids: Vec::new(),
             guessed: None,
-            named: BTreeSet::new(),
-            about,
-            struck: Vec::new(),
-            waiting: Vec::new(),
+            messages: BTreeSet::new(),
+            kind,
+            injections: Vec::new(),
+            undecided: Vec::new(),
         });
     }
 
     /// Returns the message that a deferred record has been resolved to.
     pub(crate) fn resolved(&self, number: u64) -> Option<MessageName> {
-        let named = self.deferred.resolution(number)?;
-        named.first().cloned()
+        let messages = self.deferred.resolution(number)?;
+        messages.first().cloned()
     }
 
     /// Records faults that acted on a deferred record.
-    pub(crate) fn note_strikes(&mut self, number: u64, strikes: Vec<Strike>) {
-        let named = self.deferred.resolution(number).cloned();
-        match (named, self.deferred.get_mut(number)) {
-            (Some(named), _) => {
-                let mistaken = strikes.iter().filter_map(|strike| strike.mistaken(&named));
-                for reason in mistaken {
-                    self.journal.append(Event::Doubt { reason });
+    pub(crate) fn record_injections(&mut self, number: u64, injections: Vec<ProvisionalInjection>) {
+        let messages = self.deferred.resolution(number).cloned();
+        match (messages, self.deferred.get_mut(number)) {
+            (Some(messages), _) => {
+                let errors = injections
+                    .iter()
+                    .filter_map(|injection| injection.describe_if_wrong(&messages));
+                for reason in errors {
+                    self.journal.append(Event::Ambiguous { reason });
                 }
             }
-            (None, Some(open)) => open.struck.extend(strikes),
+            (None, Some(pending)) => pending.injections.extend(injections),
             (None, None) => {}
         }
     }
 
     /// Records faults that could not act on a deferred record.
-    pub(crate) fn note_waiting(&mut self, faults: &mut Faults, number: u64, waiting: Vec<Waiting>) {
-        let named = self.deferred.resolution(number).cloned();
-        match (self.deferred.get_mut(number), named) {
-            (Some(open), None) => open.waiting.extend(waiting),
-            (_, named) => self.missed_for(faults, &named.unwrap_or_default(), waiting),
+    pub(crate) fn record_undecided(
+        &mut self,
+        faults: &mut Faults,
+        number: u64,
+        undecided: Vec<UndecidedFault>,
+    ) {
+        let messages = self.deferred.resolution(number).cloned();
+        match (self.deferred.get_mut(number), messages) {
+            (Some(pending), None) => pending.undecided.extend(undecided),
+            (_, messages) => {
+                self.record_late_hits(faults, &messages.unwrap_or_default(), undecided)
+            }
         }
     }
 
     fn resolve_one(
         &mut self,
-        ends: &mut TerminalStages,
+        terminal_stages: &mut TerminalStages,
         activity: &mut Activity,
         faults: &mut Faults,
         number: u64,
@@ -567,49 +591,61 @@ impl Correlator {
             return late;
         };
         let own = self.aliases.messages(&deferred.ids);
-        let by_itself = !own.is_empty();
-        let found = if by_itself {
+        let by_own_id = !own.is_empty();
+        let found = if by_own_id {
             own
         } else {
-            self.aliases.messages(&deferred.instead)
+            self.aliases.messages(&deferred.fallback_ids)
         };
-        if by_itself {
+        if by_own_id {
             // Keep a correct guess. A wrong guess is overwritten below.
-            let right = deferred
+            let correct = deferred
                 .guessed
                 .take()
                 .filter(|guess| found.contains(guess));
-            if let Some(right) = right {
+            if let Some(correct) = correct {
                 deferred.entries.pop_front();
-                deferred.named.insert(right);
+                deferred.messages.insert(correct);
             }
-            let fresh: Vec<MessageName> = found.difference(&deferred.named).cloned().collect();
+            let fresh: Vec<MessageName> = found.difference(&deferred.messages).cloned().collect();
             for message in fresh {
-                late.extend(self.name_one(ends, activity, &mut deferred, &message, true));
-                deferred.named.insert(message);
+                late.extend(self.assign_entry(
+                    terminal_stages,
+                    activity,
+                    &mut deferred,
+                    &message,
+                    true,
+                ));
+                deferred.messages.insert(message);
             }
         } else if deferred.guessed.is_none()
             && let Some(message) = found.first()
         {
-            late.extend(self.name_one(ends, activity, &mut deferred, message, false));
+            late.extend(self.assign_entry(
+                terminal_stages,
+                activity,
+                &mut deferred,
+                message,
+                false,
+            ));
         }
-        for doubt in deferred
-            .struck
+        for ambiguity in deferred
+            .injections
             .iter()
-            .filter_map(|strike| strike.mistaken(&found))
+            .filter_map(|injection| injection.describe_if_wrong(&found))
         {
-            self.journal.append(Event::Doubt { reason: doubt });
+            self.journal.append(Event::Ambiguous { reason: ambiguity });
         }
         if !found.is_empty() {
-            deferred.struck.clear();
+            deferred.injections.clear();
         }
-        let waiting = std::mem::take(&mut deferred.waiting);
-        self.missed_for(faults, &found, waiting);
+        let undecided = std::mem::take(&mut deferred.undecided);
+        self.record_late_hits(faults, &found, undecided);
         tracing::debug!(record = number, messages = ?found, "resolved a deferred record");
         self.deferred.add_resolution(number, found);
-        let is_over = deferred.entries.is_empty()
-            || (by_itself && !matches!(deferred.about, About::StageHit { .. }));
-        if is_over {
+        let is_finished = deferred.entries.is_empty()
+            || (by_own_id && !matches!(deferred.kind, RecordKind::StageHit { .. }));
+        if is_finished {
             self.deferred.forget(number, &deferred);
         } else {
             let unknown = deferred.ids.iter().filter(|id| !self.aliases.knows(id));
@@ -622,49 +658,54 @@ impl Correlator {
     }
 
     /// Assigns the next history entry of a record to a message.
-    fn name_one(
+    fn assign_entry(
         &mut self,
-        ends: &mut TerminalStages,
+        terminal_stages: &mut TerminalStages,
         activity: &mut Activity,
-        deferred: &mut Deferred,
+        deferred: &mut DeferredRecord,
         message: &MessageName,
-        by_itself: bool,
+        by_own_id: bool,
     ) -> Option<LateHit> {
-        if let About::StageHit { stage, untold, .. } = &deferred.about {
+        if let RecordKind::StageHit {
+            stage,
+            rows_unknown,
+            ..
+        } = &deferred.kind
+        {
             // The row already existed, so the insert hit a conflict.
-            if *untold && ends.has_ended(stage, message) {
+            if *rows_unknown && terminal_stages.has_finished(stage, message) {
                 return None;
             }
         }
-        let entry = if by_itself {
+        let entry = if by_own_id {
             deferred.entries.pop_front()?
         } else {
             deferred.guessed = Some(message.clone());
             *deferred.entries.front()?
         };
-        let at = self.journal.append(Event::Named {
+        let at = self.journal.append(Event::Attributed {
             entry,
             message: message.clone(),
         });
-        match deferred.about.clone() {
-            About::StageHit {
+        match deferred.kind.clone() {
+            RecordKind::StageHit {
                 stage,
                 incarnation,
                 job,
-                told,
+                reported,
                 ..
             } => {
-                ends.note_hit(&stage, message);
-                activity.note_effect(&Author::Process(incarnation.clone()), at);
+                terminal_stages.record_hit(&stage, message);
+                activity.record_effect(&Caller::Process(incarnation.clone()), at);
                 if let Some(job) = job.filter(|job| self.learn(job, message)) {
                     self.journal.append(Event::Alias {
                         id: job.into(),
                         message: message.clone(),
                     });
                 }
-                (told.as_ref() != Some(message)).then(|| (stage, message.clone(), incarnation))
+                (reported.as_ref() != Some(message)).then(|| (stage, message.clone(), incarnation))
             }
-            About::Copy {
+            RecordKind::QueueMessage {
                 message_id,
                 receipt,
                 body,
@@ -678,23 +719,27 @@ impl Correlator {
                 }
                 None
             }
-            About::Entry => None,
+            RecordKind::Entry => None,
         }
     }
 
     /// Marks a fault as unconfirmed if its message was identified too late.
-    fn missed_for(
+    fn record_late_hits(
         &self,
         faults: &mut Faults,
-        named: &BTreeSet<MessageName>,
-        waiting: Vec<Waiting>,
+        messages: &BTreeSet<MessageName>,
+        undecided: Vec<UndecidedFault>,
     ) {
-        for Waiting { fault, at, .. } in waiting {
+        for UndecidedFault {
+            fault, location, ..
+        } in undecided
+        {
             let armed = faults.get(fault);
-            for message in named {
-                if armed.count_unseen(message) {
-                    let reason = format!("{message} reached {at} before its job ID was known");
-                    self.journal.append(Event::Missed { fault, reason });
+            for message in messages {
+                if armed.count_late_hit(message) {
+                    let reason =
+                        format!("{message} reached {location} before its job ID was known");
+                    self.journal.append(Event::Unconfirmed { fault, reason });
                 }
             }
         }
@@ -702,48 +747,52 @@ impl Correlator {
 
     /// Adds an ID of a message. Returns false if the ID is empty or already known.
     pub(crate) fn learn(&mut self, id: &str, message: &MessageName) -> bool {
-        let learnt = self.aliases.learn(id, message);
-        if learnt {
+        let is_new = self.aliases.learn(id, message);
+        if is_new {
             tracing::trace!(%message, "learned an ID");
-            self.deferred.is_known(id);
+            self.deferred.on_id_learned(id);
         }
-        learnt
+        is_new
     }
 
     /// Applies rules 4 to 6.
     pub(super) fn presume(
         &self,
-        author: &Author,
+        caller: &Caller,
         ids: &[IdCandidate],
-        instead: &[IdCandidate],
+        fallback_ids: &[IdCandidate],
     ) -> Option<MessageName> {
-        let untold = self.journal.untold();
-        let company = &self.co_occurrences;
-        let by_company = company
-            .presume(exact(ids), &untold)
-            .or_else(|| company.presume(exact(instead), &untold));
-        if by_company.is_some() {
-            return by_company;
+        let outstanding = self.journal.outstanding_messages();
+        let co_occurrences = &self.co_occurrences;
+        let by_co_occurrence = co_occurrences
+            .presume(exact(ids), &outstanding)
+            .or_else(|| co_occurrences.presume(exact(fallback_ids), &outstanding));
+        if by_co_occurrence.is_some() {
+            return by_co_occurrence;
         }
-        let hand = self.journal.glance_at_hand(author);
-        let copy = match hand.as_slice() {
+        let deliveries = self.journal.peek_in_flight(caller);
+        let message_id = match deliveries.as_slice() {
             [] => None,
-            [one] if one.message.is_none() => Some(&one.message_id),
+            [only] if only.message.is_none() => Some(&only.message_id),
             // The call may belong to any of the held messages.
             _ => return None,
         };
-        let sent_with = copy.map(|copy| self.deferred.ids_of_copy(copy));
-        let by_copy = sent_with.and_then(|ids| company.presume(exact(&ids), &untold));
-        by_copy.or_else(|| match untold.len() {
-            1 => untold.first().cloned(),
+        let sent_with = message_id.map(|message_id| self.deferred.ids_of_queue_message(message_id));
+        let by_delivery =
+            sent_with.and_then(|ids| co_occurrences.presume(exact(&ids), &outstanding));
+        by_delivery.or_else(|| match outstanding.len() {
+            1 => outstanding.first().cloned(),
             _ => None,
         })
     }
 
     /// Returns the message that the harness is putting on a queue with this body. Its first
     /// delivery can come before its `MessageId` is known.
-    pub(crate) fn take_foreign(&mut self, body: &str) -> Option<MessageName> {
-        let position = self.foreign.iter().position(|(known, _)| known == body)?;
-        Some(self.foreign.remove(position).1)
+    pub(crate) fn take_pending_put(&mut self, body: &str) -> Option<MessageName> {
+        let position = self
+            .pending_puts
+            .iter()
+            .position(|(known, _)| known == body)?;
+        Some(self.pending_puts.remove(position).1)
     }
 }

@@ -8,7 +8,7 @@ use rehearsal_core::ids::MessageName;
 use super::search::KnownIds;
 
 /// The cost of one prefix lookup, measured in bytes of substring search for one ID.
-const LOOKUP: usize = 1_000;
+const LOOKUP_COST: usize = 1_000;
 
 /// Returns the known IDs that occur anywhere in `content`.
 pub(crate) fn occurrences<'k>(
@@ -18,7 +18,7 @@ pub(crate) fn occurrences<'k>(
     let mut found = BTreeMap::new();
     for chunk in content.utf8_chunks() {
         let text = chunk.valid();
-        if known.len() <= text.len().min(LOOKUP) {
+        if known.len() <= text.len().min(LOOKUP_COST) {
             found.extend(known.iter().filter(|(id, _)| text.contains(id.as_str())));
         } else {
             let starts = text.char_indices().map(|(at, _)| &text[at..]);
@@ -57,21 +57,21 @@ mod tests {
     use super::*;
 
     /// Generates words from a small alphabet, so that IDs overlap. Two letters share a first byte.
-    fn words(longest: usize) -> impl Strategy<Value = String> {
+    fn words(max_len: usize) -> impl Strategy<Value = String> {
         let letter = prop::sample::select(vec!['a', 'b', 'ä', 'ö']);
-        prop::collection::vec(letter, 1..longest).prop_map(String::from_iter)
+        prop::collection::vec(letter, 1..max_len).prop_map(String::from_iter)
     }
 
     proptest! {
         #[test]
-        fn it_finds_what_a_search_for_each_id_finds(
+        fn matches_naive_search(
             ids in prop::collection::vec(words(5), 0..60),
             text in words(12),
-            broken in 0..12_usize,
+            invalid_at in 0..12_usize,
         ) {
             let known: KnownIds = ids.into_iter().map(|id| (id, "M1".into())).collect();
             let mut content = text.into_bytes();
-            content.insert(broken.min(content.len()), 0xff);
+            content.insert(invalid_at.min(content.len()), 0xff);
             let occurs = |id: &&String| content.windows(id.len()).any(|part| part == id.as_bytes());
             let expected: Vec<&String> = known.keys().filter(occurs).collect();
             let found: Vec<&String> = occurrences(&known, &content).into_keys().collect();

@@ -8,17 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::MessageName;
 use rehearsal_manifest::lookup;
-use rehearsal_manifest::{PathStep, Pipeline, Reading};
+use rehearsal_manifest::{PathStep, Pipeline, PipelineStep};
 use serde_json::Value;
 
 use super::occurrences::occurrences;
 
 /// The maximum number of nested encodings to decode.
-const DEEPEST: usize = 8;
+const MAX_DEPTH: usize = 8;
 /// The maximum number of values to inspect in one piece of content.
-const MOST_VALUES: usize = 20_000;
+const MAX_VALUES: usize = 20_000;
 /// Shorter IDs can appear in binary data by chance.
-const SHORTEST_WITHIN: usize = 6;
+const MIN_EMBEDDED_LEN: usize = 6;
 
 /// The message that each known ID identifies.
 pub type KnownIds = BTreeMap<String, MessageName>;
@@ -33,9 +33,9 @@ pub enum Root {
 
 /// An occurrence of a known ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Find {
+pub struct IdMatch {
     /// The selector in manifest syntax, such as `{ body: $.job }`.
-    pub place: String,
+    pub selector: String,
     pub id: String,
     pub message: MessageName,
     /// Whether the selected value is exactly the ID.
@@ -43,37 +43,39 @@ pub struct Find {
 }
 
 /// Returns every occurrence of a known ID in `content`.
-pub fn find(known: &KnownIds, root: &Root, content: &[u8]) -> Vec<Find> {
+pub fn find(known: &KnownIds, root: &Root, content: &[u8]) -> Vec<IdMatch> {
     let mut search = Search {
         known,
         root,
-        budget: MOST_VALUES,
-        finds: Vec::new(),
+        budget: MAX_VALUES,
+        matches: Vec::new(),
     };
-    search.open(content, &mut Vec::new());
-    search.finds
+    search.search_bytes(content, &mut Vec::new());
+    search.matches
 }
 
 /// Returns one match per selector, ordered by the number of messages that the selector identifies.
 /// Inexact matches are returned only if no match is exact.
-pub fn ranked(finds: Vec<Find>) -> Vec<Find> {
-    let exact = finds.iter().any(|find| find.exact);
-    let mut named: BTreeMap<String, BTreeSet<MessageName>> = BTreeMap::new();
-    let mut first: Vec<Find> = Vec::new();
-    for find in finds.into_iter().filter(|find| find.exact == exact) {
-        let messages = named.entry(find.place.clone()).or_default();
+pub fn rank(matches: Vec<IdMatch>) -> Vec<IdMatch> {
+    let exact = matches.iter().any(|found| found.exact);
+    let mut messages_by_selector: BTreeMap<String, BTreeSet<MessageName>> = BTreeMap::new();
+    let mut first: Vec<IdMatch> = Vec::new();
+    for found in matches.into_iter().filter(|found| found.exact == exact) {
+        let messages = messages_by_selector
+            .entry(found.selector.clone())
+            .or_default();
         if messages.is_empty() {
-            first.push(find.clone());
+            first.push(found.clone());
         }
-        messages.insert(find.message);
+        messages.insert(found.message);
     }
     // Break ties by ID length, because a long ID is unlikely to match by chance.
-    first.sort_by_key(|find| {
-        let messages = named[&find.place].len();
+    first.sort_by_key(|found| {
+        let messages = messages_by_selector[&found.selector].len();
         (
             std::cmp::Reverse(messages),
-            std::cmp::Reverse(find.id.len()),
-            find.place.len(),
+            std::cmp::Reverse(found.id.len()),
+            found.selector.len(),
         )
     });
     first
@@ -83,19 +85,19 @@ struct Search<'k> {
     known: &'k KnownIds,
     root: &'k Root,
     budget: usize,
-    finds: Vec<Find>,
+    matches: Vec<IdMatch>,
 }
 
 impl Search<'_> {
     /// Searches the bytes that `pipeline` selects.
-    fn open(&mut self, bytes: &[u8], trail: &mut Vec<Reading>) {
-        if self.budget == 0 || trail.len() > DEEPEST {
+    fn search_bytes(&mut self, bytes: &[u8], pipeline: &mut Vec<PipelineStep>) {
+        if self.budget == 0 || pipeline.len() > MAX_DEPTH {
             return;
         }
         self.budget -= 1;
         let text = std::str::from_utf8(bytes).ok().map(str::trim);
         if let Some(text) = text
-            && self.note(text, trail)
+            && self.record_exact(text, pipeline)
         {
             return;
         }
@@ -103,59 +105,73 @@ impl Search<'_> {
             serde_json::from_slice::<Value>(bytes)
         {
             // A path applies to the body directly, without a `json` step.
-            let plain = self.root == &Root::Body && trail.is_empty();
-            self.within(trail, (!plain).then_some(Reading::Json), |search, trail| {
-                search.look(&value, &mut Vec::new(), trail);
-            });
+            let plain = self.root == &Root::Body && pipeline.is_empty();
+            self.with_step(
+                pipeline,
+                (!plain).then_some(PipelineStep::Json),
+                |search, pipeline| {
+                    search.search_json(&value, &mut Vec::new(), pipeline);
+                },
+            );
             return;
         }
-        if let Some((reading, unpacked)) = lookup::unpack(bytes) {
-            self.decoded(trail, reading, &unpacked);
+        if let Some((step, unpacked)) = lookup::decompress(bytes) {
+            self.search_decoded(pipeline, step, &unpacked);
             return;
         }
-        if let Some(unpacked) = text.and_then(meaningful_base64) {
-            self.decoded(trail, Reading::Base64, &unpacked);
+        if let Some(unpacked) = text.and_then(decode_likely_base64) {
+            self.search_decoded(pipeline, PipelineStep::Base64, &unpacked);
         } else if let Some(fields) = text.and_then(as_form) {
-            self.begin(trail, |search, trail| {
-                search.within(trail, Some(Reading::Form), |search, trail| {
-                    search.look(&fields, &mut Vec::new(), trail);
+            self.with_root(pipeline, |search, pipeline| {
+                search.with_step(pipeline, Some(PipelineStep::Form), |search, pipeline| {
+                    search.search_json(&fields, &mut Vec::new(), pipeline);
                 });
             });
         }
-        self.note_within(bytes, trail);
+        self.record_embedded(bytes, pipeline);
     }
 
-    fn decoded(&mut self, trail: &mut Vec<Reading>, reading: Reading, bytes: &[u8]) {
-        self.begin(trail, |search, trail| {
-            search.within(trail, Some(reading), |search, trail| {
-                search.open(bytes, trail);
+    fn search_decoded(
+        &mut self,
+        pipeline: &mut Vec<PipelineStep>,
+        step: PipelineStep,
+        bytes: &[u8],
+    ) {
+        self.with_root(pipeline, |search, pipeline| {
+            search.with_step(pipeline, Some(step), |search, pipeline| {
+                search.search_bytes(bytes, pipeline);
             });
         });
     }
 
     /// Runs `f`, first adding the `$` path that a body pipeline must start with.
-    fn begin(
+    fn with_root(
         &mut self,
-        trail: &mut Vec<Reading>,
-        go_on: impl FnOnce(&mut Self, &mut Vec<Reading>),
+        pipeline: &mut Vec<PipelineStep>,
+        f: impl FnOnce(&mut Self, &mut Vec<PipelineStep>),
     ) {
-        let whole = self.root == &Root::Body && trail.is_empty();
-        self.within(trail, whole.then(|| Reading::Select(Vec::new())), go_on);
+        let whole = self.root == &Root::Body && pipeline.is_empty();
+        self.with_step(pipeline, whole.then(|| PipelineStep::Select(Vec::new())), f);
     }
 
-    fn within(
+    fn with_step(
         &mut self,
-        trail: &mut Vec<Reading>,
-        reading: Option<Reading>,
-        go_on: impl FnOnce(&mut Self, &mut Vec<Reading>),
+        pipeline: &mut Vec<PipelineStep>,
+        step: Option<PipelineStep>,
+        f: impl FnOnce(&mut Self, &mut Vec<PipelineStep>),
     ) {
-        let before = trail.len();
-        trail.extend(reading);
-        go_on(self, trail);
-        trail.truncate(before);
+        let before = pipeline.len();
+        pipeline.extend(step);
+        f(self, pipeline);
+        pipeline.truncate(before);
     }
 
-    fn look(&mut self, value: &Value, path: &mut Vec<PathStep>, trail: &mut Vec<Reading>) {
+    fn search_json(
+        &mut self,
+        value: &Value,
+        path: &mut Vec<PathStep>,
+        pipeline: &mut Vec<PipelineStep>,
+    ) {
         if self.budget == 0 {
             return;
         }
@@ -164,28 +180,28 @@ impl Search<'_> {
             Value::Object(members) => {
                 for (name, member) in members {
                     path.push(PathStep::Member(name.clone()));
-                    self.look(member, path, trail);
+                    self.search_json(member, path, pipeline);
                     path.pop();
                 }
             }
             Value::Array(elements) => {
                 for (index, element) in elements.iter().enumerate() {
                     path.push(PathStep::Element(index));
-                    self.look(element, path, trail);
+                    self.search_json(element, path, pipeline);
                     path.pop();
                 }
             }
             Value::String(text) => {
-                let select =
-                    (!path.is_empty() || trail.is_empty()).then(|| Reading::Select(path.clone()));
-                self.within(trail, select, |search, trail| {
-                    search.open(text.as_bytes(), trail);
+                let select = (!path.is_empty() || pipeline.is_empty())
+                    .then(|| PipelineStep::Select(path.clone()));
+                self.with_step(pipeline, select, |search, pipeline| {
+                    search.search_bytes(text.as_bytes(), pipeline);
                 });
             }
             Value::Number(number) => {
-                let select = Some(Reading::Select(path.clone()));
-                self.within(trail, select, |search, trail| {
-                    search.note(&number.to_string(), trail);
+                let select = Some(PipelineStep::Select(path.clone()));
+                self.with_step(pipeline, select, |search, pipeline| {
+                    search.record_exact(&number.to_string(), pipeline);
                 });
             }
             Value::Bool(_) | Value::Null => {}
@@ -193,12 +209,12 @@ impl Search<'_> {
     }
 
     /// Records a match if the whole text is a known ID.
-    fn note(&mut self, text: &str, trail: &[Reading]) -> bool {
+    fn record_exact(&mut self, text: &str, pipeline: &[PipelineStep]) -> bool {
         let Some(message) = self.known.get(text) else {
             return false;
         };
-        self.finds.push(Find {
-            place: self.place(trail),
+        self.matches.push(IdMatch {
+            selector: self.selector(pipeline),
             id: text.to_owned(),
             message: message.clone(),
             exact: true,
@@ -206,11 +222,11 @@ impl Search<'_> {
         true
     }
 
-    fn note_within(&mut self, bytes: &[u8], trail: &[Reading]) {
+    fn record_embedded(&mut self, bytes: &[u8], pipeline: &[PipelineStep]) {
         for (id, message) in occurrences(self.known, bytes) {
-            if id.len() >= SHORTEST_WITHIN {
-                self.finds.push(Find {
-                    place: self.place(trail),
+            if id.len() >= MIN_EMBEDDED_LEN {
+                self.matches.push(IdMatch {
+                    selector: self.selector(pipeline),
                     id: id.clone(),
                     message: message.clone(),
                     exact: false,
@@ -219,13 +235,13 @@ impl Search<'_> {
         }
     }
 
-    fn place(&self, trail: &[Reading]) -> String {
-        let pipeline = Pipeline(trail.to_vec()).to_string();
+    fn selector(&self, pipeline: &[PipelineStep]) -> String {
+        let steps = Pipeline(pipeline.to_vec()).to_string();
         let (key, value) = match self.root {
-            Root::Body if trail.is_empty() => ("body", "$".to_owned()),
-            Root::Body => ("body", pipeline),
-            Root::Named(key, name) if trail.is_empty() => (*key, name.clone()),
-            Root::Named(key, name) => (*key, format!("{name} | {pipeline}")),
+            Root::Body if pipeline.is_empty() => ("body", "$".to_owned()),
+            Root::Body => ("body", steps),
+            Root::Named(key, name) if pipeline.is_empty() => (*key, name.clone()),
+            Root::Named(key, name) => (*key, format!("{name} | {steps}")),
         };
         let plain = |c: char| c.is_ascii_alphanumeric() || "$._-".contains(c);
         if value.chars().all(plain) {
@@ -237,16 +253,16 @@ impl Search<'_> {
 }
 
 /// Decodes base64 if the result looks like real data. Ordinary words are valid base64 too.
-pub(super) fn meaningful_base64(text: &str) -> Option<Vec<u8>> {
+pub(super) fn decode_likely_base64(text: &str) -> Option<Vec<u8>> {
     if text.len() < 8 {
         return None;
     }
-    let bytes = lookup::unbase64(text.as_bytes())?;
+    let bytes = lookup::decode_base64(text.as_bytes())?;
     let printable = std::str::from_utf8(&bytes)
         .is_ok_and(|text| !text.chars().any(|c| c.is_control() && !c.is_whitespace()));
     // A pickle starts with 0x80 and its protocol version.
     let pickled = bytes.starts_with(&[0x80]) && bytes.get(1).is_some_and(|version| *version <= 5);
-    (printable || pickled || lookup::unpack(&bytes).is_some()).then_some(bytes)
+    (printable || pickled || lookup::decompress(&bytes).is_some()).then_some(bytes)
 }
 
 fn as_form(text: &str) -> Option<Value> {
@@ -255,30 +271,30 @@ fn as_form(text: &str) -> Option<Value> {
             .is_some_and(|(name, _)| !name.is_empty() && !name.contains(char::is_whitespace))
     };
     let whole = !text.is_empty() && text.split('&').all(field);
-    whole.then(|| lookup::form(text.as_bytes()))
+    whole.then(|| lookup::parse_form(text.as_bytes()))
 }
 
 /// Describes the structure of `content`. The only values that it reveals are known IDs.
-pub fn shape(known: &KnownIds, content: &[u8]) -> String {
-    let mut shape = shape_of(known, content, 0);
-    if let Some((end, _)) = shape.char_indices().nth(300) {
-        shape.truncate(end);
-        shape.push('…');
+pub fn describe_structure(known: &KnownIds, content: &[u8]) -> String {
+    let mut description = describe_bytes(known, content, 0);
+    if let Some((end, _)) = description.char_indices().nth(300) {
+        description.truncate(end);
+        description.push('…');
     }
-    shape
+    description
 }
 
-fn shape_of(known: &KnownIds, bytes: &[u8], depth: usize) -> String {
+fn describe_bytes(known: &KnownIds, bytes: &[u8], depth: usize) -> String {
     let text = std::str::from_utf8(bytes).ok().map(str::trim);
     if let Some(text) = text
         && let Some(message) = known.get(text)
     {
         return format!("{text:?} ({message})");
     }
-    if depth < DEEPEST {
+    if depth < MAX_DEPTH {
         match serde_json::from_slice::<Value>(bytes) {
             Ok(value @ (Value::Object(_) | Value::Array(_))) => {
-                let json = shape_of_json(known, &value, depth);
+                let json = describe_json(known, &value, depth);
                 return if depth == 0 {
                     json
                 } else {
@@ -286,18 +302,18 @@ fn shape_of(known: &KnownIds, bytes: &[u8], depth: usize) -> String {
                 };
             }
             Ok(Value::String(text)) if depth == 0 => {
-                return format!("JSON string: {}", shape_of(known, text.as_bytes(), 1));
+                return format!("JSON string: {}", describe_bytes(known, text.as_bytes(), 1));
             }
             _ => {}
         }
-        if let Some((reading, unpacked)) = lookup::unpack(bytes) {
-            return format!("{reading} of {}", shape_of(known, &unpacked, depth + 1));
+        if let Some((step, unpacked)) = lookup::decompress(bytes) {
+            return format!("{step} of {}", describe_bytes(known, &unpacked, depth + 1));
         }
-        if let Some(unpacked) = text.and_then(meaningful_base64) {
-            return format!("base64 of {}", shape_of(known, &unpacked, depth + 1));
+        if let Some(unpacked) = text.and_then(decode_likely_base64) {
+            return format!("base64 of {}", describe_bytes(known, &unpacked, depth + 1));
         }
         if let Some(fields) = text.and_then(as_form) {
-            return format!("form {}", shape_of_json(known, &fields, depth));
+            return format!("form {}", describe_json(known, &fields, depth));
         }
     }
     match text {
@@ -306,34 +322,34 @@ fn shape_of(known: &KnownIds, bytes: &[u8], depth: usize) -> String {
     }
 }
 
-fn shape_of_json(known: &KnownIds, value: &Value, depth: usize) -> String {
-    const MOST: usize = 12;
-    if depth >= DEEPEST {
+fn describe_json(known: &KnownIds, value: &Value, depth: usize) -> String {
+    const MAX_ITEMS: usize = 12;
+    if depth >= MAX_DEPTH {
         return "…".to_owned();
     }
-    let listed = |parts: Vec<String>, all: usize| {
-        let more = if all > MOST { ", …" } else { "" };
+    let join = |parts: Vec<String>, all: usize| {
+        let more = if all > MAX_ITEMS { ", …" } else { "" };
         format!("{}{more}", parts.join(", "))
     };
     match value {
         Value::Object(members) => {
-            let parts = members.iter().take(MOST).map(|(name, member)| {
+            let parts = members.iter().take(MAX_ITEMS).map(|(name, member)| {
                 format!(
                     "{}: {}",
                     Value::from(name.as_str()),
-                    shape_of_json(known, member, depth + 1)
+                    describe_json(known, member, depth + 1)
                 )
             });
-            format!("{{{}}}", listed(parts.collect(), members.len()))
+            format!("{{{}}}", join(parts.collect(), members.len()))
         }
         Value::Array(elements) => {
             let parts = elements
                 .iter()
-                .take(MOST)
-                .map(|element| shape_of_json(known, element, depth + 1));
-            format!("[{}]", listed(parts.collect(), elements.len()))
+                .take(MAX_ITEMS)
+                .map(|element| describe_json(known, element, depth + 1));
+            format!("[{}]", join(parts.collect(), elements.len()))
         }
-        Value::String(text) => shape_of(known, text.as_bytes(), depth + 1),
+        Value::String(text) => describe_bytes(known, text.as_bytes(), depth + 1),
         Value::Number(number) => match known.get(&number.to_string()) {
             Some(message) => format!("{number} ({message})"),
             None => "number".to_owned(),

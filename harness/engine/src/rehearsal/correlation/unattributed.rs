@@ -7,21 +7,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_manifest::lookup;
-use rehearsal_manifest::{Dependency, Manifest, Place, Recognise};
+use rehearsal_manifest::{CorrelationRule, Dependency, Manifest, Selector};
 use rehearsal_proxy::call::{IdCandidate, Request};
 use serde_json::Value;
 
-use super::aliases::meanings;
+use super::aliases::identified_messages;
 use super::search;
-use super::search::{Find, KnownIds, Root};
+use super::search::{IdMatch, KnownIds, Root};
 use crate::rehearsal::tracking::QueueNames;
 
 /// The number of samples that are kept for each kind.
-const MOST_SAMPLES: usize = 8;
+const MAX_SAMPLES: usize = 8;
 
 /// The kind of uncorrelated traffic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Sighting {
+pub(crate) enum TrafficKind {
     /// A delivery from a queue.
     Delivered { queue: String },
     /// A send to a queue.
@@ -51,158 +51,167 @@ struct Sample {
 pub(crate) struct Group {
     /// The candidate IDs of each item, which may still correlate it later.
     all: Vec<Vec<IdCandidate>>,
-    who: BTreeSet<String>,
+    callers: BTreeSet<String>,
     samples: Vec<Sample>,
 }
 
 /// All uncorrelated traffic.
 #[derive(Debug, Default)]
 pub(crate) struct Unattributed {
-    groups: BTreeMap<(DependencyName, Sighting), Group>,
+    groups: BTreeMap<(DependencyName, TrafficKind), Group>,
     /// The dependencies with at least one call that was correlated by an ID.
-    named: BTreeSet<DependencyName>,
+    correlated: BTreeSet<DependencyName>,
 }
 
 impl Unattributed {
-    pub(crate) fn note(
+    pub(crate) fn record(
         &mut self,
-        (dependency, kind): (DependencyName, Sighting),
-        who: String,
+        (dependency, kind): (DependencyName, TrafficKind),
+        caller: String,
         ids: Vec<IdCandidate>,
         content: impl FnOnce() -> Content,
         known: &KnownIds,
     ) {
         let group = self.groups.entry((dependency, kind)).or_default();
         group.all.push(ids.clone());
-        group.who.insert(who);
-        if group.samples.len() >= MOST_SAMPLES {
+        group.callers.insert(caller);
+        if group.samples.len() >= MAX_SAMPLES {
             group
                 .samples
-                .retain(|sample| is_unnamed(&sample.ids, known));
+                .retain(|sample| is_uncorrelated(&sample.ids, known));
         }
-        if group.samples.len() < MOST_SAMPLES {
+        if group.samples.len() < MAX_SAMPLES {
             let content = content();
             group.samples.push(Sample { ids, content });
         }
     }
 
     /// Records that a call to this dependency was correlated by an ID.
-    pub(super) fn note_named(&mut self, dependency: &DependencyName) {
-        if !self.named.contains(dependency) {
-            self.named.insert(dependency.clone());
+    pub(super) fn mark_correlated(&mut self, dependency: &DependencyName) {
+        if !self.correlated.contains(dependency) {
+            self.correlated.insert(dependency.clone());
         }
     }
 
     /// Summarizes the traffic that is still uncorrelated.
-    pub(super) fn told(&self, known: &KnownIds) -> Vec<Telling> {
-        let mut told = Vec::new();
+    pub(super) fn summarize(&self, known: &KnownIds) -> Vec<TrafficSummary> {
+        let mut summaries = Vec::new();
         for ((dependency, kind), group) in &self.groups {
             let count = group
                 .all
                 .iter()
-                .filter(|ids| is_unnamed(ids, known))
+                .filter(|ids| is_uncorrelated(ids, known))
                 .count();
-            if count == 0 || (*kind == Sighting::Called && self.named.contains(dependency)) {
+            if count == 0 || (*kind == TrafficKind::Called && self.correlated.contains(dependency))
+            {
                 continue;
             }
-            let open = group
+            let uncorrelated = group
                 .samples
                 .iter()
-                .filter(|sample| is_unnamed(&sample.ids, known));
-            let open: Vec<&Sample> = open.collect();
-            let finds: Vec<Find> = open
+                .filter(|sample| is_uncorrelated(&sample.ids, known));
+            let uncorrelated: Vec<&Sample> = uncorrelated.collect();
+            let matches: Vec<IdMatch> = uncorrelated
                 .iter()
-                .flat_map(|sample| sample.content.finds(known))
+                .flat_map(|sample| sample.content.find_ids(known))
                 .collect();
-            told.push(Telling {
+            summaries.push(TrafficSummary {
                 dependency: dependency.clone(),
                 kind: kind.clone(),
                 count,
-                who: group.who.iter().cloned().collect(),
-                shape: open.first().map(|sample| sample.content.shape(known)),
-                unread: open.iter().any(|sample| sample.ids.is_empty()),
-                finds: search::ranked(finds),
+                callers: group.callers.iter().cloned().collect(),
+                structure: uncorrelated
+                    .first()
+                    .map(|sample| sample.content.structure(known)),
+                has_empty_sample: uncorrelated.iter().any(|sample| sample.ids.is_empty()),
+                matches: search::rank(matches),
             });
         }
         // A delivered queue message was also sent. Report it only once.
-        let delivered: BTreeSet<(DependencyName, String)> = told
+        let delivered: BTreeSet<(DependencyName, String)> = summaries
             .iter()
-            .filter_map(|telling| match &telling.kind {
-                Sighting::Delivered { queue } => Some((telling.dependency.clone(), queue.clone())),
+            .filter_map(|summary| match &summary.kind {
+                TrafficKind::Delivered { queue } => {
+                    Some((summary.dependency.clone(), queue.clone()))
+                }
                 _ => None,
             })
             .collect();
-        told.retain(|telling| match &telling.kind {
-            Sighting::Sent { queue } => {
-                !delivered.contains(&(telling.dependency.clone(), queue.clone()))
+        summaries.retain(|summary| match &summary.kind {
+            TrafficKind::Sent { queue } => {
+                !delivered.contains(&(summary.dependency.clone(), queue.clone()))
             }
             _ => true,
         });
-        told
+        summaries
     }
 }
 
-fn is_unnamed(ids: &[IdCandidate], known: &KnownIds) -> bool {
-    ids.iter().all(|id| meanings(known, id).is_empty())
+fn is_uncorrelated(ids: &[IdCandidate], known: &KnownIds) -> bool {
+    ids.iter()
+        .all(|id| identified_messages(known, id).is_empty())
 }
 
 /// A summary of one group of uncorrelated traffic.
 #[derive(Clone, Debug)]
-pub(crate) struct Telling {
+pub(crate) struct TrafficSummary {
     pub(crate) dependency: DependencyName,
-    pub(crate) kind: Sighting,
+    pub(crate) kind: TrafficKind,
     pub(crate) count: usize,
-    pub(crate) who: Vec<String>,
-    pub(crate) shape: Option<String>,
+    pub(crate) callers: Vec<String>,
+    pub(crate) structure: Option<String>,
     /// Whether the manifest's selectors found no value in some sample.
-    unread: bool,
-    pub(crate) finds: Vec<Find>,
+    has_empty_sample: bool,
+    pub(crate) matches: Vec<IdMatch>,
 }
 
-impl Telling {
+impl TrafficSummary {
     /// Returns whether this makes the verdict an error. Deliveries and writes without a job ID
     /// always do. Other traffic does only if a known ID was found in an unexpected place.
-    pub(super) fn is_doubt(&self) -> bool {
+    pub(super) fn is_ambiguous(&self) -> bool {
         match self.kind {
-            Sighting::Delivered { .. } => true,
-            Sighting::Written { .. } => self.unread || !self.finds.is_empty(),
-            Sighting::Sent { .. } | Sighting::Called => !self.finds.is_empty(),
+            TrafficKind::Delivered { .. } => true,
+            TrafficKind::Written { .. } => self.has_empty_sample || !self.matches.is_empty(),
+            TrafficKind::Sent { .. } | TrafficKind::Called => !self.matches.is_empty(),
         }
     }
 }
 
 impl Content {
-    fn finds(&self, known: &KnownIds) -> Vec<Find> {
+    fn find_ids(&self, known: &KnownIds) -> Vec<IdMatch> {
         match self {
             Self::Message(message) => {
                 let body = lookup::message_body(message).unwrap_or_default();
-                let mut finds = search::find(known, &Root::Body, body.as_bytes());
+                let mut matches = search::find(known, &Root::Body, body.as_bytes());
                 for (name, value) in lookup::attributes(message) {
                     let root = Root::Named("attribute", name.to_owned());
-                    finds.extend(search::find(known, &root, &value));
+                    matches.extend(search::find(known, &root, &value));
                 }
-                finds
+                matches
             }
             Self::Request(request) => {
-                let mut finds = search::find(known, &Root::Body, &request.asks().said().content);
-                for (name, value) in request.asks().headers() {
+                let mut matches =
+                    search::find(known, &Root::Body, &request.inner().payload().content);
+                for (name, value) in request.inner().headers() {
                     let root = Root::Named("header", name.clone());
-                    finds.extend(search::find(known, &root, value.as_bytes()));
+                    matches.extend(search::find(known, &root, value.as_bytes()));
                 }
-                finds
+                matches
             }
         }
     }
 
-    pub(crate) fn shape(&self, known: &KnownIds) -> String {
+    pub(crate) fn structure(&self, known: &KnownIds) -> String {
         match self {
             Self::Message(message) => {
                 let body = lookup::message_body(message).unwrap_or_default();
-                let body = search::shape(known, body.as_bytes());
+                let body = search::describe_structure(known, body.as_bytes());
                 let attributes = lookup::attributes(message);
                 let attributes: Vec<String> = attributes
                     .into_iter()
-                    .map(|(name, value)| format!("{name}: {}", search::shape(known, &value)))
+                    .map(|(name, value)| {
+                        format!("{name}: {}", search::describe_structure(known, &value))
+                    })
                     .collect();
                 if attributes.is_empty() {
                     body
@@ -211,8 +220,8 @@ impl Content {
                 }
             }
             Self::Request(request) => {
-                let body = search::shape(known, &request.asks().said().content);
-                format!("{}: {body}", request.asks().describe())
+                let body = search::describe_structure(known, &request.inner().payload().content);
+                format!("{}: {body}", request.inner().describe())
             }
         }
     }
@@ -230,85 +239,89 @@ impl<'a> Diagnosis<'a> {
     }
 
     /// Describes the traffic and how to correlate it.
-    pub(super) fn explain(&self, telling: &Telling) -> String {
-        self.what_was_seen(telling) + &self.where_it_stands(telling)
+    pub(super) fn explain(&self, summary: &TrafficSummary) -> String {
+        self.describe_traffic(summary) + &self.suggest_fix(summary)
     }
 
-    fn what_was_seen(&self, telling: &Telling) -> String {
-        let Telling {
+    fn describe_traffic(&self, summary: &TrafficSummary) -> String {
+        let TrafficSummary {
             dependency,
             kind,
             count,
-            who,
-            shape,
+            callers,
+            structure,
             ..
-        } = telling;
+        } = summary;
         let times = match count {
             1 => "once".to_owned(),
             count => format!("{count} times"),
         };
-        let who = who.join(" and ");
-        let mut seen = match kind {
-            Sighting::Delivered { queue } => {
+        let callers = callers.join(" and ");
+        let mut description = match kind {
+            TrafficKind::Delivered { queue } => {
                 let queue = self.queue_in_manifest(dependency, queue);
                 format!(
-                    "queue `{queue}` of `{dependency}` delivered an unknown message to {who} {times}"
+                    "queue `{queue}` of `{dependency}` delivered an unknown message to {callers} {times}"
                 )
             }
-            Sighting::Sent { queue } => {
+            TrafficKind::Sent { queue } => {
                 let queue = self.queue_in_manifest(dependency, queue);
                 format!(
-                    "{who} sent an unknown message to queue `{queue}` of `{dependency}` {times}"
+                    "{callers} sent an unknown message to queue `{queue}` of `{dependency}` {times}"
                 )
             }
-            Sighting::Written { route } => {
+            TrafficKind::Written { route } => {
                 format!("`{dependency}` handled `{route}` for an unknown message {times}")
             }
-            Sighting::Called => {
-                format!("no call from {who} to `{dependency}` could be correlated with a message")
-            }
-        };
-        if let Some(shape) = shape {
-            seen.push_str(", for example: ");
-            seen.push_str(shape);
-        }
-        seen
-    }
-
-    fn where_it_stands(&self, telling: &Telling) -> String {
-        let Telling {
-            dependency,
-            kind,
-            finds,
-            ..
-        } = telling;
-        let (table, proposal): (String, fn(&str) -> String) = match kind {
-            Sighting::Written { route } => (format!("the `job` key of route `{route}`"), |place| {
-                format!("job: {place}")
-            }),
-            _ => (format!("`messages.correlate.{dependency}`"), |place| {
-                format!("[{place}]")
-            }),
-        };
-        let looked = self.places_now(telling);
-        match finds.first() {
-            Some(find) if find.exact => {
-                let proposal = match kind {
-                    Sighting::Written { .. } => proposal(&find.place),
-                    _ => format!("{dependency}: {}", proposal(&find.place)),
-                };
+            TrafficKind::Called => {
                 format!(
-                    "; {table} {looked}, but the ID {:?} of {} appears elsewhere; use `{proposal}`",
-                    find.id, find.message
+                    "no call from {callers} to `{dependency}` could be correlated with a message"
                 )
             }
-            Some(find) => format!(
-                "; {table} {looked}, but the ID {:?} of {} is embedded in {}, where no selector \
+        };
+        if let Some(structure) = structure {
+            description.push_str(", for example: ");
+            description.push_str(structure);
+        }
+        description
+    }
+
+    fn suggest_fix(&self, summary: &TrafficSummary) -> String {
+        let TrafficSummary {
+            dependency,
+            kind,
+            matches,
+            ..
+        } = summary;
+        let (key, suggestion): (String, fn(&str) -> String) = match kind {
+            TrafficKind::Written { route } => {
+                (format!("the `job` key of route `{route}`"), |selector| {
+                    format!("job: {selector}")
+                })
+            }
+            _ => (format!("`messages.correlate.{dependency}`"), |selector| {
+                format!("[{selector}]")
+            }),
+        };
+        let current = self.describe_selectors(summary);
+        match matches.first() {
+            Some(found) if found.exact => {
+                let suggestion = match kind {
+                    TrafficKind::Written { .. } => suggestion(&found.selector),
+                    _ => format!("{dependency}: {}", suggestion(&found.selector)),
+                };
+                format!(
+                    "; {key} {current}, but the ID {:?} of {} appears elsewhere; use `{suggestion}`",
+                    found.id, found.message
+                )
+            }
+            Some(found) => format!(
+                "; {key} {current}, but the ID {:?} of {} is embedded in {}, where no selector \
                  can read it; make the system also send the ID in its own field or attribute",
-                find.id, find.message, find.place
+                found.id, found.message, found.selector
             ),
             None => format!(
-                "; {table} {looked}, and the content has no known ID, even after decoding; add \
+                "; {key} {current}, and the content has no known ID, even after decoding; add \
                  a selector for the job ID, or name the message in the scenario if another \
                  producer sends it"
             ),
@@ -316,30 +329,32 @@ impl<'a> Diagnosis<'a> {
     }
 
     /// Describes the selectors that the manifest currently has.
-    fn places_now(&self, telling: &Telling) -> String {
+    fn describe_selectors(&self, summary: &TrafficSummary) -> String {
         let messages = &self.manifest.messages;
-        let places: Vec<String> = match &telling.kind {
-            Sighting::Written { route } => self.route_place(&telling.dependency, route),
-            _ => match messages.recognise.get(&telling.dependency) {
-                Some(Recognise::Places(places)) => places.iter().map(Place::to_string).collect(),
-                Some(Recognise::AnyValue) => vec!["any-value".to_owned()],
-                Some(Recognise::AnyBind) => vec!["any-bind".to_owned()],
+        let selectors: Vec<String> = match &summary.kind {
+            TrafficKind::Written { route } => self.route_selector(&summary.dependency, route),
+            _ => match messages.correlate.get(&summary.dependency) {
+                Some(CorrelationRule::Selectors(selectors)) => {
+                    selectors.iter().map(Selector::to_string).collect()
+                }
+                Some(CorrelationRule::AnyValue) => vec!["any-value".to_owned()],
+                Some(CorrelationRule::AnyBind) => vec!["any-bind".to_owned()],
                 _ => Vec::new(),
             },
         };
-        if places.is_empty() {
+        if selectors.is_empty() {
             "is not set".to_owned()
         } else {
-            format!("is set to `{}`", places.join("`, `"))
+            format!("is set to `{}`", selectors.join("`, `"))
         }
     }
 
-    fn route_place(&self, dependency: &DependencyName, wanted: &str) -> Vec<String> {
+    fn route_selector(&self, dependency: &DependencyName, name: &str) -> Vec<String> {
         let dependency = self.manifest.dependencies.get(dependency);
         let mut routes = dependency.into_iter().flat_map(Dependency::routes);
-        let route = routes.find(|route| format!("{} {}", route.method, route.path) == wanted);
-        let place = route.and_then(|route| route.job.as_ref());
-        place.map(Place::to_string).into_iter().collect()
+        let route = routes.find(|route| format!("{} {}", route.method, route.path) == name);
+        let selector = route.and_then(|route| route.job.as_ref());
+        selector.map(Selector::to_string).into_iter().collect()
     }
 
     fn queue_in_manifest(&self, dependency: &DependencyName, queue: &str) -> String {

@@ -5,11 +5,11 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use rehearsal_manifest::{Command, Manifest};
-use rehearsal_process::{Child, Logs, Registry, Start, Variables};
+use rehearsal_process::{Child, Logs, ProcessSpec, Registry, Variables};
 
 use super::EnvironmentError;
 
-pub(super) fn shown(command: &Command) -> String {
+pub(super) fn display_command(command: &Command) -> String {
     command
         .words
         .iter()
@@ -31,28 +31,28 @@ pub(super) async fn run_command(
     log: PathBuf,
     registry: &Registry,
 ) -> Result<(), EnvironmentError> {
-    let in_manifest = manifest.path.display().to_string();
+    let manifest_path = manifest.path.display().to_string();
     let rendered = command
         .render(&|name: &str| values.get(name).cloned())
         .map_err(|source| EnvironmentError::Placeholder {
             section,
-            manifest: in_manifest.clone(),
+            manifest: manifest_path.clone(),
             source,
         })?;
-    let shown = rendered.words.join(" ");
+    let command_line = rendered.words.join(" ");
     let (program, arguments) = rendered
         .words
         .split_first()
         .expect("a command has a program");
-    let given = rendered.environment.iter();
-    environment.extend(given.map(|(name, value)| (name.into(), value.into())));
-    let start = Start {
+    let overrides = rendered.environment.iter();
+    environment.extend(overrides.map(|(name, value)| (name.into(), value.into())));
+    let start = ProcessSpec {
         name: section.to_owned(),
         program: PathBuf::from(program),
         arguments: arguments.iter().map(OsString::from).collect(),
         environment,
         directory: manifest.root.clone(),
-        logs: Logs::together(&log),
+        logs: Logs::combined(&log),
         account: None,
         memory: None,
         namespace: false,
@@ -62,17 +62,17 @@ pub(super) async fn run_command(
             .await
             .map_err(|source| EnvironmentError::Command {
                 section,
-                manifest: in_manifest.clone(),
+                manifest: manifest_path.clone(),
                 source,
             })?;
-    let within = manifest.limits.build;
-    let Ok(outcome) = tokio::time::timeout(within, child.exited()).await else {
+    let timeout = manifest.limits.build;
+    let Ok(outcome) = tokio::time::timeout(timeout, child.exited()).await else {
         child.kill().await;
-        return Err(EnvironmentError::CommandTooLong {
+        return Err(EnvironmentError::CommandTimedOut {
             section,
-            manifest: in_manifest,
-            command: shown,
-            within,
+            manifest: manifest_path,
+            command: command_line,
+            timeout,
             log: log.display().to_string(),
         });
     };
@@ -81,8 +81,8 @@ pub(super) async fn run_command(
     }
     Err(EnvironmentError::CommandFailed {
         section,
-        manifest: in_manifest,
-        command: shown,
+        manifest: manifest_path,
+        command: command_line,
         outcome,
         output: child.logs().last_lines(20).join("\n"),
         log: log.display().to_string(),

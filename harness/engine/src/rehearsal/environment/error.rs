@@ -37,14 +37,14 @@ pub enum EnvironmentError {
     },
     /// A `build` or `prepare` command timed out.
     #[error(
-        "the `{section}` command `{command}` in {manifest} timed out after {within:?}; see \
+        "the `{section}` command `{command}` in {manifest} timed out after {timeout:?}; see \
          {log}, or increase `limits.build`"
     )]
-    CommandTooLong {
+    CommandTimedOut {
         section: &'static str,
         manifest: String,
         command: String,
-        within: Duration,
+        timeout: Duration,
         log: String,
     },
     /// A command uses a placeholder that is not available in its section.
@@ -59,6 +59,6 @@ pub enum EnvironmentError {
     #[error(transparent)]
     Provide(#[from] ProvideError),
     /// The prepared databases rejected queries in the manifest.
-    #[error("{}", .0.plain())]
+    #[error("{}", .0.to_plain_text())]
     Queries(Box<ManifestError>),
 }

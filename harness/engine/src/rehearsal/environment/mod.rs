@@ -12,13 +12,13 @@ use std::sync::atomic::Ordering;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use self::command::{run_command, shown};
+use self::command::{display_command, run_command};
 pub use self::error::EnvironmentError;
 use super::dependencies::Dependencies;
 use super::plan::Plan;
 use crate::encryption::Encryption;
-use crate::supply::Supply;
-use crate::supply::{Tenant, placeholders};
+use crate::servers::Servers;
+use crate::servers::{Tenant, placeholders};
 use rehearsal_checker::history::Entry;
 use rehearsal_checker::history::Event;
 use rehearsal_checker::history::History;
@@ -31,12 +31,12 @@ use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_process as deployment;
 use rehearsal_process::container::Engine;
 use rehearsal_process::{
-    Driver, DriverKind, Opening, Reexecute, Registry, RunGuard, RunOptions, Variables,
+    Driver, DriverContext, DriverKind, Registry, RunGuard, RunOptions, Variables, WatchdogCommand,
 };
 use rehearsal_proxy::dependency::stub::Stub;
-use rehearsal_proxy::dependency::{DatabaseTemplate, Tell};
-use rehearsal_proxy::dependency::{Means, ProvideError};
-use rehearsal_proxy::tap::Tap;
+use rehearsal_proxy::dependency::{DatabaseTemplate, ProgressFn};
+use rehearsal_proxy::dependency::{ProvideError, RunResources};
+use rehearsal_proxy::intercept::Proxy;
 
 /// The options for setting up a run.
 #[derive(Clone, Debug)]
@@ -47,11 +47,11 @@ pub struct EnvironmentOptions {
     /// The directory in which all of the user's runs keep their records.
     pub state_root: PathBuf,
     /// The harness's environment variables. Processes inherit only those on the allowlist.
-    pub ambient: Variables,
+    pub env: Variables,
     /// The path of the harness's executable, which also runs the embedded queue server.
     pub program: PathBuf,
     /// The way to start that executable as the run's watchdog.
-    pub watchdog: Reexecute,
+    pub watchdog: WatchdogCommand,
     /// Overrides the manifest's driver.
     pub driver: Option<DriverKind>,
     /// Whether to skip the `build` commands because the system is already built.
@@ -62,14 +62,14 @@ pub struct EnvironmentOptions {
 pub struct Environment {
     manifest: Arc<Manifest>,
     guard: Mutex<Option<RunGuard>>,
-    supply: Supply,
+    servers: Servers,
     driver: Arc<dyn Driver>,
     versions: BTreeMap<String, String>,
     rehearsals: AtomicU32,
     /// Whether a message was submitted in any rehearsal.
     submitted: AtomicBool,
     /// The stages that any rehearsal has reached.
-    passed: Mutex<BTreeSet<StageName>>,
+    reached: Mutex<BTreeSet<StageName>>,
     /// Warnings about facts that were inferred from traffic because the manifest omits them.
     inferred: Mutex<BTreeSet<String>>,
 }
@@ -83,22 +83,22 @@ impl Environment {
     pub async fn open(
         manifest: Arc<Manifest>,
         options: EnvironmentOptions,
-        tell: Tell,
+        report: ProgressFn,
     ) -> Result<Self, EnvironmentError> {
         manifest.register_secrets(redactor());
         // Ignore errors here. The first log write fails with a message that includes the path.
         let _ = create_output_dir(&options.directory);
         let kind = options
             .driver
-            .unwrap_or_else(|| DriverKind::of_manifest(manifest.driver));
+            .unwrap_or_else(|| DriverKind::from_manifest(manifest.driver));
         let mut provisions = manifest.dependencies.values().map(|it| &it.provide);
         let needs_engine =
             kind.needs_engine || provisions.any(|it| matches!(it, Provide::Container { .. }));
-        sweep(&options, needs_engine, &*tell);
+        sweep(&options, needs_engine, &*report);
         let guard = RunGuard::begin(RunOptions {
             run: options.run,
             state_root: options.state_root,
-            ambient: options.ambient,
+            environment: options.env,
             watchdog: options.watchdog,
         })?;
         let registry = guard.registry().clone();
@@ -111,10 +111,10 @@ impl Environment {
             versions.insert("container engine".to_owned(), version.await?);
         }
         if !options.built {
-            build(&manifest, &logs, &registry, &tell).await?;
+            build(&manifest, &logs, &registry, &report).await?;
         }
         let encryption = Encryption::open(&manifest, &registry).await?;
-        let means = Means {
+        let context = RunResources {
             manifest: Arc::clone(&manifest),
             relays: encryption.relays(),
             registry,
@@ -122,39 +122,39 @@ impl Environment {
             logs,
             engine,
         };
-        let mut supply = Supply::new(means, Arc::new(encryption));
-        let driver = match start(&mut supply, kind, &tell).await {
+        let mut servers = Servers::new(context, Arc::new(encryption));
+        let driver = match start(&mut servers, kind, &report).await {
             Ok(driver) => driver,
             Err(error) => {
-                supply.close().await;
+                servers.close().await;
                 return Err(error);
             }
         };
-        versions.extend(supply.versions());
+        versions.extend(servers.versions());
         let environment = Self {
             manifest,
             guard: Mutex::new(Some(guard)),
-            supply,
+            servers,
             driver,
             versions,
             rehearsals: AtomicU32::new(0),
             submitted: AtomicBool::new(false),
-            passed: Mutex::default(),
+            reached: Mutex::default(),
             inferred: Mutex::default(),
         };
-        if let Err(error) = environment.get_ready(&tell).await {
+        if let Err(error) = environment.initialize(&report).await {
             environment.close().await;
             return Err(error);
         }
         Ok(environment)
     }
 
-    async fn get_ready(&self, tell: &Tell) -> Result<(), EnvironmentError> {
-        let encryption = &self.supply.encryption;
-        let certified = encryption.certify(self.driver.near_side(), self.registry());
-        certified.map_err(ProvideError::Encryption)?;
+    async fn initialize(&self, report: &ProgressFn) -> Result<(), EnvironmentError> {
+        let encryption = &self.servers.encryption;
+        let created = encryption.create_authority(self.driver.host_address(), self.registry());
+        created.map_err(ProvideError::TlsSetup)?;
         if !self.manifest.prepare.is_empty() {
-            tell("preparing the database");
+            report("preparing the database");
         }
         self.prepare(None, "prepare.log").await
     }
@@ -167,17 +167,17 @@ impl Environment {
     /// # Errors
     /// Returns the queries that the databases reject.
     pub async fn check_queries(&self, strict: bool) -> Result<(), EnvironmentError> {
-        let mut refused = Vec::new();
-        for template in self.supply.templates() {
-            refused.extend(template.rejected_queries(&self.manifest).await?);
+        let mut rejected = Vec::new();
+        for template in self.servers.templates() {
+            rejected.extend(template.rejected_queries(&self.manifest).await?);
         }
-        refused.sort_by_key(|(position, _)| *position);
-        let complete = strict && !self.manifest.prepare.is_empty();
-        refused.retain(|(_, refusal)| complete || !refusal.absent);
-        if refused.is_empty() {
+        rejected.sort_by_key(|(position, _)| *position);
+        let schema_is_complete = strict && !self.manifest.prepare.is_empty();
+        rejected.retain(|(_, rejection)| schema_is_complete || !rejection.is_missing_object);
+        if rejected.is_empty() {
             return Ok(());
         }
-        let error = self.manifest.refused(&refused);
+        let error = self.manifest.query_errors(&rejected);
         Err(EnvironmentError::Queries(Box::new(error)))
     }
 
@@ -185,28 +185,29 @@ impl Environment {
     /// the shared template of its dependency.
     async fn prepare(
         &self,
-        instead: Option<&dyn DatabaseTemplate>,
+        replacement: Option<&dyn DatabaseTemplate>,
         log: &str,
     ) -> Result<(), EnvironmentError> {
         let mut values = BTreeMap::from([("root".to_owned(), self.manifest.root_for_commands())]);
         let mut relays = Vec::new();
-        let encryption = &self.supply.encryption;
-        for shared in self.supply.templates() {
+        let encryption = &self.servers.encryption;
+        for shared in self.servers.templates() {
             let name = shared.dependency();
-            let template = instead
+            let template = replacement
                 .filter(|own| own.dependency() == name)
                 .unwrap_or(&**shared);
             let protocol = self.manifest.protocol_of(name);
             let relay = encryption
-                .for_prepare(name, protocol, template.address())
+                .open_prepare_relay(name, protocol, template.address())
                 .await;
-            let relay = relay.map_err(ProvideError::Encryption)?;
-            let at = relay.as_ref().map_or(template.address(), Tap::address);
-            values.extend(encryption.values(name, placeholders(name, at, template.values(at))));
+            let relay = relay.map_err(ProvideError::TlsSetup)?;
+            let at = relay.as_ref().map_or(template.address(), Proxy::address);
+            values
+                .extend(encryption.values(name, placeholders(name, at, template.placeholders(at))));
             relays.extend(relay);
         }
         for command in &self.manifest.prepare {
-            let log = self.supply.means.logs.join(log);
+            let log = self.servers.context.logs.join(log);
             run_command(
                 &self.manifest,
                 command,
@@ -218,13 +219,13 @@ impl Environment {
             )
             .await?;
         }
-        futures::future::join_all(relays.iter().map(Tap::close)).await;
+        futures::future::join_all(relays.iter().map(Proxy::close)).await;
         Ok(())
     }
 
     /// Returns the registry of everything that the run has started.
     pub(super) fn registry(&self) -> &Registry {
-        &self.supply.means.registry
+        &self.servers.context.registry
     }
 
     pub fn manifest(&self) -> &Arc<Manifest> {
@@ -245,7 +246,7 @@ impl Environment {
     /// leftovers and cleanup errors.
     pub async fn close(&self) -> Vec<String> {
         self.driver.close().await;
-        self.supply.close().await;
+        self.servers.close().await;
         let guard = self
             .guard
             .lock()
@@ -254,7 +255,7 @@ impl Environment {
         match guard {
             Some(guard) => {
                 let swept = guard.finish().await;
-                let removed = |what| format!("{what} (now removed)");
+                let removed = |leftover| format!("{leftover} (now removed)");
                 let killed = swept.killed.into_iter().map(removed);
                 killed.chain(swept.problems).collect()
             }
@@ -263,7 +264,7 @@ impl Environment {
     }
 
     /// Provisions every dependency for one rehearsal. If one fails, the others are released.
-    pub(super) async fn provide(
+    pub(super) async fn provision(
         &self,
         plan: &Plan,
         settings: BTreeMap<String, String>,
@@ -271,61 +272,61 @@ impl Environment {
     ) -> Result<Dependencies, EnvironmentError> {
         let tenant = Tenant {
             number: self.rehearsals.fetch_add(1, Ordering::Relaxed) + 1,
-            own: plan.owned().clone(),
+            dedicated: plan.dedicated_servers().clone(),
             settings,
             stubs,
         };
-        let means = &self.supply.means;
+        let context = &self.servers.context;
         let mut dependencies = Dependencies {
             provided: BTreeMap::new(),
             stubs: tenant.stubs.values().cloned().collect(),
             settings: tenant.settings.clone(),
-            manifest: Arc::clone(&means.manifest),
-            encryption: Arc::clone(&self.supply.encryption),
+            manifest: Arc::clone(&context.manifest),
+            encryption: Arc::clone(&self.servers.encryption),
         };
-        if let Err(error) = self.provide_each(&tenant, &mut dependencies).await {
-            dependencies.withdraw().await;
+        if let Err(error) = self.provision_each(&tenant, &mut dependencies).await {
+            dependencies.release().await;
             return Err(error);
         }
         Ok(dependencies)
     }
 
-    async fn provide_each(
+    async fn provision_each(
         &self,
         tenant: &Tenant,
         dependencies: &mut Dependencies,
     ) -> Result<(), EnvironmentError> {
         for name in self.manifest().dependencies.keys() {
-            let server = self.supply.server_for(name, tenant).await?;
+            let server = self.servers.server_for(name, tenant).await?;
             let provided = dependencies.provided.entry(name.clone()).or_insert(server);
             // Prepare a dedicated server through a template too. Otherwise the `prepare` commands
             // would look like clients that bypassed the proxies.
-            if provided.own.is_some()
-                && let Some(template) = self.supply.template(name, &*provided.server)
+            if provided.dedicated.is_some()
+                && let Some(template) = self.servers.template(name, &*provided.server)
             {
-                template.make().await?;
+                template.create().await?;
                 let log = format!("prepare-{}.log", tenant.number);
                 self.prepare(Some(&*template), &log).await?;
             }
-            self.supply.lease(name, tenant, provided).await?;
+            self.servers.lease(name, tenant, provided).await?;
         }
         Ok(())
     }
 
     /// Records the stages that a finished rehearsal reached.
-    pub fn note_passed(&self, history: &History) {
+    pub fn record_reached_stages(&self, history: &History) {
         let submits = |entry: &Entry| matches!(entry.event, Event::Submitting { .. });
         if history.read(|entries| entries.iter().any(submits)) {
             self.submitted.store(true, Ordering::Relaxed);
         }
-        let mut passed = self.passed.lock().unwrap_or_else(PoisonError::into_inner);
-        history.tally(|tally| passed.extend(tally.stages().cloned()));
+        let mut reached = self.reached.lock().unwrap_or_else(PoisonError::into_inner);
+        history.tally(|tally| reached.extend(tally.stages().cloned()));
     }
 
     /// Records a fact that was inferred from traffic because the manifest omits it.
-    pub(super) fn note_inferred(&self, told: &str) {
+    pub(super) fn record_inferred(&self, warning: &str) {
         let mut inferred = self.inferred.lock().unwrap_or_else(PoisonError::into_inner);
-        inferred.insert(told.to_owned());
+        inferred.insert(warning.to_owned());
     }
 
     /// Returns the warnings about inferred facts.
@@ -335,40 +336,38 @@ impl Environment {
     }
 
     /// Describes the stages that no rehearsal reached. Returns nothing if no message was submitted.
-    pub fn never_passed(&self) -> Vec<String> {
+    pub fn unreached_stages(&self) -> Vec<String> {
         if !self.submitted.load(Ordering::Relaxed) {
             return Vec::new();
         }
-        let passed = self.passed.lock().unwrap_or_else(PoisonError::into_inner);
+        let reached = self.reached.lock().unwrap_or_else(PoisonError::into_inner);
         let stages = self.manifest.stages.iter();
         stages
-            .filter(|(name, _)| !passed.contains(*name))
+            .filter(|(name, _)| !reached.contains(*name))
             .map(|(name, stage)| match &stage.binding {
-                Binding::Boundary { pattern, .. } => format!("`{name}` ({})", pattern.describe()),
-                Binding::Checkpoint(announced) => format!("`{name}` (checkpoint `{announced}`)"),
+                Binding::Call { pattern, .. } => format!("`{name}` ({})", pattern.describe()),
+                Binding::Checkpoint(checkpoint) => format!("`{name}` (checkpoint `{checkpoint}`)"),
             })
             .collect()
     }
 }
 
 /// Removes and reports the leftovers of interrupted runs.
-fn sweep(options: &EnvironmentOptions, needs_engine: bool, tell: &(dyn Fn(&str) + Send + Sync)) {
+fn sweep(options: &EnvironmentOptions, needs_engine: bool, report: &(dyn Fn(&str) + Send + Sync)) {
     let EnvironmentOptions {
-        state_root,
-        ambient,
-        ..
+        state_root, env, ..
     } = options;
-    if let Ok(report) = deployment::sweep(state_root) {
-        for swept in report.swept {
-            tell(&format!(
+    if let Ok(outcome) = deployment::sweep(state_root) {
+        for swept in outcome.swept {
+            report(&format!(
                 "cleaned up after the interrupted run {}",
                 swept.run
             ));
         }
     }
     if needs_engine {
-        for left in deployment::unrecorded(state_root, ambient) {
-            tell(&left);
+        for leftover in deployment::unrecorded(state_root, env) {
+            report(&leftover);
         }
     }
 }
@@ -378,31 +377,42 @@ async fn build(
     manifest: &Manifest,
     logs: &Path,
     registry: &Registry,
-    tell: &Tell,
+    report: &ProgressFn,
 ) -> Result<(), EnvironmentError> {
     let values = BTreeMap::from([("root".to_owned(), manifest.root_for_commands())]);
     for command in &manifest.build {
-        tell(&format!("building: {}", shown(command)));
-        let (none, log) = (Variables::new(), logs.join("build.log"));
-        run_command(manifest, command, "build", &values, none, log, registry).await?;
+        report(&format!("building: {}", display_command(command)));
+        let (no_variables, log) = (Variables::new(), logs.join("build.log"));
+        run_command(
+            manifest,
+            command,
+            "build",
+            &values,
+            no_variables,
+            log,
+            registry,
+        )
+        .await?;
     }
     Ok(())
 }
 
 /// Starts the shared servers, then the driver.
 async fn start(
-    supply: &mut Supply,
+    servers: &mut Servers,
     kind: DriverKind,
-    tell: &Tell,
+    report: &ProgressFn,
 ) -> Result<Arc<dyn Driver>, EnvironmentError> {
-    supply.open(tell).await?;
-    let processes = supply.means.manifest.processes.values();
-    let rooms: Vec<_> = processes.map(|process| &process.container.room).collect();
-    let opening = Opening {
-        registry: &supply.means.registry,
-        engine: supply.means.engine.as_ref(),
-        rooms: &rooms,
-        tell: &**tell,
+    servers.open(report).await?;
+    let processes = servers.context.manifest.processes.values();
+    let limits: Vec<_> = processes
+        .map(|process| &process.container.settings)
+        .collect();
+    let context = DriverContext {
+        registry: &servers.context.registry,
+        engine: servers.context.engine.as_ref(),
+        settings: &limits,
+        progress: &**report,
     };
-    (kind.open)(opening).await.map_err(EnvironmentError::Driver)
+    (kind.open)(context).await.map_err(EnvironmentError::Driver)
 }

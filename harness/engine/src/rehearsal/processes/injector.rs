@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use nix::sys::signal::Signal;
-use rehearsal_checker::history::DeathCause;
+use rehearsal_checker::history::ExitCause;
 use rehearsal_checker::model::Delivery;
 use rehearsal_core::ids::{FaultId, Incarnation};
 use rehearsal_process::{Child, ProcessState};
-use rehearsal_proxy::tap::Call;
+use rehearsal_proxy::intercept::Call;
 
 use super::super::coordinator::Injector;
 use super::super::tracking::lifecycles::Lifecycle;
@@ -33,19 +33,23 @@ impl Injector for Processes {
                     .0
                     .coordinator
                     .processes()
-                    .set_lifecycle(&incarnation, Lifecycle::Ending);
+                    .set_lifecycle(&incarnation, Lifecycle::Exiting);
                 current.gate.close().await;
             }
-            processes.note_signal(&incarnation, signal, fault);
+            processes.record_signal(&incarnation, signal, fault);
             let pid = current.child.pid();
             match signal {
-                Signal::SIGKILL => processes.end(&current, signal, DeathCause::Ordered).await,
+                Signal::SIGKILL => {
+                    processes
+                        .terminate(&current, signal, ExitCause::Requested)
+                        .await
+                }
                 Signal::SIGSTOP => {
                     processes
                         .0
                         .coordinator
                         .processes()
-                        .set_lifecycle(&incarnation, Lifecycle::Stopped);
+                        .set_lifecycle(&incarnation, Lifecycle::Suspended);
                     current
                         .child
                         .signal(signal)
@@ -77,7 +81,7 @@ impl Injector for Processes {
                     }
                 }
                 _ => {
-                    current.signal_for(signal, DeathCause::Ordered)?;
+                    current.signal_for(signal, ExitCause::Requested)?;
                     Ok(match current.child.state() {
                         ProcessState::Exited(outcome) => {
                             format!("{incarnation} (pid {pid}) {outcome}")
@@ -91,11 +95,11 @@ impl Injector for Processes {
         })
     }
 
-    fn make_again(&self, call: Arc<Call>, later: Duration) -> BoxFuture<'static, ()> {
+    fn replay(&self, call: Arc<Call>, delay: Duration) -> BoxFuture<'static, ()> {
         let address = self.0.dependencies.address(&call.dependency);
         Box::pin(async move {
-            tokio::time::sleep(later).await;
-            call.request.asks().resend(address).await;
+            tokio::time::sleep(delay).await;
+            call.request.inner().resend(address).await;
         })
     }
 
@@ -109,8 +113,8 @@ impl Injector for Processes {
         Box::pin(async move { processes.expire_all(orphans).await })
     }
 
-    fn reveal(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize> {
+    fn force_visible(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize> {
         let processes = self.clone();
-        Box::pin(async move { processes.reveal_all(deliveries).await })
+        Box::pin(async move { processes.force_visible(deliveries).await })
     }
 }

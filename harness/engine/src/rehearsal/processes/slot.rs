@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use nix::sys::signal::Signal;
-use rehearsal_checker::history::DeathCause;
+use rehearsal_checker::history::ExitCause;
 use rehearsal_core::ids::{Incarnation, RoleName};
 use rehearsal_process::{Child, Placement};
-use rehearsal_proxy::tap::Gate;
+use rehearsal_proxy::intercept::Gate;
 use tokio::sync::watch;
 
 use super::super::process_error::ProcessError;
@@ -19,44 +19,44 @@ pub(super) struct Slot {
     pub(super) role: RoleName,
     pub(super) instance: u32,
     /// Whether the supervisor should keep the instance running.
-    pub(super) wanted: watch::Sender<bool>,
-    pub(super) now: watch::Sender<Now>,
-    pub(super) current: watch::Sender<Option<Current>>,
+    pub(super) should_run: watch::Sender<bool>,
+    pub(super) state: watch::Sender<SlotState>,
+    pub(super) current: watch::Sender<Option<ProcessHandle>>,
     /// The host or container that the instance runs in. Allocated at its first start.
     pub(super) placement: Mutex<Option<Arc<dyn Placement>>>,
 }
 
 /// The state of an instance.
 #[derive(Clone, Debug)]
-pub(super) enum Now {
+pub(super) enum SlotState {
     Down,
     /// The process has exited, and its connections and deliveries are being cleaned up.
-    Ending,
+    Exiting,
     Starting,
     Up,
     /// The supervisor has given up.
-    Broken(Arc<ProcessError>),
+    Failed(Arc<ProcessError>),
 }
 
 /// A handle for signaling or connecting to the running incarnation.
 #[derive(Clone)]
-pub(super) struct Current {
+pub(super) struct ProcessHandle {
     pub(super) incarnation: Incarnation,
     pub(super) child: Child,
     pub(super) gate: Arc<Gate>,
     /// The address of the proxy that clients connect to, if the process listens.
-    pub(super) front: Option<SocketAddr>,
+    pub(super) client_address: Option<SocketAddr>,
     /// The address of the process itself.
-    pub(super) reached: Option<SocketAddr>,
-    pub(super) cause: Arc<Mutex<Option<DeathCause>>>,
+    pub(super) direct_address: Option<SocketAddr>,
+    pub(super) cause: Arc<Mutex<Option<ExitCause>>>,
     /// Becomes true once the exit is in the history.
     pub(super) ended: watch::Receiver<bool>,
 }
 
-impl Current {
+impl ProcessHandle {
     /// Sends a signal and records `cause` as the reason for the exit that may follow. If the signal
     /// cannot be sent, the cause is reset so that a later crash still counts as unexpected.
-    pub(super) fn signal_for(&self, signal: Signal, cause: DeathCause) -> Result<(), String> {
+    pub(super) fn signal_for(&self, signal: Signal, cause: ExitCause) -> Result<(), String> {
         let before = *locked(&self.cause);
         locked(&self.cause).get_or_insert(cause);
         self.child.signal(signal).map_err(|error| {
@@ -68,9 +68,9 @@ impl Current {
 
 /// The supervisor's resources for the running incarnation.
 pub(super) struct Running {
-    pub(super) current: Current,
+    pub(super) current: ProcessHandle,
     pub(super) ended: watch::Sender<bool>,
-    pub(super) around: Wiring,
+    pub(super) wiring: Wiring,
     pub(super) placement: Arc<dyn Placement>,
 }
 
@@ -80,18 +80,18 @@ impl Slot {
     }
 
     /// Waits until the instance is up or will not start.
-    pub(super) async fn up(&self) -> Result<(), ProcessError> {
-        let mut now = self.now.subscribe();
-        let reached = now
-            .wait_for(|now| match now {
-                Now::Up | Now::Broken(_) => true,
+    pub(super) async fn wait_until_up(&self) -> Result<(), ProcessError> {
+        let mut state = self.state.subscribe();
+        let result = state
+            .wait_for(|state| match state {
+                SlotState::Up | SlotState::Failed(_) => true,
                 // The process exited as expected and will not be restarted.
-                Now::Down => !*self.wanted.borrow(),
-                Now::Ending | Now::Starting => false,
+                SlotState::Down => !*self.should_run.borrow(),
+                SlotState::Exiting | SlotState::Starting => false,
             })
             .await;
-        match reached.as_deref() {
-            Ok(Now::Broken(error)) => Err(ProcessError::Broken(Arc::clone(error))),
+        match result.as_deref() {
+            Ok(SlotState::Failed(error)) => Err(ProcessError::Failed(Arc::clone(error))),
             Ok(_) => Ok(()),
             Err(_) => Err(ProcessError::NotRunning {
                 process: self.name(),
@@ -100,7 +100,7 @@ impl Slot {
     }
 
     /// Returns the running incarnation.
-    pub(super) fn handle(&self) -> Option<Current> {
+    pub(super) fn handle(&self) -> Option<ProcessHandle> {
         self.current.borrow().clone()
     }
 }

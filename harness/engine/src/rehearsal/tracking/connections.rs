@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rehearsal_core::ids::{CallId, ConnectionId, DependencyName, Incarnation};
-use rehearsal_process::Offspring;
-use rehearsal_process::sockets::Ends;
+use rehearsal_process::Descendant;
+use rehearsal_process::sockets::Endpoints;
 use rehearsal_proxy::dependency::ManagedServer;
-use rehearsal_proxy::tap::{Gate, Line};
+use rehearsal_proxy::intercept::{Gate, ListenerControl};
 
-use crate::fault::Calls;
+use crate::fault::CallFilter;
 use crate::fault::armed::Faults;
 
 /// Allocates call and connection IDs, and tracks the network resources that faults act on.
@@ -21,11 +21,11 @@ pub(crate) struct Connections {
     /// The local ports of the proxies' own connections to each dependency.
     proxy_ports: BTreeMap<DependencyName, BTreeSet<u16>>,
     /// The addresses and the gate of each open connection.
-    sockets: BTreeMap<ConnectionId, (Ends, Arc<Gate>)>,
+    sockets: BTreeMap<ConnectionId, (Endpoints, Arc<Gate>)>,
     /// Open connections that have carried a call.
     used: BTreeSet<ConnectionId>,
     /// The proxy listener between each running process and each dependency.
-    lines: BTreeMap<(Incarnation, DependencyName), (SocketAddr, Line)>,
+    listeners: BTreeMap<(Incarnation, DependencyName), (SocketAddr, ListenerControl)>,
     /// Servers that no other rehearsal uses.
     servers: BTreeMap<DependencyName, Arc<dyn ManagedServer>>,
 }
@@ -41,8 +41,8 @@ impl Connections {
         ConnectionId(self.last_connection)
     }
 
-    pub(crate) fn open(&mut self, connection: ConnectionId, ends: Ends, gate: Arc<Gate>) {
-        self.sockets.insert(connection, (ends, gate));
+    pub(crate) fn open(&mut self, connection: ConnectionId, endpoints: Endpoints, gate: Arc<Gate>) {
+        self.sockets.insert(connection, (endpoints, gate));
     }
 
     pub(crate) fn close(&mut self, connection: ConnectionId) {
@@ -51,8 +51,10 @@ impl Connections {
     }
 
     /// Returns the two addresses of a connection while it is open.
-    pub(crate) fn ends_of(&self, connection: ConnectionId) -> Option<Ends> {
-        self.sockets.get(&connection).map(|(ends, _)| *ends)
+    pub(crate) fn endpoints_of(&self, connection: ConnectionId) -> Option<Endpoints> {
+        self.sockets
+            .get(&connection)
+            .map(|(endpoints, _)| *endpoints)
     }
 
     /// Marks a connection as used. Returns whether this is its first call.
@@ -61,10 +63,13 @@ impl Connections {
     }
 
     /// Returns the open connections of a child process, and their gates.
-    pub(crate) fn of_child(&self, child: &Offspring) -> (Vec<ConnectionId>, Vec<Arc<Gate>>) {
+    pub(crate) fn child_connections(
+        &self,
+        child: &Descendant,
+    ) -> (Vec<ConnectionId>, Vec<Arc<Gate>>) {
         self.sockets
             .iter()
-            .filter(|(_, (ends, _))| child.connections.contains(ends))
+            .filter(|(_, (endpoints, _))| child.connections.contains(endpoints))
             .map(|(connection, (_, gate))| (*connection, Arc::clone(gate)))
             .unzip()
     }
@@ -91,37 +96,37 @@ impl Connections {
         self.servers.get(name).cloned()
     }
 
-    pub(crate) fn add_line(
+    pub(crate) fn add_listener(
         &mut self,
         from: &Incarnation,
         to: &DependencyName,
         address: SocketAddr,
-        line: Line,
+        listener: ListenerControl,
     ) {
-        self.lines
-            .insert((from.clone(), to.clone()), (address, line));
+        self.listeners
+            .insert((from.clone(), to.clone()), (address, listener));
     }
 
-    pub(crate) fn remove_lines(&mut self, from: &Incarnation) {
-        self.lines.retain(|(of, _), _| of != from);
+    pub(crate) fn remove_listeners(&mut self, from: &Incarnation) {
+        self.listeners.retain(|(process, _), _| process != from);
     }
 
     /// Sets whether each listener must refuse connections, and returns the listeners with that flag.
-    pub(crate) fn set_refusals(&self, faults: &Faults) -> Vec<(Line, bool)> {
-        let lines = self.lines.iter().map(|((from, to), (_, line))| {
+    pub(crate) fn set_refusals(&self, faults: &Faults) -> Vec<(ListenerControl, bool)> {
+        let listeners = self.listeners.iter().map(|((from, to), (_, listener))| {
             let refuses = faults.refuses(from, to);
-            line.want(refuses);
-            (line.clone(), refuses)
+            listener.set_refusing(refuses);
+            (listener.clone(), refuses)
         });
-        lines.collect()
+        listeners.collect()
     }
 
     /// Returns the listeners that carry the calls in the scope of an outage.
-    pub(crate) fn lines_of(&self, calls: &Calls) -> Vec<(SocketAddr, Line)> {
-        let lines = self.lines.iter();
-        lines
-            .filter(|((from, to), _)| calls.are_on(from, to))
-            .map(|(_, line)| line.clone())
+    pub(crate) fn listeners_for(&self, calls: &CallFilter) -> Vec<(SocketAddr, ListenerControl)> {
+        let listeners = self.listeners.iter();
+        listeners
+            .filter(|((from, to), _)| calls.matches_route(from, to))
+            .map(|(_, listener)| listener.clone())
             .collect()
     }
 }

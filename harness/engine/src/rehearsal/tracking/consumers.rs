@@ -4,20 +4,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rehearsal_core::ids::{DependencyName, RoleName};
-use rehearsal_manifest::protocol::Receiving;
+use rehearsal_manifest::protocol::ReceiveMode;
 use rehearsal_manifest::{Binding, Manifest, Pattern};
 
 use super::QueueNames;
 
 /// A queue of the manifest.
-pub(crate) type QueueOf = (DependencyName, String);
+pub(crate) type QueueRef = (DependencyName, String);
 
 /// The declared and the observed consumers of each queue.
 pub(crate) struct Consumers {
     manifest: Arc<Manifest>,
     queues: Arc<QueueNames>,
     /// Each role that has polled or subscribed to a queue, with the queue's name in the manifest.
-    takers: BTreeSet<(RoleName, DependencyName, String)>,
+    pollers: BTreeSet<(RoleName, DependencyName, String)>,
 }
 
 impl Consumers {
@@ -25,42 +25,45 @@ impl Consumers {
         Self {
             manifest,
             queues,
-            takers: BTreeSet::new(),
+            pollers: BTreeSet::new(),
         }
     }
 
     /// Records that a role has polled a queue. `server_name` is the queue's name on its server.
-    pub(crate) fn note_taker(
+    pub(crate) fn record_poll(
         &mut self,
         role: &RoleName,
         dependency: &DependencyName,
-        served: &str,
+        server_name: &str,
     ) {
         let mut queues = self.queues.iter();
-        let of_manifest = queues.find(|((of, _), name)| of == dependency && *name == served);
+        let of_manifest = queues.find(|((of, _), name)| of == dependency && *name == server_name);
         if let Some(((_, queue), _)) = of_manifest {
-            let taker = (role.clone(), dependency.clone(), queue.clone());
-            self.takers.insert(taker);
+            let poller = (role.clone(), dependency.clone(), queue.clone());
+            self.pollers.insert(poller);
         }
     }
 
     /// Returns the queues that a role consumes, and for each whether the manifest declares it.
     /// Queues that a `background` timer polls are excluded.
-    pub(crate) fn consumed(&self, role: &RoleName) -> Vec<(QueueOf, bool)> {
+    pub(crate) fn consumed(&self, role: &RoleName) -> Vec<(QueueRef, bool)> {
         let process = self.manifest.processes.get(role);
-        let said = process.map(|process| process.consumes.as_slice());
-        let said = said.unwrap_or_default();
-        let mut all: Vec<(QueueOf, bool)> = said.iter().map(|one| (one.clone(), true)).collect();
-        for (_, dependency, queue) in self.takers.iter().filter(|(of, ..)| of == role) {
-            let one = (dependency.clone(), queue.clone());
-            if !said.contains(&one) && !self.is_asked_by_a_timer(role, dependency) {
-                all.push((one, false));
+        let declared = process.map(|process| process.consumes.as_slice());
+        let declared = declared.unwrap_or_default();
+        let mut all: Vec<(QueueRef, bool)> = declared
+            .iter()
+            .map(|queue_ref| (queue_ref.clone(), true))
+            .collect();
+        for (_, dependency, queue) in self.pollers.iter().filter(|(of, ..)| of == role) {
+            let queue_ref = (dependency.clone(), queue.clone());
+            if !declared.contains(&queue_ref) && !self.is_polled_by_timer(role, dependency) {
+                all.push((queue_ref, false));
             }
         }
         all
     }
 
-    fn is_asked_by_a_timer(&self, role: &RoleName, dependency: &DependencyName) -> bool {
+    fn is_polled_by_timer(&self, role: &RoleName, dependency: &DependencyName) -> bool {
         let mut timers = self.manifest.background.iter();
         timers.any(|timer| {
             let tick = timer.tick.as_ref();
@@ -71,15 +74,15 @@ impl Consumers {
     }
 
     /// Returns the queues that need a consumer and have neither a declared nor an observed one.
-    pub(crate) fn without_consumer(&self) -> Vec<QueueOf> {
+    pub(crate) fn without_consumer(&self) -> Vec<QueueRef> {
         let manifest = &self.manifest;
         let roles: BTreeSet<&RoleName> = manifest.processes.keys().collect();
-        let consumed: BTreeSet<QueueOf> = roles
+        let consumed: BTreeSet<QueueRef> = roles
             .into_iter()
             .flat_map(|role| self.consumed(role))
             .map(|(queue, _)| queue)
             .chain(
-                self.takers
+                self.pollers
                     .iter()
                     .map(|(_, of, queue)| (of.clone(), queue.clone())),
             )
@@ -99,77 +102,81 @@ impl Consumers {
     /// descriptions of the traffic that contradicts the manifest.
     pub(crate) fn compare_with_manifest(&self) -> (Vec<String>, Vec<String>) {
         let mut inferred = Vec::new();
-        let mut doubts = Vec::new();
+        let mut ambiguities = Vec::new();
         for (role, process) in &self.manifest.processes {
             let all = self.consumed(role);
-            let named = |said: bool| -> Vec<String> {
-                let of = all.iter().filter(|(_, is_said)| *is_said == said);
+            let queue_names = |declared: bool| -> Vec<String> {
+                let of = all
+                    .iter()
+                    .filter(|(_, is_declared)| *is_declared == declared);
                 of.map(|((dependency, queue), _)| format!("`{dependency}/{queue}`"))
                     .collect()
             };
-            let seen = named(false);
-            if seen.is_empty() {
+            let observed_queues = queue_names(false);
+            if observed_queues.is_empty() {
                 continue;
             }
             // Consumers are tracked here only for polled and pushed queues.
-            let asks = |(dependency, queue): &QueueOf| {
-                let taker = (role.clone(), dependency.clone(), queue.clone());
+            let is_polled = |(dependency, queue): &QueueRef| {
+                let poller = (role.clone(), dependency.clone(), queue.clone());
                 let of = self.manifest.dependencies.get(dependency);
-                let is_noted = of.is_some_and(|of| {
+                let is_tracked = of.is_some_and(|of| {
                     matches!(
-                        of.protocol.receiving(),
-                        Some(Receiving::Polled | Receiving::Pushed)
+                        of.protocol.receive_mode(),
+                        Some(ReceiveMode::Polled | ReceiveMode::Pushed)
                     )
                 });
-                !is_noted || self.takers.contains(&taker)
+                !is_tracked || self.pollers.contains(&poller)
             };
-            let said = named(true).join(" and ");
-            let seen = seen.join(" and ");
+            let declared = queue_names(true).join(" and ");
+            let observed_queues = observed_queues.join(" and ");
             if process.consumes.is_empty() {
                 inferred.push(format!(
-                        "the {role} polls {seen} but has no `consumes`; treating it as a consumer"
+                        "the {role} polls {observed_queues} but has no `consumes`; treating it as a consumer"
                     ));
-            } else if process.consumes.iter().any(asks) {
+            } else if process.consumes.iter().any(is_polled) {
                 inferred.push(format!(
-                        "the {role} also polls {seen}, but its `consumes` lists only {said}; \
+                        "the {role} also polls {observed_queues}, but its `consumes` lists only {declared}; \
                          treating it as a consumer of both"
                     ));
             } else {
-                doubts.push(format!(
-                        "the {role} polled only {seen}, but its `consumes` lists {said}; update \
+                ambiguities.push(format!(
+                        "the {role} polled only {observed_queues}, but its `consumes` lists {declared}; update \
                          `consumes` in the manifest"
                     ));
             }
         }
-        doubts.extend(self.taken_though_unconsumed());
-        doubts.extend(self.manifest.blind_to_quiet().map(str::to_owned));
+        ambiguities.extend(self.unexpected_polls());
+        ambiguities.extend(self.manifest.idle_detection_warning().map(str::to_owned));
 
         inferred.extend(self.inferred_binds());
-        (inferred, doubts)
+        (inferred, ambiguities)
     }
 
     /// Describes the queues that are declared `consumed: false` but were polled.
-    fn taken_though_unconsumed(&self) -> Vec<String> {
-        let takers = self.takers.iter().filter(|(role, dependency, queue)| {
+    fn unexpected_polls(&self) -> Vec<String> {
+        let pollers = self.pollers.iter().filter(|(role, dependency, queue)| {
             let of = self.manifest.dependencies.get(dependency);
             of.is_some_and(|of| of.config.is_unconsumed(queue))
-                && !self.is_asked_by_a_timer(role, dependency)
+                && !self.is_polled_by_timer(role, dependency)
         });
-        takers.map(|(role, dependency, queue)| {
+        pollers
+            .map(|(role, dependency, queue)| {
                 format!(
                     "the {role} polls `{dependency}/{queue}`, but the manifest declares that \
                      queue as `consumed: false`"
                 )
-            }).collect()
+            })
+            .collect()
     }
 
     /// Describes the databases that have no entry in `messages.correlate`.
     fn inferred_binds(&self) -> Vec<String> {
         let manifest = &self.manifest;
-        let ends = manifest.terminal.values().map(|end| &end.stage);
-        let bound: BTreeSet<&DependencyName> = ends
+        let terminal_stages = manifest.terminal.values().map(|terminal| &terminal.stage);
+        let bound: BTreeSet<&DependencyName> = terminal_stages
             .filter_map(|stage| match &manifest.stages.get(stage)?.binding {
-                Binding::Boundary {
+                Binding::Call {
                     dependency,
                     pattern: Pattern::Statement(_) | Pattern::Transaction(_),
                     ..
@@ -177,11 +184,15 @@ impl Consumers {
                 _ => None,
             })
             .collect();
-        bound.into_iter().filter(|database| !manifest.messages.recognise.contains_key(*database)).map(|database| {
+        bound
+            .into_iter()
+            .filter(|database| !manifest.messages.correlate.contains_key(*database))
+            .map(|database| {
                 format!(
                     "`messages.correlate` has no entry for `{database}`; matching IDs against \
                      every bind value, as with `{database}: any-bind`"
                 )
-            }).collect()
+            })
+            .collect()
     }
 }

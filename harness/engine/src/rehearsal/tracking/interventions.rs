@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rehearsal_core::ids::{Author, CallId, FaultId, RoleName};
+use rehearsal_core::ids::{CallId, Caller, FaultId, RoleName};
 use rehearsal_proxy::call::RefusedEntry;
-use rehearsal_proxy::tap::Call;
+use rehearsal_proxy::intercept::Call;
 
 use crate::fault::Effect;
 
@@ -18,15 +18,15 @@ pub(crate) struct Interventions {
     /// Calls whose reply an outage will act on.
     reply_outages: BTreeMap<CallId, (FaultId, Effect)>,
     /// Calls that never get a reply.
-    swallowed: BTreeSet<CallId>,
+    black_holed: BTreeSet<CallId>,
     /// Calls that are held in a proxy, with their caller and a description.
-    held: BTreeMap<CallId, (Author, String)>,
+    held: BTreeMap<CallId, (Caller, String)>,
     /// Calls that a fault holds at a stage. Removing a call releases it.
-    stage_holds: BTreeMap<CallId, Author>,
+    stage_holds: BTreeMap<CallId, Caller>,
     /// Delayed calls. They reach their dependency even if the client disconnects.
     delayed: BTreeSet<CallId>,
     /// Entries that were removed from a batch, with their error codes.
-    refused_entries: BTreeMap<CallId, Vec<RefusedEntry>>,
+    rejected_entries: BTreeMap<CallId, Vec<RefusedEntry>>,
 }
 
 impl Interventions {
@@ -61,17 +61,17 @@ impl Interventions {
         self.reply_outages.remove(&call)
     }
 
-    pub(crate) fn swallow(&mut self, call: CallId) {
-        self.swallowed.insert(call);
+    pub(crate) fn black_hole(&mut self, call: CallId) {
+        self.black_holed.insert(call);
     }
 
-    pub(crate) fn is_swallowed(&self, call: CallId) -> bool {
-        self.swallowed.contains(&call)
+    pub(crate) fn is_black_holed(&self, call: CallId) -> bool {
+        self.black_holed.contains(&call)
     }
 
     pub(crate) fn mark_held(&mut self, call: &Call, description: String) {
         self.held
-            .insert(call.id, (call.author.clone(), description));
+            .insert(call.id, (call.caller.clone(), description));
     }
 
     pub(crate) fn unmark_held(&mut self, call: CallId) {
@@ -79,14 +79,14 @@ impl Interventions {
     }
 
     /// Returns the calls that are held in a proxy, with their caller and a description.
-    pub(crate) fn held_calls(&self) -> impl Iterator<Item = (CallId, &Author, &str)> {
+    pub(crate) fn held_calls(&self) -> impl Iterator<Item = (CallId, &Caller, &str)> {
         self.held
             .iter()
-            .map(|(call, (author, what))| (*call, author, what.as_str()))
+            .map(|(call, (caller, description))| (*call, caller, description.as_str()))
     }
 
     pub(crate) fn hold_at_stage(&mut self, call: &Call) {
-        self.stage_holds.insert(call.id, call.author.clone());
+        self.stage_holds.insert(call.id, call.caller.clone());
     }
 
     pub(crate) fn release(&mut self, call: CallId) {
@@ -94,7 +94,7 @@ impl Interventions {
     }
 
     pub(crate) fn release_role(&mut self, role: &RoleName) {
-        self.stage_holds.retain(|_, author| !is_of(author, role));
+        self.stage_holds.retain(|_, caller| !has_role(caller, role));
     }
 
     pub(crate) fn holds_call(&self, call: CallId) -> bool {
@@ -102,10 +102,10 @@ impl Interventions {
     }
 
     pub(crate) fn holds_role(&self, role: &RoleName) -> bool {
-        self.held_at_stages().any(|author| is_of(author, role))
+        self.held_at_stages().any(|caller| has_role(caller, role))
     }
 
-    pub(crate) fn held_at_stages(&self) -> impl Iterator<Item = &Author> {
+    pub(crate) fn held_at_stages(&self) -> impl Iterator<Item = &Caller> {
         self.stage_holds.values()
     }
 
@@ -121,21 +121,24 @@ impl Interventions {
         self.delayed.contains(&call)
     }
 
-    pub(crate) fn refused_entries(&self, call: CallId) -> Vec<RefusedEntry> {
-        self.refused_entries.get(&call).cloned().unwrap_or_default()
+    pub(crate) fn rejected_entries(&self, call: CallId) -> Vec<RefusedEntry> {
+        self.rejected_entries
+            .get(&call)
+            .cloned()
+            .unwrap_or_default()
     }
 
-    pub(crate) fn set_refused_entries(&mut self, call: CallId, entries: Vec<RefusedEntry>) {
-        self.refused_entries.insert(call, entries);
+    pub(crate) fn set_rejected_entries(&mut self, call: CallId, entries: Vec<RefusedEntry>) {
+        self.rejected_entries.insert(call, entries);
     }
 
-    pub(crate) fn take_refused_entries(&mut self, call: CallId) -> Option<Vec<RefusedEntry>> {
-        self.refused_entries.remove(&call)
+    pub(crate) fn take_rejected_entries(&mut self, call: CallId) -> Option<Vec<RefusedEntry>> {
+        self.rejected_entries.remove(&call)
     }
 }
 
-fn is_of(author: &Author, role: &RoleName) -> bool {
-    author
+fn has_role(caller: &Caller, role: &RoleName) -> bool {
+    caller
         .incarnation()
         .is_some_and(|incarnation| incarnation.role == *role)
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rehearsal_checker::history::{Event, History};
-use rehearsal_checker::model::{Deliveries, Delivery, Landings, LiveModel, Model, OpenCalls};
-use rehearsal_core::ids::{Author, FaultId, Incarnation, MessageName};
+use rehearsal_checker::model::{Deliveries, Delivery, FaultCounts, LiveModel, Model, OpenCalls};
+use rehearsal_core::ids::{Caller, FaultId, Incarnation, MessageName};
 use rehearsal_manifest::Manifest;
 
 /// Appends to the history and reads its live model.
@@ -27,25 +27,25 @@ impl Journal {
     }
 
     /// Records an ambiguous observation unless the history already has it.
-    pub(crate) fn doubt_once(&self, reason: &str) {
-        if !self.model.read(|model| model.has_doubted(reason)) {
-            self.append(Event::Doubt {
+    pub(crate) fn record_ambiguous_once(&self, reason: &str) {
+        if !self.model.read(|model| model.has_ambiguity(reason)) {
+            self.append(Event::Ambiguous {
                 reason: reason.to_owned(),
             });
         }
     }
 
     /// Reads the model. Appending or reading again inside `f` deadlocks.
-    pub(crate) fn read<T>(&self, look: impl FnOnce(&Model) -> T) -> T {
-        self.model.read(look)
+    pub(crate) fn read<T>(&self, f: impl FnOnce(&Model) -> T) -> T {
+        self.model.read(f)
     }
 
-    pub(crate) fn deliveries<T>(&self, look: impl FnOnce(&Deliveries) -> T) -> T {
-        self.model.read(|model| look(model.deliveries()))
+    pub(crate) fn deliveries<T>(&self, f: impl FnOnce(&Deliveries) -> T) -> T {
+        self.model.read(|model| f(model.deliveries()))
     }
 
-    pub(crate) fn open_calls<T>(&self, look: impl FnOnce(&OpenCalls) -> T) -> T {
-        self.model.read(|model| look(model.calls()))
+    pub(crate) fn open_calls<T>(&self, f: impl FnOnce(&OpenCalls) -> T) -> T {
+        self.model.read(|model| f(model.calls()))
     }
 
     /// Returns whether a submission is waiting for its reply.
@@ -53,52 +53,58 @@ impl Journal {
         self.model.read(|model| !model.submitting().is_empty())
     }
 
-    pub(crate) fn is_by_left_standing(&self, author: &Author) -> bool {
-        author
+    pub(crate) fn is_caller_left_suspended(&self, caller: &Caller) -> bool {
+        caller
             .incarnation()
-            .is_some_and(|by| self.is_left_standing(by))
+            .is_some_and(|process| self.is_left_suspended(process))
     }
 
-    pub(crate) fn is_left_standing(&self, incarnation: &Incarnation) -> bool {
-        self.model.read(|model| model.is_left_standing(incarnation))
+    pub(crate) fn is_left_suspended(&self, incarnation: &Incarnation) -> bool {
+        self.model
+            .read(|model| model.is_left_suspended(incarnation))
     }
 
     /// Returns the deliveries that a process has not settled.
-    pub(crate) fn hand(&self, owner: Option<&Incarnation>) -> Vec<Delivery> {
-        let of = |owner| self.deliveries(|all| all.unsettled_of(owner).cloned().collect());
-        owner.map(of).unwrap_or_default()
+    pub(crate) fn in_flight(&self, owner: Option<&Incarnation>) -> Vec<Delivery> {
+        let deliveries_of =
+            |owner| self.deliveries(|all| all.unsettled_by_owner(owner).cloned().collect());
+        owner.map(deliveries_of).unwrap_or_default()
     }
 
     /// Returns the caller's in-flight message, if it has exactly one delivery.
-    pub(crate) fn sole_in_hand(&self, author: &Author) -> Option<MessageName> {
-        let incarnation = author.incarnation()?;
-        self.deliveries(|all| all.sole_of(incarnation)?.message.clone())
+    pub(crate) fn sole_in_flight(&self, caller: &Caller) -> Option<MessageName> {
+        let incarnation = caller.incarnation()?;
+        self.deliveries(|all| all.sole_delivery(incarnation)?.message.clone())
     }
 
     /// Returns the messages whose job ID is still outstanding.
-    pub(crate) fn untold(&self) -> Arc<BTreeSet<MessageName>> {
-        self.model.read(Model::untold)
+    pub(crate) fn outstanding_messages(&self) -> Arc<BTreeSet<MessageName>> {
+        self.model.read(Model::awaiting_id)
     }
 
     /// Returns at most two of a caller's deliveries, which is enough to distinguish none, one and
     /// several.
-    pub(crate) fn glance_at_hand(&self, author: &Author) -> Vec<Delivery> {
-        let of = |owner| self.deliveries(|all| all.unsettled_of(owner).take(2).cloned().collect());
-        author.incarnation().map(of).unwrap_or_default()
+    pub(crate) fn peek_in_flight(&self, caller: &Caller) -> Vec<Delivery> {
+        let deliveries_of =
+            |owner| self.deliveries(|all| all.unsettled_by_owner(owner).take(2).cloned().collect());
+        caller.incarnation().map(deliveries_of).unwrap_or_default()
     }
 
     /// Returns the messages that a caller has in flight, and those that its uncorrelated deliveries
     /// may belong to.
-    pub(crate) fn may_have_in_hand(&self, author: &Author) -> BTreeSet<MessageName> {
-        let hand = self.hand(author.incarnation());
-        let mut messages: BTreeSet<_> = hand.iter().filter_map(|one| one.message.clone()).collect();
-        if hand.iter().any(|one| one.message.is_none()) {
-            messages.extend(self.untold().iter().cloned());
+    pub(crate) fn possibly_in_flight(&self, caller: &Caller) -> BTreeSet<MessageName> {
+        let deliveries = self.in_flight(caller.incarnation());
+        let mut messages: BTreeSet<_> = deliveries
+            .iter()
+            .filter_map(|delivery| delivery.message.clone())
+            .collect();
+        if deliveries.iter().any(|delivery| delivery.message.is_none()) {
+            messages.extend(self.outstanding_messages().iter().cloned());
         }
         messages
     }
 
-    pub(crate) fn landings(&self, fault: FaultId) -> Landings {
-        self.model.read(|model| model.landings(fault))
+    pub(crate) fn fault_progress(&self, fault: FaultId) -> FaultCounts {
+        self.model.read(|model| model.fault_counts(fault))
     }
 }

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rehearsal_core::ids::Incarnation;
-use rehearsal_proxy::tap::Gate;
+use rehearsal_proxy::intercept::Gate;
 
 /// The state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lifecycle {
     Running,
-    Stopped,
-    Ending,
+    Suspended,
+    Exiting,
 }
 
 /// The live processes, each with the gate that controls all its connections.
@@ -32,21 +32,21 @@ impl Lifecycles {
     }
 
     pub(crate) fn get(&self, incarnation: &Incarnation) -> Option<Lifecycle> {
-        self.0.get(incarnation).map(|(life, _)| *life)
+        self.0.get(incarnation).map(|(lifecycle, _)| *lifecycle)
     }
 
     /// Changes the state of a process. Does nothing if it has exited.
-    pub(crate) fn set(&mut self, incarnation: &Incarnation, life: Lifecycle) {
+    pub(crate) fn set(&mut self, incarnation: &Incarnation, lifecycle: Lifecycle) {
         if let Some((current, _)) = self.0.get_mut(incarnation) {
-            *current = life;
+            *current = lifecycle;
         }
     }
 
     /// Marks a process as exiting and closes its gate, so that none of its traffic gets through.
-    pub(crate) fn shut(&mut self, incarnation: &Incarnation) {
-        if let Some((life, gate)) = self.0.get_mut(incarnation) {
-            *life = Lifecycle::Ending;
-            gate.shut();
+    pub(crate) fn close_gate(&mut self, incarnation: &Incarnation) {
+        if let Some((lifecycle, gate)) = self.0.get_mut(incarnation) {
+            *lifecycle = Lifecycle::Exiting;
+            gate.close_now();
         }
     }
 
@@ -61,10 +61,10 @@ impl Lifecycles {
     }
 
     /// Returns the processes that are in the given state.
-    pub(crate) fn in_state(&self, wanted: Lifecycle) -> impl Iterator<Item = &Incarnation> {
+    pub(crate) fn in_state(&self, state: Lifecycle) -> impl Iterator<Item = &Incarnation> {
         self.0
             .iter()
-            .filter(move |(_, (life, _))| *life == wanted)
+            .filter(move |(_, (lifecycle, _))| *lifecycle == state)
             .map(|(incarnation, _)| incarnation)
     }
 }

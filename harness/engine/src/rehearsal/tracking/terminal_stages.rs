@@ -10,7 +10,7 @@ use rehearsal_core::ids::{MessageName, StageName};
 use rehearsal_core::sql::{Found, Sql};
 use rehearsal_manifest::{Binding, Manifest, Pattern, Stage};
 use rehearsal_proxy::call::{DurableStatement, Effect, Subject};
-use rehearsal_proxy::tap::{Call, Reply};
+use rehearsal_proxy::intercept::{Call, Reply};
 
 use super::journal::Journal;
 use crate::stage;
@@ -19,9 +19,9 @@ use crate::stage;
 pub(crate) struct TerminalStages {
     manifest: Arc<Manifest>,
     journal: Journal,
-    ended: BTreeSet<(StageName, MessageName)>,
+    finished: BTreeSet<(StageName, MessageName)>,
     /// The latest idempotent terminal write of each message, per subscriber.
-    settled: BTreeMap<(MessageName, Option<usize>), (StageName, Arc<str>)>,
+    last_writes: BTreeMap<(MessageName, Option<usize>), (StageName, Arc<str>)>,
     /// Warnings about terminal stages that only a row count confirms.
     uncertain: BTreeSet<String>,
 }
@@ -31,20 +31,20 @@ impl TerminalStages {
         Self {
             manifest,
             journal,
-            ended: BTreeSet::new(),
-            settled: BTreeMap::new(),
+            finished: BTreeSet::new(),
+            last_writes: BTreeMap::new(),
             uncertain: BTreeSet::new(),
         }
     }
 
-    pub(crate) fn has_ended(&self, stage: &StageName, message: &MessageName) -> bool {
-        self.ended.contains(&(stage.clone(), message.clone()))
+    pub(crate) fn has_finished(&self, stage: &StageName, message: &MessageName) -> bool {
+        self.finished.contains(&(stage.clone(), message.clone()))
     }
 
     /// Records that a message has reached a stage, if the stage is terminal.
-    pub(crate) fn note_hit(&mut self, stage: &StageName, message: &MessageName) {
-        if self.manifest.is_end(stage) {
-            self.ended.insert((stage.clone(), message.clone()));
+    pub(crate) fn record_hit(&mut self, stage: &StageName, message: &MessageName) {
+        if self.manifest.is_terminal(stage) {
+            self.finished.insert((stage.clone(), message.clone()));
         }
     }
 
@@ -54,125 +54,133 @@ impl TerminalStages {
 
     /// Returns the messages for which a hit counts. Records an ambiguous observation if a terminal
     /// write cannot be confirmed.
-    pub(crate) fn written(
+    pub(crate) fn confirmed_messages(
         &mut self,
         stage: &StageName,
         subject: &Subject,
-        passing: Vec<Option<MessageName>>,
+        candidates: Vec<Option<MessageName>>,
     ) -> Vec<Option<MessageName>> {
         let manifest = Arc::clone(&self.manifest);
         if manifest.replay.as_ref() == Some(stage) {
-            for message in passing.iter().flatten() {
-                for end in manifest.terminal.values() {
-                    self.settled.remove(&(message.clone(), end.subscriber));
+            for message in candidates.iter().flatten() {
+                for terminal in manifest.terminal.values() {
+                    self.last_writes
+                        .remove(&(message.clone(), terminal.subscriber));
                 }
-                for end in manifest.stages.keys() {
-                    self.ended.remove(&(end.clone(), message.clone()));
+                for terminal in manifest.stages.keys() {
+                    self.finished.remove(&(terminal.clone(), message.clone()));
                 }
             }
         }
-        let fleet = manifest.stages.get(stage).is_some_and(|it| it.fleet);
-        if fleet || !manifest.is_end(stage) {
-            return passing;
+        let is_global = manifest.stages.get(stage).is_some_and(|it| it.global);
+        if is_global || !manifest.is_terminal(stage) {
+            return candidates;
         }
-        let names_nothing = subject.ids.is_empty() && subject.inherited.is_empty();
-        if names_nothing && passing.iter().all(Option::is_none) {
-            let how = manifest.how_to_recognise_at(stage);
-            self.journal.doubt_once(&format!(
-                "the terminal stage `{stage}` was reached by a call that identifies no message; {how}"
+        let has_no_ids = subject.ids.is_empty() && subject.inherited.is_empty();
+        if has_no_ids && candidates.iter().all(Option::is_none) {
+            let hint = manifest.stage_correlation_hint(stage);
+            self.journal.record_ambiguous_once(&format!(
+                "the terminal stage `{stage}` was reached by a call that identifies no message; {hint}"
             ));
         }
-        let passing = match &subject.effect {
-            Effect::Whole => passing,
-            Effect::Untold(sql) => {
-                if !manifest.is_backed(stage) {
-                    self.journal.doubt_once(&untold(stage, sql));
+        let candidates = match &subject.effect {
+            Effect::Applied => candidates,
+            Effect::Unreported(sql) => {
+                if !manifest.is_verified(stage) {
+                    self.journal
+                        .record_ambiguous_once(&unknown_rows_message(stage, sql));
                 }
                 // If the row already existed, assume that the insert hit a conflict. Otherwise the
                 // reported total will show the second row.
-                self.without(&passing, |end| end == stage)
+                self.not_yet_at(&candidates, |terminal| terminal == stage)
             }
-            Effect::Rows(rows) => self.fresh(stage, *rows, passing),
+            Effect::Rows(rows) => self.exclude_conflicts(stage, *rows, candidates),
         };
-        let messages = passing.iter().flatten();
-        let ended = messages.map(|message| (stage.clone(), message.clone()));
-        self.ended.extend(ended);
-        passing
+        let messages = candidates.iter().flatten();
+        let finished = messages.map(|message| (stage.clone(), message.clone()));
+        self.finished.extend(finished);
+        candidates
     }
 
     /// Returns whether a terminal write repeats the value of the message's previous one.
-    pub(crate) fn repeats(
+    pub(crate) fn is_repeat(
         &mut self,
         stage: &StageName,
         subject: &Subject,
         message: Option<&MessageName>,
     ) -> bool {
-        let Some(message) = message.filter(|_| self.manifest.is_end(stage)) else {
+        let Some(message) = message.filter(|_| self.manifest.is_terminal(stage)) else {
             return false;
         };
-        let whose = (message.clone(), self.manifest.subscriber_ending_at(stage));
-        let latest = match &subject.settles {
-            Some(made) => self.settled.insert(whose, (stage.clone(), made.clone())),
-            None => self.settled.remove(&whose),
+        let key = (message.clone(), self.manifest.subscriber_for_stage(stage));
+        let latest = match &subject.idempotent_state {
+            Some(value) => self.last_writes.insert(key, (stage.clone(), value.clone())),
+            None => self.last_writes.remove(&key),
         };
-        latest.is_some_and(|(end, made)| end == *stage && subject.settles.as_ref() == Some(&made))
+        latest.is_some_and(|(terminal, value)| {
+            terminal == *stage && subject.idempotent_state.as_ref() == Some(&value)
+        })
     }
 
     /// Returns the unfinished messages if a statement lists more messages than it wrote rows. The
     /// others are assumed to have hit a conflict.
-    fn fresh(
+    fn exclude_conflicts(
         &self,
         stage: &StageName,
         rows: u64,
-        passing: Vec<Option<MessageName>>,
+        candidates: Vec<Option<MessageName>>,
     ) -> Vec<Option<MessageName>> {
-        let few = |count: usize| u64::try_from(count).is_ok_and(|count| count <= rows);
-        if few(passing.len()) {
-            return passing;
+        let fits = |count: usize| u64::try_from(count).is_ok_and(|count| count <= rows);
+        if fits(candidates.len()) {
+            return candidates;
         }
-        let whose = |end: &StageName| self.manifest.subscriber_ending_at(end);
-        let own = whose(stage);
-        let fresh = self.without(&passing, |end| whose(end) == own);
-        if !few(fresh.len()) {
-            self.journal.doubt_once(&format!(
+        let subscriber_of = |terminal: &StageName| self.manifest.subscriber_for_stage(terminal);
+        let own = subscriber_of(stage);
+        let unfinished = self.not_yet_at(&candidates, |terminal| subscriber_of(terminal) == own);
+        if !fits(unfinished.len()) {
+            self.journal.record_ambiguous_once(&format!(
                 "cannot tell which messages reached the stage `{stage}`: a statement lists {} \
                  messages but its row count is {rows}; return the written rows, or write one \
                  row per statement",
-                passing.len()
+                candidates.len()
             ));
-            return passing;
+            return candidates;
         }
         // If the counts differ, some existing rows may have been written again.
-        if u64::try_from(fresh.len()).is_ok_and(|count| count == rows) {
-            fresh
+        if u64::try_from(unfinished.len()).is_ok_and(|count| count == rows) {
+            unfinished
         } else {
-            passing
+            candidates
         }
     }
 
     /// Returns the messages that have not reached a stage that matches `predicate`.
-    fn without(
+    fn not_yet_at(
         &self,
-        passing: &[Option<MessageName>],
-        such: impl Fn(&StageName) -> bool,
+        candidates: &[Option<MessageName>],
+        predicate: impl Fn(&StageName) -> bool,
     ) -> Vec<Option<MessageName>> {
-        let ended = |message: &MessageName| {
-            let mut ends = self.manifest.stages.keys().filter(|end| such(end));
-            ends.any(|end| self.ended.contains(&(end.clone(), message.clone())))
+        let finished = |message: &MessageName| {
+            let mut terminals = self
+                .manifest
+                .stages
+                .keys()
+                .filter(|terminal| predicate(terminal));
+            terminals.any(|terminal| self.finished.contains(&(terminal.clone(), message.clone())))
         };
-        passing
+        candidates
             .iter()
-            .filter(|message| !message.as_ref().is_some_and(ended))
+            .filter(|message| !message.as_ref().is_some_and(finished))
             .cloned()
             .collect()
     }
 
     /// Records an ambiguous observation if a `DO` block may have reached a terminal stage
     /// unobserved. The reported total would include that write and cause a false failure.
-    pub(crate) fn doubt_hidden(&self, call: &Call, reply: &Reply) {
-        for stage in stage::hidden(&self.manifest, call, reply) {
-            if self.manifest.is_end(&stage) && self.manifest.is_backed(&stage) {
-                self.journal.doubt_once(&format!(
+    pub(crate) fn check_do_blocks(&self, call: &Call, reply: &Reply) {
+        for stage in stage::stages_in_do_blocks(&self.manifest, call, reply) {
+            if self.manifest.is_terminal(&stage) && self.manifest.is_verified(&stage) {
+                self.journal.record_ambiguous_once(&format!(
                     "cannot tell whether the stage `{stage}` was reached, because its statement \
                      is inside a DO block; run the statement on its own, or bind the stage to \
                      another statement"
@@ -184,7 +192,7 @@ impl TerminalStages {
     /// Records an ambiguous observation for a terminal write that only the system could confirm,
     /// unless the manifest asks it to. This covers rows that are deleted later, conditional
     /// inserts, and tables in an unknown schema.
-    pub(crate) fn doubt_unbacked(
+    pub(crate) fn check_unverified_writes(
         &mut self,
         reply: &Reply,
         messages_of: impl Fn(&[String]) -> BTreeSet<MessageName>,
@@ -193,24 +201,26 @@ impl TerminalStages {
             return;
         }
         let manifest = &self.manifest;
-        for end in manifest.terminal.values().map(|end| &end.stage) {
-            let Some(stage) = manifest.stages.get(end) else {
+        for terminal in manifest.terminal.values().map(|terminal| &terminal.stage) {
+            let Some(stage) = manifest.stages.get(terminal) else {
                 continue;
             };
-            if manifest.is_observed(end) {
+            if manifest.has_observation(terminal) {
                 continue;
             }
-            let chosen = |statement: &&dyn DurableStatement| chooses_its_rows(stage, *statement);
-            let chosen = reply.durable_statements().find(chosen);
-            if manifest.is_claimed(end) {
-                if let Some(statement) = chosen {
-                    let uncertain = counted_alone(end, statement.sql());
+            let conditional =
+                |statement: &&dyn DurableStatement| is_conditional_insert(stage, *statement);
+            let conditional = reply.durable_statements().find(conditional);
+            if manifest.is_reported(terminal) {
+                if let Some(statement) = conditional {
+                    let uncertain = count_only_message(terminal, statement.sql());
                     self.uncertain.insert(uncertain);
                 }
                 continue;
             }
-            if let Some(statement) = chosen {
-                self.journal.doubt_once(&untold(end, statement.sql()));
+            if let Some(statement) = conditional {
+                self.journal
+                    .record_ambiguous_once(&unknown_rows_message(terminal, statement.sql()));
             }
             let unqualified = |statement: &&dyn DurableStatement| {
                 statement.rows_written().is_some_and(|rows| rows > 0)
@@ -219,7 +229,7 @@ impl TerminalStages {
             };
             if let Some(statement) = reply.durable_statements().find(unqualified) {
                 self.journal
-                    .doubt_once(&in_which_schema(end, statement.sql()));
+                    .record_ambiguous_once(&unknown_schema_message(terminal, statement.sql()));
             }
             let Some(deletion) = deletion_of(stage) else {
                 continue;
@@ -229,21 +239,25 @@ impl TerminalStages {
             };
             for statement in reply.durable_statements().filter(deletes) {
                 let ids = statement.values();
-                let gone = {
+                let deleted = {
                     let messages = messages_of(&ids);
-                    let ended = &self.ended;
+                    let finished = &self.finished;
                     if messages.is_empty() {
-                        let first = ended.range((end.clone(), MessageName::from(""))..).next();
-                        first.filter(|(of, _)| of == end).map(|(_, it)| it.clone())
+                        let first = finished
+                            .range((terminal.clone(), MessageName::from(""))..)
+                            .next();
+                        first
+                            .filter(|(of, _)| of == terminal)
+                            .map(|(_, it)| it.clone())
                     } else {
                         let mut messages = messages.into_iter();
-                        messages.find(|it| ended.contains(&(end.clone(), it.clone())))
+                        messages.find(|it| finished.contains(&(terminal.clone(), it.clone())))
                     }
                 };
-                if let Some(message) = gone {
-                    self.journal.doubt_once(&format!(
+                if let Some(message) = deleted {
+                    self.journal.record_ambiguous_once(&format!(
                         "cannot tell whether {message} is still finished, because `{}` may have \
-                         deleted the row that the terminal stage `{end}` wrote; add a \
+                         deleted the row that the terminal stage `{terminal}` wrote; add a \
                          `reported` query to a total that counts this stage",
                         deletion.trim()
                     ));
@@ -255,17 +269,17 @@ impl TerminalStages {
 
 /// Returns whether an insert of this stage is conditional. Its values then do not show which rows
 /// it wrote.
-fn chooses_its_rows(stage: &Stage, statement: &dyn DurableStatement) -> bool {
+fn is_conditional_insert(stage: &Stage, statement: &dyn DurableStatement) -> bool {
     let Some(text) = text_of(stage) else {
         return false;
     };
     let is_conditional = || {
-        let written = statement.sql().to_ascii_lowercase();
-        written.trim_start().starts_with("insert") && written.contains(" where ")
+        let sql = statement.sql().to_ascii_lowercase();
+        sql.trim_start().starts_with("insert") && sql.contains(" where ")
     };
     statement.rows_written().is_some_and(|rows| rows > 0)
         && statement.sql().values().is_empty()
-        && !statement.sql().takes_lists_apart()
+        && !statement.sql().expands_arrays()
         && statement.sql().find(text) == Some(Found::Main)
         && is_conditional()
 }
@@ -273,7 +287,7 @@ fn chooses_its_rows(stage: &Stage, statement: &dyn DurableStatement) -> bool {
 /// Returns the SQL text that identifies the statements of a stage.
 fn text_of(stage: &Stage) -> Option<&Sql> {
     match &stage.binding {
-        Binding::Boundary {
+        Binding::Call {
             pattern: Pattern::Statement(text) | Pattern::Transaction(text),
             ..
         } => Some(text),
@@ -296,38 +310,38 @@ fn deletion_of(stage: &Stage) -> Option<Sql> {
     }
 }
 
-fn in_which_schema(stage: &StageName, sql: &str) -> String {
-    let shown = shortened(sql);
+fn unknown_schema_message(stage: &StageName, sql: &str) -> String {
+    let excerpt = truncate_sql(sql);
     format!(
-        "cannot tell which schema `{shown}` writes to for the terminal stage `{stage}`, because \
+        "cannot tell which schema `{excerpt}` writes to for the terminal stage `{stage}`, because \
          the session sets its own search_path; qualify the table name in the stage, or add a \
          `reported` query to a total that counts this stage"
     )
 }
 
-fn untold(stage: &StageName, sql: &str) -> String {
-    let shown = shortened(sql);
+fn unknown_rows_message(stage: &StageName, sql: &str) -> String {
+    let excerpt = truncate_sql(sql);
     format!(
-        "cannot tell which rows `{shown}` wrote, if any, for the terminal stage `{stage}`; add \
+        "cannot tell which rows `{excerpt}` wrote, if any, for the terminal stage `{stage}`; add \
          an `observation` to the terminal state, add a `reported` query to a total that counts \
          this stage, or bind the stage to a plain write statement"
     )
 }
 
 /// Explains that a matching row count does not show which messages the rows belong to.
-fn counted_alone(stage: &StageName, sql: &str) -> String {
-    let shown = shortened(sql);
+fn count_only_message(stage: &StageName, sql: &str) -> String {
+    let excerpt = truncate_sql(sql);
     format!(
-        "`{shown}` writes rows conditionally for the terminal stage `{stage}`, and the \
+        "`{excerpt}` writes rows conditionally for the terminal stage `{stage}`, and the \
          `reported` query counts them without identifying their messages; add an `observation` \
          to the terminal state"
     )
 }
 
-fn shortened(sql: &str) -> String {
-    let mut shown: String = sql.chars().take(120).collect();
-    if shown.len() < sql.len() {
-        shown.push('…');
+fn truncate_sql(sql: &str) -> String {
+    let mut excerpt: String = sql.chars().take(120).collect();
+    if excerpt.len() < sql.len() {
+        excerpt.push('…');
     }
-    shown
+    excerpt
 }

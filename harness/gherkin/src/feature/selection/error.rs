@@ -23,11 +23,9 @@ pub enum SelectionError {
     NotAFeature { path: PathBuf },
     #[error("invalid line number in `{text}`")]
     #[diagnostic(help("use `FILE:LINE`, where lines start at 1"))]
-    Line {
-        text: String,
-    },
+    Line { text: String },
     #[error("no scenario at line {line} of `{}`", .path.display())]
-    #[diagnostic(help("{}", nearby(.lines)))]
+    #[diagnostic(help("{}", describe_lines(.lines)))]
     NoScenario {
         path: PathBuf,
         line: usize,
@@ -35,38 +33,32 @@ pub enum SelectionError {
         lines: Vec<usize>,
     },
     #[error("invalid tag expression `{text}`")]
-    #[diagnostic(help("use an expression such as `@slow`, `not @slow` or `(@a or @b) and not @c`"))]
-    TagExpression {
-        text: String,
-    },
+    #[diagnostic(help(
+        "use an expression such as `@slow`, `not @slow` or `(@a or @b) and not @c`"
+    ))]
+    TagExpression { text: String },
     #[error("invalid shard `{text}`")]
     #[diagnostic(help("use `N/TOTAL` with N from 1 to TOTAL, such as `1/3`"))]
-    Shard {
-        text: String,
-    },
+    Shard { text: String },
     #[error("invalid order `{text}`")]
     #[diagnostic(help("use `defined` or `random:SEED`, where SEED is a number"))]
-    Order {
-        text: String,
-    },
+    Order { text: String },
     #[error("no scenarios to run: {}", reason(*.scenarios, *.features))]
     #[diagnostic(help("use `rehearse --list` to preview a selection"))]
-    Nothing {
+    NoMatch {
         /// The number of feature files that were read.
         features: usize,
         /// The number of scenarios before filtering by tag, name and shard.
         scenarios: usize,
     },
     #[error("no scenarios to rerun: `{}` is empty", .path.display())]
-    NothingAgain {
-        path: PathBuf,
-    },
+    EmptyRerunList { path: PathBuf },
     #[error(transparent)]
     #[diagnostic(transparent)]
     Problems(#[from] Problems),
 }
 
-fn nearby(lines: &[usize]) -> String {
+fn describe_lines(lines: &[usize]) -> String {
     let lines: Vec<String> = lines.iter().take(20).map(ToString::to_string).collect();
     match lines.as_slice() {
         [] => "the file has no scenarios".to_owned(),
@@ -78,6 +70,8 @@ fn reason(scenarios: usize, features: usize) -> String {
     match (features, scenarios) {
         (0, _) => "no feature files found in the given paths".to_owned(),
         (_, 0) => "the given paths contain no scenarios".to_owned(),
-        (_, scenarios) => format!("the tag, name and shard filters excluded every scenario ({scenarios} found)"),
+        (_, scenarios) => {
+            format!("the tag, name and shard filters excluded every scenario ({scenarios} found)")
+        }
     }
 }

@@ -9,12 +9,12 @@ fn selected(arrange: impl Fn(&mut Selection, &str)) -> Result<Vec<String>, Selec
     let file = directory.path().join("a.feature");
     fs::write(&file, FEATURE).unwrap();
     let mut selection = Selection {
-        places: vec![Selector::Path(directory.path().to_owned())],
+        selectors: vec![Selector::Path(directory.path().to_owned())],
         ..Selection::default()
     };
     arrange(&mut selection, file.to_str().unwrap());
-    let picked = selection.pick()?;
-    Ok(picked
+    let scenarios = selection.select()?;
+    Ok(scenarios
         .iter()
         .map(|scenario| scenario.name.clone())
         .collect())
@@ -22,13 +22,13 @@ fn selected(arrange: impl Fn(&mut Selection, &str)) -> Result<Vec<String>, Selec
 
 fn line(line: usize) -> Vec<String> {
     selected(|selection, file| {
-        selection.places = vec![format!("{file}:{line}").parse().unwrap()];
+        selection.selectors = vec![format!("{file}:{line}").parse().unwrap()];
     })
     .unwrap()
 }
 
 #[test]
-fn a_line_selects_the_nearest_thing_it_stands_in() {
+fn line_selects_innermost_element() {
     assert_eq!(line(1).len(), 4);
     assert_eq!(line(3), ["one"]);
     assert_eq!(line(5), ["one"]);
@@ -37,19 +37,19 @@ fn a_line_selects_the_nearest_thing_it_stands_in() {
     assert_eq!(line(12), ["two (n: 2)"]);
     assert_eq!(line(15), ["three"]);
     let missing = selected(|selection, file| {
-        selection.places = vec![format!("{file}:99").parse().unwrap()];
+        selection.selectors = vec![format!("{file}:99").parse().unwrap()];
     });
     assert!(matches!(missing, Err(SelectionError::NoScenario { .. })));
 }
 
 #[test]
-fn tags_names_and_shares_narrow_each_other() {
+fn filters_by_tag_name_and_shard() {
     let tags = |text: &str| selected(|selection, _| selection.tags.push(text.parse().unwrap()));
     assert_eq!(tags("@slow").unwrap(), ["three"]);
     assert_eq!(tags("not @slow and not @fast").unwrap().len(), 2);
     assert!(matches!(
         tags("@no"),
-        Err(SelectionError::Nothing { scenarios: 4, .. })
+        Err(SelectionError::NoMatch { scenarios: 4, .. })
     ));
     let named = selected(|selection, _| selection.names.push(Regex::new("^t").unwrap()));
     assert_eq!(named.unwrap().len(), 3);
@@ -65,15 +65,17 @@ fn tags_names_and_shares_narrow_each_other() {
 }
 
 #[test]
-fn a_scenario_named_twice_runs_once() {
+fn deduplicates_scenarios() {
     let twice = selected(|selection, file| {
-        selection.places.push(format!("{file}:4").parse().unwrap());
+        selection
+            .selectors
+            .push(format!("{file}:4").parse().unwrap());
     });
     assert_eq!(twice.unwrap().len(), 4);
 }
 
 #[test]
-fn what_cannot_be_meant_is_refused() {
+fn rejects_invalid_selectors() {
     assert!("a.feature:0".parse::<Selector>().is_err());
     let line = Selector::Line("a.feature".into(), 3);
     assert_eq!("./a.feature:3:14".parse::<Selector>().unwrap(), line);
@@ -82,6 +84,6 @@ fn what_cannot_be_meant_is_refused() {
     assert!("0/3".parse::<Shard>().is_err());
     assert!("4/3".parse::<Shard>().is_err());
     assert!("random".parse::<Order>().is_err());
-    let missing = selected(|selection, _| selection.places.push("none".parse().unwrap()));
+    let missing = selected(|selection, _| selection.selectors.push("none".parse().unwrap()));
     assert!(matches!(missing, Err(SelectionError::Missing { .. })));
 }

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use base64::Engine as _;
-use rehearsal_core::excerpt::RECORD;
+use rehearsal_core::excerpt::TIMELINE_FILE;
 use serde::Serialize;
 
-use super::{Destination, Repeat, Report, ReportError, counts};
+use super::{Destination, Report, ReportError, RerunCommand, counts};
 use crate::{Evidence, Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome, seconds};
 
 const PAGE: &str = include_str!("page.html");
@@ -20,12 +20,12 @@ const SCRIPT: &str = include_str!("page.js");
 
 /// The size budget for all timelines. Timelines of passed scenarios are dropped first, starting
 /// with the largest.
-const ROOM: usize = 4_000_000;
+const MAX_TIMELINE_BYTES: usize = 4_000_000;
 
 /// The HTML report.
 pub struct Html {
-    to: Destination,
-    repeat: Repeat,
+    destination: Destination,
+    rerun: RerunCommand,
     run: Option<Arc<RunInfo>>,
 }
 
@@ -36,23 +36,23 @@ struct PageData<'a> {
     directory: String,
     system: &'a str,
     exit: Exit,
-    meaning: &'static str,
+    description: &'static str,
     #[serde(serialize_with = "seconds")]
-    took: std::time::Duration,
+    duration: std::time::Duration,
     counts: BTreeMap<String, usize>,
     evidence: &'a [Evidence],
-    remarks: &'a [String],
+    warnings: &'a [String],
     scenarios: Vec<PageScenario<'a>>,
 }
 
 #[derive(Serialize)]
 struct PageScenario<'a> {
-    place: String,
-    repeat: String,
+    location: String,
+    rerun: String,
     /// The `rehearse show` command for this scenario.
     show: Option<String>,
     /// The reason the timeline is missing.
-    left_out: Option<&'static str>,
+    omitted_reason: Option<&'static str>,
     #[serde(flatten)]
     info: &'a ScenarioInfo,
     #[serde(flatten)]
@@ -60,60 +60,60 @@ struct PageScenario<'a> {
 }
 
 impl Html {
-    pub fn new(to: impl Into<Destination>, repeat: Repeat) -> Self {
+    pub fn new(destination: impl Into<Destination>, rerun: RerunCommand) -> Self {
         Self {
-            to: to.into(),
-            repeat,
+            destination: destination.into(),
+            rerun,
             run: None,
         }
     }
 
     fn page(&self, run: &RunInfo, result: &RunResult) -> Result<String, serde_json::Error> {
-        let folders: Vec<Option<PathBuf>> = result
+        let directories: Vec<Option<PathBuf>> = result
             .scenarios
             .iter()
-            .map(|(_, outcome)| folder(run, outcome))
+            .map(|(_, outcome)| directory(run, outcome))
             .collect();
-        let timelines = timelines(result, &folders);
-        let scenarios = result.scenarios.iter().zip(&folders).enumerate();
-        let scenarios = scenarios.map(|(index, ((info, outcome), folder))| PageScenario {
-            place: info.selector(),
-            repeat: self.repeat.of(info),
-            show: folder
+        let timelines = timelines(result, &directories);
+        let scenarios = result.scenarios.iter().zip(&directories).enumerate();
+        let scenarios = scenarios.map(|(index, ((info, outcome), scenario_dir))| PageScenario {
+            location: info.selector(),
+            rerun: self.rerun.for_scenario(info),
+            show: scenario_dir
                 .as_ref()
-                .map(|folder| format!("rehearse show {}", folder.display())),
-            left_out: left_out(outcome, timelines.contains_key(&index)),
+                .map(|scenario_dir| format!("rehearse show {}", scenario_dir.display())),
+            omitted_reason: omitted_reason(outcome, timelines.contains_key(&index)),
             info,
             outcome,
         });
-        let whole = PageData {
+        let page_data = PageData {
             run: run.id.as_str(),
             seed: run.seed,
             directory: result.directory.display().to_string(),
             system: &run.system,
             exit: result.exit,
-            meaning: result.exit.meaning(),
-            took: result.took,
+            description: result.exit.description(),
+            duration: result.duration,
             counts: counts(result),
             evidence: &result.evidence,
-            remarks: &result.remarks,
+            warnings: &result.warnings,
             scenarios: scenarios.collect(),
         };
         // Escape `<` so that the data cannot close its `<script>` element.
-        let data = serde_json::to_string(&whole)?.replace('<', "\\u003c");
-        let mut packed = String::new();
+        let data = serde_json::to_string(&page_data)?.replace('<', "\\u003c");
+        let mut compressed = String::new();
         for (index, timeline) in &timelines {
             let _ = writeln!(
-                packed,
+                compressed,
                 "<script type=\"application/gzip\" id=\"t{index}\">{timeline}</script>"
             );
         }
         let title = format!("Rehearsal {}: {}", run.id, result.exit);
-        Ok(filled(&[
+        Ok(fill_template(&[
             ("{{TITLE}}", &title),
             ("{{STYLE}}", STYLE),
             ("{{RUN}}", &data),
-            ("{{TIMELINES}}", &packed),
+            ("{{TIMELINES}}", &compressed),
             ("{{SCRIPT}}", &format!("{TIMELINE}\n{SCRIPT}")),
         ]))
     }
@@ -121,12 +121,14 @@ impl Html {
 
 /// Fills the template's placeholders, which must be listed in template order. Inserted text is not
 /// searched for placeholders.
-fn filled(values: &[(&str, &str)]) -> String {
+fn fill_template(values: &[(&str, &str)]) -> String {
     let size = values.iter().map(|(_, value)| value.len()).sum::<usize>();
     let mut page = String::with_capacity(PAGE.len() + size);
     let mut rest = PAGE;
-    for (place, value) in values {
-        let (before, after) = rest.split_once(place).expect("the template contains this placeholder");
+    for (placeholder, value) in values {
+        let (before, after) = rest
+            .split_once(placeholder)
+            .expect("the template contains this placeholder");
         page.push_str(before);
         page.push_str(value);
         rest = after;
@@ -136,12 +138,12 @@ fn filled(values: &[(&str, &str)]) -> String {
 }
 
 /// Returns a scenario's directory. This works even if the run directory has been moved.
-fn folder(run: &RunInfo, outcome: &ScenarioOutcome) -> Option<PathBuf> {
+fn directory(run: &RunInfo, outcome: &ScenarioOutcome) -> Option<PathBuf> {
     let name = outcome.history.as_ref()?.parent()?.file_name()?;
     Some(run.directory.join(name))
 }
 
-fn left_out(outcome: &ScenarioOutcome, has_timeline: bool) -> Option<&'static str> {
+fn omitted_reason(outcome: &ScenarioOutcome, has_timeline: bool) -> Option<&'static str> {
     if has_timeline {
         return None;
     }
@@ -156,29 +158,29 @@ fn left_out(outcome: &ScenarioOutcome, has_timeline: bool) -> Option<&'static st
 }
 
 /// Returns the Base64-encoded timelines that fit in the size budget, by scenario index.
-fn timelines(result: &RunResult, folders: &[Option<PathBuf>]) -> BTreeMap<usize, String> {
+fn timelines(result: &RunResult, directories: &[Option<PathBuf>]) -> BTreeMap<usize, String> {
     let mut found: Vec<(bool, Vec<u8>, usize)> = Vec::new();
-    for (index, ((_, outcome), folder)) in result.scenarios.iter().zip(folders).enumerate() {
-        if let Some(packed) = folder.as_deref().and_then(packed) {
-            found.push((outcome.verdict == Exit::Passed, packed, index));
+    for (index, ((_, outcome), directory)) in result.scenarios.iter().zip(directories).enumerate() {
+        if let Some(compressed) = directory.as_deref().and_then(compressed) {
+            found.push((outcome.verdict == Exit::Passed, compressed, index));
         }
     }
-    found.sort_by_key(|(passed, packed, _)| (*passed, packed.len()));
-    let mut room = ROOM;
+    found.sort_by_key(|(passed, compressed, _)| (*passed, compressed.len()));
+    let mut budget = MAX_TIMELINE_BYTES;
     let mut kept = BTreeMap::new();
-    for (_, packed, index) in found {
-        let text = base64::engine::general_purpose::STANDARD.encode(packed);
-        if text.len() > room {
+    for (_, compressed, index) in found {
+        let text = base64::engine::general_purpose::STANDARD.encode(compressed);
+        if text.len() > budget {
             break;
         }
-        room -= text.len();
+        budget -= text.len();
         kept.insert(index, text);
     }
     kept
 }
 
-fn packed(folder: &Path) -> Option<Vec<u8>> {
-    fs::read(folder.join(RECORD)).ok()
+fn compressed(directory: &Path) -> Option<Vec<u8>> {
+    fs::read(directory.join(TIMELINE_FILE)).ok()
 }
 
 impl Report for Html {
@@ -189,10 +191,10 @@ impl Report for Html {
                 let Some(run) = &self.run else { return Ok(()) };
                 let page = self.page(run, result);
                 let page = page.map_err(|error| ReportError::Content {
-                    path: self.to.name(),
+                    path: self.destination.name(),
                     reason: error.to_string(),
                 })?;
-                self.to.write(&page)?;
+                self.destination.write(&page)?;
             }
             _ => {}
         }

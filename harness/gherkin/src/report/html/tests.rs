@@ -12,14 +12,14 @@ use super::*;
 use crate::{ScenarioId, StepRecord};
 
 /// Builds a run of 500 scenarios with incompressible timelines.
-fn large(directory: &Path) -> (RunInfo, RunResult) {
+fn large_run(directory: &Path) -> (RunInfo, RunResult) {
     let run = RunInfo {
         id: rehearsal_core::ids::RunId::new("20261201-000000-abcdef"),
         system: "parcels".to_owned(),
         seed: 1,
         directory: directory.to_owned(),
         real_time: false,
-        whole: false,
+        is_full_suite: false,
         driver: None,
     };
     let mut random = StdRng::seed_from_u64(1);
@@ -27,7 +27,7 @@ fn large(directory: &Path) -> (RunInfo, RunResult) {
         let folder = directory.join(format!("scenario-{number}"));
         fs::create_dir_all(&folder).unwrap();
         let record: Vec<u8> = (0..20_000).map(|_| random.random()).collect();
-        fs::write(folder.join(RECORD), record).unwrap();
+        fs::write(folder.join(TIMELINE_FILE), record).unwrap();
         let info = ScenarioInfo {
             id: ScenarioId(number),
             path: "features/a.feature".to_owned(),
@@ -43,9 +43,9 @@ fn large(directory: &Path) -> (RunInfo, RunResult) {
             text: "Given the messages M1 to M5, each with different content".to_owned(),
             line: 4,
             exit: Some(Exit::Passed),
-            took: Duration::from_millis(3),
+            duration: Duration::from_millis(3),
         };
-        let mut outcome = ScenarioOutcome::left_out();
+        let mut outcome = ScenarioOutcome::skipped();
         outcome.ran = true;
         outcome.verdict = if number == 499 {
             Exit::Failed
@@ -59,33 +59,31 @@ fn large(directory: &Path) -> (RunInfo, RunResult) {
     let result = RunResult {
         exit: Exit::Failed,
         evidence: Vec::new(),
-        remarks: Vec::new(),
+        warnings: Vec::new(),
         scenarios: scenarios.collect(),
-        took: Duration::from_secs(100),
+        duration: Duration::from_secs(100),
         directory: directory.to_owned(),
     };
     (run, result)
 }
 
 #[test]
-fn five_hundred_scenarios_stay_below_five_megabytes_and_what_failed_is_among_them() {
+fn large_report_stays_small_and_keeps_failures() {
     let directory = tempfile::tempdir().unwrap();
-    let (run, result) = large(directory.path());
-    let repeat = Repeat::Rehearse {
+    let (run, result) = large_run(directory.path());
+    let rerun = RerunCommand::Rehearse {
         arguments: Vec::new(),
     };
-    let page = Html::new("report.html", repeat)
-        .page(&run, &result)
-        .unwrap();
+    let page = Html::new("report.html", rerun).page(&run, &result).unwrap();
     assert!(page.len() < 5_000_000, "{}", page.len());
     assert!(page.contains("id=\"t499\""));
     assert!(page.contains("omitted to keep this file small"));
 }
 
 #[test]
-fn nothing_that_is_put_in_is_read_as_a_place() {
+fn inserted_text_is_not_expanded() {
     let values: BTreeMap<&str, &str> = BTreeMap::from([("{{TITLE}}", "{{STYLE}}")]);
-    let page = filled(&[("{{TITLE}}", values["{{TITLE}}"]), ("{{STYLE}}", "body {}")]);
+    let page = fill_template(&[("{{TITLE}}", values["{{TITLE}}"]), ("{{STYLE}}", "body {}")]);
     assert!(page.contains("<title>{{STYLE}}</title>"));
     assert!(page.contains("<style>body {}</style>"));
 }

@@ -8,26 +8,26 @@ use std::time::{Duration, Instant};
 use console::truncate_str;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-use super::experience::Experience;
-use super::paint::Paint;
+use super::color::Painter;
 use super::screen::Screen;
+use super::timings::Timings;
 use crate::{Exit, ScenarioId, ScenarioInfo};
 
 /// The maximum number of running scenarios to display.
-const SHOWN: usize = 10;
+const MAX_VISIBLE: usize = 10;
 /// The maximum number of failures to name next to the progress bar.
-const NAMED: usize = 3;
+const MAX_NAMED_FAILURES: usize = 3;
 /// Scenario names are truncated to this width to leave room for the current step.
-const NAME: usize = 36;
+const MAX_NAME_WIDTH: usize = 36;
 
 pub(super) struct Live {
     bars: MultiProgress,
-    whole: ProgressBar,
+    overall: ProgressBar,
     /// The `and N more` line, present only while some running scenarios are hidden.
-    more: Option<ProgressBar>,
-    running: BTreeMap<ScenarioId, Now>,
-    paint: Paint,
-    experience: Experience,
+    overflow: Option<ProgressBar>,
+    running: BTreeMap<ScenarioId, StatusLine>,
+    painter: Painter,
+    timings: Timings,
     jobs: usize,
     expected: Vec<Option<Duration>>,
     ended: Vec<bool>,
@@ -35,15 +35,15 @@ pub(super) struct Live {
 }
 
 /// The status line of a running scenario.
-struct Now {
-    since: Instant,
+struct StatusLine {
+    started: Instant,
     name: String,
     step: String,
     note: String,
     bar: Option<ProgressBar>,
 }
 
-impl Now {
+impl StatusLine {
     fn show(&self) {
         let Some(bar) = &self.bar else { return };
         let note = match self.note.as_str() {
@@ -52,8 +52,8 @@ impl Now {
         };
         bar.set_message(format!(
             "▸ {:>3} s  {}: {}{note}",
-            self.since.elapsed().as_secs(),
-            truncate_str(&self.name, NAME, "…"),
+            self.started.elapsed().as_secs(),
+            truncate_str(&self.name, MAX_NAME_WIDTH, "…"),
             self.step
         ));
     }
@@ -64,17 +64,17 @@ fn line() -> ProgressStyle {
 }
 
 impl Live {
-    pub(super) fn new<W: Write + Send + 'static>(screen: Screen<W>, paint: Paint) -> Self {
+    pub(super) fn new<W: Write + Send + 'static>(screen: Screen<W>, painter: Painter) -> Self {
         let target = ProgressDrawTarget::term_like_with_hz(Box::new(screen), 10);
         let bars = MultiProgress::with_draw_target(target);
-        let whole = bars.add(ProgressBar::new(0).with_style(line()));
+        let overall = bars.add(ProgressBar::new(0).with_style(line()));
         Self {
             bars,
-            whole,
-            more: None,
+            overall,
+            overflow: None,
             running: BTreeMap::new(),
-            paint,
-            experience: Experience::default(),
+            painter,
+            timings: Timings::default(),
             jobs: 1,
             expected: Vec::new(),
             ended: Vec::new(),
@@ -82,71 +82,69 @@ impl Live {
         }
     }
 
-    pub(super) fn begin(
-        &mut self,
-        scenarios: &[Arc<ScenarioInfo>],
-        jobs: usize,
-        experience: Experience,
-    ) {
-        self.expected = scenarios.iter().map(|one| experience.of(one)).collect();
+    pub(super) fn begin(&mut self, scenarios: &[Arc<ScenarioInfo>], jobs: usize, timings: Timings) {
+        self.expected = scenarios
+            .iter()
+            .map(|scenario| timings.get(scenario))
+            .collect();
         self.ended = vec![false; scenarios.len()];
-        self.experience = experience;
+        self.timings = timings;
         self.jobs = jobs.max(1);
         let style = ProgressStyle::with_template("{pos}/{len} {bar:24} {wide_msg}");
         let style = style.expect("the template is valid").progress_chars("━╸ ");
-        self.whole.set_style(style);
-        self.whole.set_length(scenarios.len() as u64);
+        self.overall.set_style(style);
+        self.overall.set_length(scenarios.len() as u64);
         self.tick();
     }
 
-    pub(super) fn note(&mut self, text: &str) {
-        self.whole.set_message(text.to_owned());
+    pub(super) fn set_run_note(&mut self, text: &str) {
+        self.overall.set_message(text.to_owned());
     }
 
-    pub(super) fn started(&mut self, scenario: ScenarioId, info: &ScenarioInfo) {
-        let shown = self
+    pub(super) fn on_scenario_started(&mut self, scenario: ScenarioId, info: &ScenarioInfo) {
+        let visible = self
             .running
             .values()
-            .filter(|now| now.bar.is_some())
+            .filter(|status| status.bar.is_some())
             .count();
-        let now = Now {
-            since: Instant::now(),
+        let status = StatusLine {
+            started: Instant::now(),
             name: info.name.clone(),
             step: "setup".to_owned(),
             note: String::new(),
-            bar: (shown < SHOWN).then(|| self.bar()),
+            bar: (visible < MAX_VISIBLE).then(|| self.bar()),
         };
-        now.show();
-        self.running.insert(scenario, now);
+        status.show();
+        self.running.insert(scenario, status);
         self.tick();
     }
 
     fn bar(&self) -> ProgressBar {
         let bar = ProgressBar::new(0).with_style(line());
-        let below = self.more.as_ref().unwrap_or(&self.whole);
+        let below = self.overflow.as_ref().unwrap_or(&self.overall);
         self.bars.insert_before(below, bar)
     }
 
     /// Shows a new step and clears the previous step's note.
-    pub(super) fn step(&mut self, scenario: ScenarioId, text: &str) {
-        if let Some(now) = self.running.get_mut(&scenario) {
-            text.clone_into(&mut now.step);
-            now.note.clear();
-            now.show();
+    pub(super) fn set_step(&mut self, scenario: ScenarioId, text: &str) {
+        if let Some(status) = self.running.get_mut(&scenario) {
+            text.clone_into(&mut status.step);
+            status.note.clear();
+            status.show();
         }
     }
 
-    pub(super) fn remark(&mut self, scenario: ScenarioId, text: &str) {
-        if let Some(now) = self.running.get_mut(&scenario) {
-            text.clone_into(&mut now.note);
-            now.show();
+    pub(super) fn set_scenario_note(&mut self, scenario: ScenarioId, text: &str) {
+        if let Some(status) = self.running.get_mut(&scenario) {
+            text.clone_into(&mut status.note);
+            status.show();
         }
     }
 
     pub(super) fn ended(&mut self, scenario: ScenarioId, info: &ScenarioInfo, verdict: Exit) {
-        if let Some(now) = self.running.remove(&scenario) {
-            self.experience.add(info, now.since.elapsed());
-            if let Some(bar) = now.bar {
+        if let Some(status) = self.running.remove(&scenario) {
+            self.timings.add(info, status.started.elapsed());
+            if let Some(bar) = status.bar {
                 self.bars.remove(&bar);
             }
         }
@@ -156,22 +154,22 @@ impl Live {
         if verdict != Exit::Passed {
             self.not_passed.push(info.selector());
         }
-        self.whole.inc(1);
+        self.overall.inc(1);
         // Give the freed line to a hidden scenario.
         let free = self
             .running
             .values()
-            .filter(|now| now.bar.is_some())
+            .filter(|status| status.bar.is_some())
             .count()
-            < SHOWN;
-        if let Some(waiting) = self.running.iter().find(|(_, now)| now.bar.is_none())
+            < MAX_VISIBLE;
+        if let Some(waiting) = self.running.iter().find(|(_, status)| status.bar.is_none())
             && free
         {
             let waiting = *waiting.0;
             let bar = self.bar();
-            if let Some(now) = self.running.get_mut(&waiting) {
-                now.bar = Some(bar);
-                now.show();
+            if let Some(status) = self.running.get_mut(&waiting) {
+                status.bar = Some(bar);
+                status.show();
             }
         }
         self.tick();
@@ -179,29 +177,29 @@ impl Live {
 
     /// Refreshes the elapsed times and the estimate.
     pub(super) fn tick(&mut self) {
-        for now in self.running.values() {
-            now.show();
+        for status in self.running.values() {
+            status.show();
         }
         let hidden = self
             .running
             .values()
-            .filter(|now| now.bar.is_none())
+            .filter(|status| status.bar.is_none())
             .count();
         if hidden == 0 {
-            if let Some(more) = self.more.take() {
-                self.bars.remove(&more);
+            if let Some(overflow) = self.overflow.take() {
+                self.bars.remove(&overflow);
             }
         } else {
-            let more = self.more.get_or_insert_with(|| {
+            let overflow = self.overflow.get_or_insert_with(|| {
                 let bar = ProgressBar::new(0).with_style(line());
-                self.bars.insert_before(&self.whole, bar)
+                self.bars.insert_before(&self.overall, bar)
             });
-            more.set_message(format!("  and {hidden} more"));
+            overflow.set_message(format!("  and {hidden} more"));
         }
-        if !self.ended.is_empty() && (!self.running.is_empty() || self.whole.position() > 0) {
-            let message = [self.failures(), self.rest()].into_iter().flatten();
+        if !self.ended.is_empty() && (!self.running.is_empty() || self.overall.position() > 0) {
+            let message = [self.failures(), self.time_left()].into_iter().flatten();
             let message = message.collect::<Vec<_>>().join(" · ");
-            self.whole.set_message(message);
+            self.overall.set_message(message);
         }
     }
 
@@ -214,16 +212,16 @@ impl Live {
             .not_passed
             .iter()
             .rev()
-            .take(NAMED)
-            .map(|place| place.rsplit('/').next().unwrap_or(place))
+            .take(MAX_NAMED_FAILURES)
+            .map(|location| location.rsplit('/').next().unwrap_or(location))
             .collect();
         let text = format!("{count} failed ({})", latest.join(", "));
-        Some(self.paint.verdict(Exit::Failed, &text))
+        Some(self.painter.verdict(Exit::Failed, &text))
     }
 
     /// Estimates the remaining time from earlier durations.
-    fn rest(&self) -> Option<String> {
-        let usual = self.experience.usual()?;
+    fn time_left(&self) -> Option<String> {
+        let mean = self.timings.mean()?;
         let mut left = Duration::ZERO;
         for (number, expected) in self.expected.iter().enumerate() {
             if self.ended.get(number) == Some(&true) {
@@ -232,13 +230,13 @@ impl Live {
             let spent = self
                 .running
                 .get(&ScenarioId(number))
-                .map(|now| now.since.elapsed());
+                .map(|status| status.started.elapsed());
             left += expected
-                .unwrap_or(usual)
+                .unwrap_or(mean)
                 .saturating_sub(spent.unwrap_or_default());
         }
-        let side = u32::try_from(self.jobs).unwrap_or(1);
-        let seconds = (left / side).as_secs();
+        let jobs = u32::try_from(self.jobs).unwrap_or(1);
+        let seconds = (left / jobs).as_secs();
         Some(match seconds {
             0 => return None,
             1..60 => format!("about {seconds} s left"),
@@ -247,21 +245,21 @@ impl Live {
     }
 
     /// Hides the display while `write` prints permanent output.
-    pub(super) fn aside<T>(&self, write: impl FnOnce() -> T) -> T {
+    pub(super) fn suspend<T>(&self, write: impl FnOnce() -> T) -> T {
         self.bars.suspend(write)
     }
 
     /// Removes the display.
     pub(super) fn end(&mut self) {
-        for now in self.running.values() {
-            if let Some(bar) = &now.bar {
+        for status in self.running.values() {
+            if let Some(bar) = &status.bar {
                 self.bars.remove(bar);
             }
         }
-        if let Some(more) = self.more.take() {
-            self.bars.remove(&more);
+        if let Some(overflow) = self.overflow.take() {
+            self.bars.remove(&overflow);
         }
-        self.bars.remove(&self.whole);
+        self.bars.remove(&self.overall);
         // If the terminal cannot be written to, there is nothing to clear.
         let _ = self.bars.clear();
     }
@@ -275,9 +273,9 @@ mod tests {
     use super::*;
 
     #[derive(Clone, Default)]
-    struct Kept(Arc<Mutex<Vec<u8>>>);
+    struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
 
-    impl Write for Kept {
+    impl Write for SharedBuffer {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().unwrap().write(bytes)
         }
@@ -304,7 +302,7 @@ mod tests {
     }
 
     /// Emulates a terminal and returns the lines that are visible after these bytes.
-    fn shown(bytes: &[u8]) -> Vec<String> {
+    fn visible(bytes: &[u8]) -> Vec<String> {
         let text = String::from_utf8(bytes.to_vec()).unwrap();
         let (mut lines, mut row, mut column) = (vec![String::new()], 0_usize, 0_usize);
         let mut rest = text.as_str();
@@ -313,7 +311,11 @@ mod tests {
                 let end = sequence.find(|c: char| c.is_ascii_alphabetic()).unwrap();
                 let count = sequence[..end].parse().unwrap_or(1);
                 match sequence.as_bytes()[end] {
-                    b'A' => row = row.checked_sub(count).expect("the cursor stays on the screen"),
+                    b'A' => {
+                        row = row
+                            .checked_sub(count)
+                            .expect("the cursor stays on the screen")
+                    }
                     b'B' => row += count,
                     b'K' if &sequence[..end] == "2" => lines[row].clear(),
                     b'K' => lines[row] = lines[row].chars().take(column).collect(),
@@ -341,77 +343,86 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_above_the_view_stays_however_often_it_is_drawn() {
+    fn redraw_preserves_earlier_output() {
         // Test both below and above the limit of displayed scenarios.
         for count in [2, 14] {
-            let kept = Kept::default();
-            let screen = Screen::new(kept.clone(), || Some(100));
-            let mut live = Live::new(screen, Paint { colour: false });
+            let buffer = SharedBuffer::default();
+            let screen = Screen::new(buffer.clone(), || Some(100));
+            let mut live = Live::new(screen, Painter { color: false });
             let infos: Vec<_> = (0..count).map(info).collect();
-            let write = |text: &str| kept.clone().write_all(text.as_bytes()).unwrap();
+            let write = |text: &str| buffer.clone().write_all(text.as_bytes()).unwrap();
             write("the run\r\n");
-            live.begin(&infos, count, Experience::default());
+            live.begin(&infos, count, Timings::default());
             for (number, info) in infos.iter().enumerate() {
-                live.started(ScenarioId(number), info);
+                live.on_scenario_started(ScenarioId(number), info);
             }
             for (number, info) in infos.iter().enumerate() {
-                live.step(ScenarioId(number), "When all messages are submitted");
+                live.set_step(ScenarioId(number), "When all messages are submitted");
                 for _ in 0..3 {
                     live.tick();
-                    live.aside(|| ());
+                    live.suspend(|| ());
                 }
                 live.ended(ScenarioId(number), info, Exit::Failed);
-                live.aside(|| write(&format!("ended {number}\r\n")));
+                live.suspend(|| write(&format!("ended {number}\r\n")));
             }
             live.end();
-            let seen = shown(&kept.0.lock().unwrap());
-            let mut seen = seen.iter().map(|line| line.trim_end());
-            assert_eq!(seen.next(), Some("the run"));
+            let output = visible(&buffer.0.lock().unwrap());
+            let mut output = output.iter().map(|line| line.trim_end());
+            assert_eq!(output.next(), Some("the run"));
             for number in 0..count {
-                assert_eq!(seen.next(), Some(format!("ended {number}").as_str()));
+                assert_eq!(output.next(), Some(format!("ended {number}").as_str()));
             }
-            assert!(seen.all(str::is_empty), "the live display was not cleared");
+            assert!(
+                output.all(str::is_empty),
+                "the live display was not cleared"
+            );
         }
     }
 
     #[test]
-    fn the_view_fits_a_small_terminal_tells_what_failed_and_is_taken_away() {
-        let kept = Kept::default();
-        let screen = Screen::new(kept.clone(), || Some(200));
-        let mut live = Live::new(screen, Paint { colour: false });
+    fn fits_terminal_and_shows_failures() {
+        let buffer = SharedBuffer::default();
+        let screen = Screen::new(buffer.clone(), || Some(200));
+        let mut live = Live::new(screen, Painter { color: false });
         let infos: Vec<_> = (0..14).map(info).collect();
-        live.begin(&infos, 14, Experience::default());
+        live.begin(&infos, 14, Timings::default());
         for (number, info) in infos.iter().enumerate() {
-            live.started(ScenarioId(number), info);
+            live.on_scenario_started(ScenarioId(number), info);
         }
-        live.step(ScenarioId(0), "When all messages are submitted");
+        live.set_step(ScenarioId(0), "When all messages are submitted");
         assert_eq!(
             live.running
                 .values()
-                .filter(|now| now.bar.is_some())
+                .filter(|status| status.bar.is_some())
                 .count(),
-            SHOWN
+            MAX_VISIBLE
         );
         live.ended(ScenarioId(0), &infos[0], Exit::Passed);
         live.ended(ScenarioId(1), &infos[1], Exit::Failed);
-        assert_eq!(live.whole.message(), "1 failed (a.feature:3)");
+        assert_eq!(live.overall.message(), "1 failed (a.feature:3)");
         assert_eq!(
             live.running
                 .values()
-                .filter(|now| now.bar.is_some())
+                .filter(|status| status.bar.is_some())
                 .count(),
-            SHOWN
+            MAX_VISIBLE
         );
-        live.aside(|| kept.clone().write_all(b"a line that stays\r\n"))
+        live.suspend(|| buffer.clone().write_all(b"a line that stays\r\n"))
             .unwrap();
         live.end();
-        let seen = String::from_utf8(kept.0.lock().unwrap().clone()).unwrap();
-        let widest = seen
+        let output = String::from_utf8(buffer.0.lock().unwrap().clone()).unwrap();
+        let widest = output
             .split(['\r', '\n'])
             .map(console::measure_text_width)
             .max();
         assert!(widest <= Some(79), "{widest:?}");
-        assert!(seen.contains("number 0") || seen.contains("▸"), "{seen}");
-        assert!(!seen.split("\r\n").last().unwrap().contains('▸'), "{seen}");
+        assert!(
+            output.contains("number 0") || output.contains("▸"),
+            "{output}"
+        );
+        assert!(
+            !output.split("\r\n").last().unwrap().contains('▸'),
+            "{output}"
+        );
     }
 }

@@ -1,11 +1,11 @@
 //! The terminal reporter: live progress, one result per scenario and a final summary.
 
-pub mod ending;
-mod experience;
+pub mod color;
 mod live;
-pub mod paint;
+pub mod results;
 mod screen;
 pub(crate) mod table;
+mod timings;
 
 use std::collections::HashMap;
 use std::io::{self, Write};
@@ -13,11 +13,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use self::experience::Experience;
+use self::color::Painter;
 use self::live::Live;
-use self::paint::Paint;
 use self::screen::Screen;
-use super::repeat::Repeat;
+use self::timings::Timings;
+use super::rerun_command::RerunCommand;
 use super::{Report, ReportError};
 use crate::{Exit, RunEvent, RunInfo, ScenarioId, ScenarioInfo, ScenarioOutcome};
 
@@ -25,7 +25,7 @@ use crate::{Exit, RunEvent, RunInfo, ScenarioId, ScenarioInfo, ScenarioOutcome};
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "these are independent flags")]
 pub struct TerminalOptions {
-    pub colour: bool,
+    pub color: bool,
     /// Whether to show live progress below the results.
     pub live: bool,
     /// Returns the current terminal width, which can change during a run.
@@ -34,71 +34,78 @@ pub struct TerminalOptions {
     pub verbose: bool,
     /// Whether to hide passed scenarios and progress messages.
     pub quiet: bool,
-    pub repeat: Repeat,
+    pub rerun: RerunCommand,
 }
 
 /// The redraw interval of the live display while no events arrive.
-const REDRAWN: Duration = Duration::from_millis(200);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Writes human-readable progress and results.
 pub struct Terminal<W> {
-    to: Screen<W>,
+    screen: Screen<W>,
     options: TerminalOptions,
-    paint: Paint,
+    painter: Painter,
     live: Option<Live>,
     scenarios: Vec<Arc<ScenarioInfo>>,
     /// Maps each harness error to the first scenario that reported it.
-    told: HashMap<String, String>,
-    drawn: Instant,
+    reported_errors: HashMap<String, String>,
+    last_redraw: Instant,
 }
 
 impl<W: Write + Send + 'static> Terminal<W> {
-    pub fn new(to: W, options: TerminalOptions) -> Self {
-        let paint = Paint {
-            colour: options.colour,
+    pub fn new(writer: W, options: TerminalOptions) -> Self {
+        let painter = Painter {
+            color: options.color,
         };
-        let to = Screen::new(to, options.width);
+        let writer = Screen::new(writer, options.width);
         Self {
-            live: options.live.then(|| Live::new(to.clone(), paint)),
-            to,
+            live: options.live.then(|| Live::new(writer.clone(), painter)),
+            screen: writer,
             options,
-            paint,
+            painter,
             scenarios: Vec::new(),
-            told: HashMap::new(),
-            drawn: Instant::now(),
+            reported_errors: HashMap::new(),
+            last_redraw: Instant::now(),
         }
     }
 
     /// Prints permanent output above the live display.
-    fn say(&mut self, text: &str) -> io::Result<()> {
-        let mut to = self.to.clone();
-        let mut write = || writeln!(to, "{text}").and_then(|()| Write::flush(&mut to));
+    fn print(&mut self, text: &str) -> io::Result<()> {
+        let mut screen = self.screen.clone();
+        let mut write = || writeln!(screen, "{text}").and_then(|()| Write::flush(&mut screen));
         match &self.live {
-            Some(live) => live.aside(write),
+            Some(live) => live.suspend(write),
             None => write(),
         }
     }
 
-    fn begin(&mut self, run: &RunInfo, jobs: usize) -> io::Result<()> {
+    fn on_run_started(&mut self, run: &RunInfo, jobs: usize) -> io::Result<()> {
         let jobs = jobs.min(self.scenarios.len());
         if let Some(live) = &mut self.live {
             let reports = run.directory.parent().unwrap_or(Path::new("."));
-            live.begin(&self.scenarios, jobs, Experience::of_runs(reports));
+            live.begin(&self.scenarios, jobs, Timings::load(reports));
         }
         if self.options.quiet {
             return Ok(());
         }
-        let count = ending::scenarios(self.scenarios.len());
-        let side = if jobs > 1 {
+        let count = results::format_scenario_count(self.scenarios.len());
+        let parallelism = if jobs > 1 {
             format!(", {jobs} in parallel")
         } else {
             String::new()
         };
-        let line = format!("Starting run {}: {count}{side}, seed {}", run.id, run.seed);
-        self.say(&self.paint.dim(&line))
+        let line = format!(
+            "Starting run {}: {count}{parallelism}, seed {}",
+            run.id, run.seed
+        );
+        self.print(&self.painter.dim(&line))
     }
 
-    fn ended(&mut self, scenario: ScenarioId, outcome: &ScenarioOutcome) -> io::Result<()> {
+    fn on_scenario_ended(
+        &mut self,
+        scenario: ScenarioId,
+        outcome: &ScenarioOutcome,
+    ) -> io::Result<()> {
         if !outcome.ran {
             return Ok(());
         }
@@ -110,15 +117,15 @@ impl<W: Write + Send + 'static> Terminal<W> {
         if self.options.quiet && passed {
             return Ok(());
         }
-        let outcome = &ending::told_once(&info, outcome, &mut self.told);
-        let mut text = ending::of_scenario(&info, outcome, self.paint, &self.options.repeat);
+        let outcome = &results::deduplicate_errors(&info, outcome, &mut self.reported_errors);
+        let mut text = results::format_scenario(&info, outcome, self.painter, &self.options.rerun);
         if self.options.verbose && passed {
-            text.extend(ending::totals(outcome).map(|line| format!("\n    {line}")));
+            text.extend(results::format_totals(outcome).map(|line| format!("\n    {line}")));
         }
-        self.say(&text)
+        self.print(&text)
     }
 
-    fn tell(&mut self, event: &RunEvent) -> io::Result<()> {
+    fn handle_event(&mut self, event: &RunEvent) -> io::Result<()> {
         match event {
             RunEvent::RunStarted {
                 run,
@@ -126,53 +133,54 @@ impl<W: Write + Send + 'static> Terminal<W> {
                 jobs,
             } => {
                 self.scenarios.clone_from(scenarios);
-                self.begin(run, *jobs)
+                self.on_run_started(run, *jobs)
             }
             RunEvent::RunNote { text } => match &mut self.live {
                 Some(live) => {
-                    live.note(text);
+                    live.set_run_note(text);
                     Ok(())
                 }
                 None if self.options.quiet => Ok(()),
-                None => self.say(text),
+                None => self.print(text),
             },
             RunEvent::ScenarioStarted { scenario } => {
                 let info = Arc::clone(&self.scenarios[scenario.0]);
                 if let Some(live) = &mut self.live {
-                    live.started(*scenario, &info);
+                    live.on_scenario_started(*scenario, &info);
                 }
                 Ok(())
             }
             RunEvent::StepStarted { scenario, text, .. } => {
                 if let Some(live) = &mut self.live {
-                    live.step(*scenario, text);
+                    live.set_step(*scenario, text);
                 }
                 Ok(())
             }
             RunEvent::StepEnded { scenario, .. } => {
                 if let Some(live) = &mut self.live {
-                    live.remark(*scenario, "");
+                    live.set_scenario_note(*scenario, "");
                 }
                 Ok(())
             }
             RunEvent::ScenarioNote { scenario, text } => {
                 if let Some(live) = &mut self.live {
-                    live.remark(*scenario, text);
+                    live.set_scenario_note(*scenario, text);
                 }
                 Ok(())
             }
-            RunEvent::ScenarioEnded { scenario, outcome } => self.ended(*scenario, outcome),
+            RunEvent::ScenarioEnded { scenario, outcome } => {
+                self.on_scenario_ended(*scenario, outcome)
+            }
             RunEvent::Interrupted => {
-                let text =
-                    "interrupted: stopping scenarios and cleaning up (press Ctrl-C again to \
+                let text = "interrupted: stopping scenarios and cleaning up (press Ctrl-C again to \
                      exit immediately)";
-                self.say(&self.paint.warning(text))
+                self.print(&self.painter.warning(text))
             }
             RunEvent::RunEnded { result } => {
                 if let Some(mut live) = self.live.take() {
                     live.end();
                 }
-                self.say(&ending::of_run(result, self.paint))
+                self.print(&results::format_run(result, self.painter))
             }
         }
     }
@@ -180,15 +188,15 @@ impl<W: Write + Send + 'static> Terminal<W> {
 
 impl<W: Write + Send + 'static> Report for Terminal<W> {
     fn event(&mut self, event: &RunEvent) -> Result<(), ReportError> {
-        Ok(self.tell(event)?)
+        Ok(self.handle_event(event)?)
     }
 
     fn tick(&mut self) -> Result<(), ReportError> {
         if let Some(live) = &mut self.live
-            && self.drawn.elapsed() >= REDRAWN
+            && self.last_redraw.elapsed() >= REDRAW_INTERVAL
         {
             live.tick();
-            self.drawn = Instant::now();
+            self.last_redraw = Instant::now();
         }
         Ok(())
     }

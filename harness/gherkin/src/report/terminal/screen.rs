@@ -10,11 +10,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use indicatif::TermLike;
 
 /// The maximum width of a line in the live display.
-const WIDEST: usize = 79;
+const MAX_WIDTH: usize = 79;
 
 /// A writer shared by the live display and the permanent output.
 pub(super) struct Screen<W> {
-    to: Arc<Mutex<W>>,
+    writer: Arc<Mutex<W>>,
     frame: Arc<Mutex<Frame>>,
     /// Returns the current terminal width.
     width: fn() -> Option<usize>,
@@ -32,7 +32,7 @@ struct Frame {
 impl<W> Clone for Screen<W> {
     fn clone(&self) -> Self {
         Self {
-            to: Arc::clone(&self.to),
+            writer: Arc::clone(&self.writer),
             frame: Arc::clone(&self.frame),
             width: self.width,
         }
@@ -46,9 +46,9 @@ impl<W> fmt::Debug for Screen<W> {
 }
 
 impl<W: Write + Send> Screen<W> {
-    pub(super) fn new(to: W, width: fn() -> Option<usize>) -> Self {
+    pub(super) fn new(writer: W, width: fn() -> Option<usize>) -> Self {
         Self {
-            to: Arc::new(Mutex::new(to)),
+            writer: Arc::new(Mutex::new(writer)),
             frame: Arc::default(),
             width,
         }
@@ -59,8 +59,8 @@ impl<W: Write + Send> Screen<W> {
     }
 
     fn put(&self, text: &str) -> io::Result<()> {
-        let mut to = self.to.lock().unwrap_or_else(PoisonError::into_inner);
-        to.write_all(text.as_bytes())
+        let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        writer.write_all(text.as_bytes())
     }
 
     fn with_frame<T>(&self, change: impl FnOnce(&mut Frame) -> T) -> T {
@@ -70,8 +70,8 @@ impl<W: Write + Send> Screen<W> {
 
 impl<W: Write + Send> Write for Screen<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let mut to = self.to.lock().unwrap_or_else(PoisonError::into_inner);
-        to.write(bytes)
+        let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        writer.write(bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -81,7 +81,7 @@ impl<W: Write + Send> Write for Screen<W> {
 
 impl<W: Write + Send> TermLike for Screen<W> {
     fn width(&self) -> u16 {
-        u16::try_from((self.columns() - 1).min(WIDEST)).unwrap_or(u16::MAX)
+        u16::try_from((self.columns() - 1).min(MAX_WIDTH)).unwrap_or(u16::MAX)
     }
 
     /// Moves to the first line of the frame, including any lines added by wrapping after a resize.
@@ -90,10 +90,10 @@ impl<W: Write + Send> TermLike for Screen<W> {
         let wrapped = self.with_frame(|frame| {
             let lines = std::mem::take(&mut frame.lines);
             frame.ended = false;
-            let more = lines
+            let extra_lines = lines
                 .iter()
                 .map(|length| length.saturating_sub(1) / columns);
-            more.sum::<usize>()
+            extra_lines.sum::<usize>()
         });
         match n + wrapped {
             0 => self.put("\r"),
@@ -139,21 +139,21 @@ impl<W: Write + Send> TermLike for Screen<W> {
         if text == "\r" {
             return self.put(text);
         }
-        let blank = text.bytes().all(|byte| byte == b' ');
-        let (filler, line_break) = self.with_frame(|frame| {
+        let is_blank = text.bytes().all(|byte| byte == b' ');
+        let (is_padding, line_break) = self.with_frame(|frame| {
             // An empty string at the start of a line is an empty line, not padding.
-            let begins = frame.ended || frame.lines.is_empty();
-            let filler = blank && !(text.is_empty() && begins);
-            let after = frame.ended && !filler;
-            if filler {
+            let at_line_start = frame.ended || frame.lines.is_empty();
+            let is_padding = is_blank && !(text.is_empty() && at_line_start);
+            let needs_line_break = frame.ended && !is_padding;
+            if is_padding {
                 frame.ended = true;
             } else {
                 frame.lines.push(console::measure_text_width(text));
                 frame.ended = false;
             }
-            (filler, after)
+            (is_padding, needs_line_break)
         });
-        match (filler, line_break) {
+        match (is_padding, line_break) {
             (true, _) => self.put("\x1b[K"),
             (false, true) => self.put(&format!("\r\n{text}")),
             (false, false) => self.put(text),
@@ -165,7 +165,7 @@ impl<W: Write + Send> TermLike for Screen<W> {
     }
 
     fn flush(&self) -> io::Result<()> {
-        let mut to = self.to.lock().unwrap_or_else(PoisonError::into_inner);
-        to.flush()
+        let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        writer.flush()
     }
 }

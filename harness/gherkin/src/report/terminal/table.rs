@@ -7,7 +7,7 @@ use comfy_table::Table;
 use comfy_table::presets::{NOTHING, UTF8_FULL_CONDENSED};
 use indexmap::IndexMap;
 
-use super::ending::{plural, seconds};
+use super::results::{format_seconds, plural};
 use crate::{Exit, Row, RunResult};
 
 /// Formats expected and actual values, marking the rows that differ.
@@ -16,8 +16,8 @@ pub(crate) fn comparison(rows: &[Row]) -> String {
     table.load_style(UTF8_FULL_CONDENSED);
     table.set_header(["", "expected", "actual", ""]);
     for row in rows {
-        let mark = if row.agrees() { "" } else { "✗" };
-        table.add_row([row.name.as_str(), &row.expected, &row.seen, mark]);
+        let mark = if row.is_match() { "" } else { "✗" };
+        table.add_row([row.name.as_str(), &row.expected, &row.actual, mark]);
     }
     table.to_string()
 }
@@ -25,15 +25,15 @@ pub(crate) fn comparison(rows: &[Row]) -> String {
 /// Formats the results of `--repeat`, or returns `None` if each scenario ran once.
 ///
 /// A scenario is flaky if its repetitions had different verdicts.
-pub(super) fn steadiness(result: &RunResult) -> Option<String> {
+pub(super) fn flakiness(result: &RunResult) -> Option<String> {
     let mut repeated: IndexMap<String, Repeated<'_>> = IndexMap::new();
     for (scenario, outcome) in &result.scenarios {
         scenario.repetition?;
-        let known = repeated.entry(scenario.selector()).or_default();
-        known.name = name_alone(&scenario.name);
+        let entry = repeated.entry(scenario.selector()).or_default();
+        entry.name = strip_repetition(&scenario.name);
         if outcome.ran {
-            *known.ends.entry(outcome.verdict).or_default() += 1;
-            known.took.push(outcome.took);
+            *entry.verdicts.entry(outcome.verdict).or_default() += 1;
+            entry.durations.push(outcome.duration);
         }
     }
     if repeated.is_empty() {
@@ -41,33 +41,41 @@ pub(super) fn steadiness(result: &RunResult) -> Option<String> {
     }
     let mut table = Table::new();
     table.load_style(NOTHING);
-    let mut unsteady = 0_usize;
-    for (place, Repeated { name, ends, took }) in &repeated {
-        let steady = ends.len() < 2;
-        unsteady += usize::from(!steady);
-        if steady && ends.keys().all(|end| *end == Exit::Passed) {
+    let mut flaky = 0_usize;
+    for (
+        location,
+        Repeated {
+            name,
+            verdicts,
+            durations,
+        },
+    ) in &repeated
+    {
+        let is_consistent = verdicts.len() < 2;
+        flaky += usize::from(!is_consistent);
+        if is_consistent && verdicts.keys().all(|verdict| *verdict == Exit::Passed) {
             continue;
         }
-        let ends: Vec<String> = ends
+        let verdicts: Vec<String> = verdicts
             .iter()
-            .map(|(end, count)| format!("{count} {end}"))
+            .map(|(verdict, count)| format!("{count} {verdict}"))
             .collect();
-        let state = if steady { "consistent" } else { "FLAKY" };
-        let least = took.iter().min().copied().unwrap_or_default();
-        let most = took.iter().max().copied().unwrap_or_default();
-        let times = format!("{} to {}", seconds(least), seconds(most));
-        table.add_row([state, &ends.join(", "), name, place, &times]);
+        let state = if is_consistent { "consistent" } else { "FLAKY" };
+        let min = durations.iter().min().copied().unwrap_or_default();
+        let max = durations.iter().max().copied().unwrap_or_default();
+        let times = format!("{} to {}", format_seconds(min), format_seconds(max));
+        table.add_row([state, &verdicts.join(", "), name, location, &times]);
     }
     let rows = table.trim_fmt();
-    let figures = format!(
-        "{}: {} consistent, {unsteady} flaky",
+    let summary = format!(
+        "{}: {} consistent, {flaky} flaky",
         plural(repeated.len(), "scenario"),
-        repeated.len() - unsteady
+        repeated.len() - flaky
     );
     Some(if rows.is_empty() {
-        figures
+        summary
     } else {
-        format!("{rows}\n{figures}")
+        format!("{rows}\n{summary}")
     })
 }
 
@@ -75,12 +83,12 @@ pub(super) fn steadiness(result: &RunResult) -> Option<String> {
 #[derive(Default)]
 struct Repeated<'r> {
     name: &'r str,
-    ends: BTreeMap<Exit, usize>,
-    took: Vec<Duration>,
+    verdicts: BTreeMap<Exit, usize>,
+    durations: Vec<Duration>,
 }
 
 /// Strips the repetition suffix, such as ` (2 of 5)`.
-fn name_alone(name: &str) -> &str {
+fn strip_repetition(name: &str) -> &str {
     name.rsplit_once(" (").map_or(name, |(name, _)| name)
 }
 

@@ -24,7 +24,9 @@ impl Config for AmqpConfig {
     }
 
     fn is_unconsumed(&self, queue: &str) -> bool {
-        self.queues.get(queue).is_some_and(|own| own.unconsumed)
+        self.queues
+            .get(queue)
+            .is_some_and(|config| config.unconsumed)
     }
 
     fn has_visibility(&self, _: &str) -> bool {

@@ -93,7 +93,7 @@ pub fn known() -> Vec<&'static str> {
 pub fn name(id: Id) -> Option<&'static str> {
     CALLS
         .iter()
-        .find(|(of, _)| *of == id)
+        .find(|(candidate, _)| *candidate == id)
         .map(|(_, name)| *name)
 }
 
@@ -103,6 +103,6 @@ pub fn is_receive(name: &str) -> bool {
 }
 
 /// Returns whether a method acknowledges or rejects a delivery.
-pub fn settles(name: &str) -> bool {
+pub fn is_settlement(name: &str) -> bool {
     [ACK, NACK, REJECT].contains(&name)
 }

@@ -1,17 +1,18 @@
 //! Describes AMQP for manifests and scenarios.
 
 mod config;
+pub mod errors;
 pub mod method;
-pub mod refusal;
 
 pub use self::config::{AmqpConfig, AmqpQueue};
 use self::method::{ACK, PUBLISH};
 use crate::Noun;
-use crate::protocol::config::STARTED;
+use crate::protocol::config::SERVER_PROVISIONS;
 use crate::protocol::{
-    Ability, Grammar, Misdeed, Movement, NotAShape, Objection, Protocol, Receiving, Wording,
+    CallPatternError, Capability, Grammar, Protocol, ProtocolMutation, QueueOperation, ReceiveMode,
+    Unsupported, Wording,
 };
-use rehearsal_core::shape::{Asked, Form};
+use rehearsal_core::normalized::{Signature, SignaturePattern};
 
 pub const AMQP: &dyn Protocol = &Amqp;
 
@@ -38,8 +39,8 @@ impl Protocol for Amqp {
         Wording {
             title: "AMQP",
             call: "an AMQP method",
-            nicknames: &["rabbitmq", "rabbit", "amqp"],
-            passing_error: "CONNECTION_FORCED",
+            aliases: &["rabbitmq", "rabbit", "amqp"],
+            transient_error: "CONNECTION_FORCED",
             outage_error: "CONNECTION_FORCED",
             deletion: Some(ACK),
         }
@@ -47,7 +48,7 @@ impl Protocol for Amqp {
 
     fn grammar(&self) -> Grammar {
         Grammar {
-            provisions: STARTED,
+            provisions: SERVER_PROVISIONS,
             port: Some(PORT),
             default_ports: &[("amqp", PORT), ("amqps", TLS_PORT)],
             action: Noun::Method,
@@ -62,51 +63,51 @@ impl Protocol for Amqp {
 
     /// Also accepts unknown `basic.*` methods, so that a typo is reported as an unknown AMQP
     /// method.
-    fn form(&self, written: &str) -> Option<Result<Form, NotAShape>> {
+    fn parse_pattern(&self, written: &str) -> Option<Result<SignaturePattern, CallPatternError>> {
         let is_method = |word: &str| word.starts_with("basic.") || method::known().contains(&word);
-        Form::of_action(written, is_method).map(Ok)
+        SignaturePattern::parse_action(written, is_method).map(Ok)
     }
 
     fn check_error(&self, code: &str) -> Result<(), &'static str> {
-        refusal::is_error(code).then_some(()).ok_or("not a known AMQP error; use a name such as NACK, PRECONDITION_FAILED or CONNECTION_FORCED")
+        errors::is_error(code).then_some(()).ok_or("not a known AMQP error; use a name such as NACK, PRECONDITION_FAILED or CONNECTION_FORCED")
     }
 
-    fn check_repetition(&self, action: Option<&str>) -> Result<(), Objection> {
+    fn check_duplication(&self, action: Option<&str>) -> Result<(), Unsupported> {
         if action.is_none_or(|action| action == PUBLISH) {
             return Ok(());
         }
-        Err(Objection {
+        Err(Unsupported {
             reason: "`basic.publish` is the only AMQP method that can be duplicated",
             help: Some("to cause a redelivery, drop the consumer's `basic.ack` request"),
         })
     }
 
-    fn abilities(&self) -> &'static [Ability] {
+    fn capabilities(&self) -> &'static [Capability] {
         &[
-            Ability::AnswerCode,
-            Ability::AnswerListedCode,
-            Ability::StopServer,
+            Capability::ErrorCode,
+            Capability::ListedErrorCode,
+            Capability::StopServer,
         ]
     }
 
-    fn receiving(&self) -> Option<Receiving> {
-        Some(Receiving::Pushed)
+    fn receive_mode(&self) -> Option<ReceiveMode> {
+        Some(ReceiveMode::Pushed)
     }
 
-    fn movement(&self, action: &str) -> Option<Movement> {
+    fn queue_operation(&self, action: &str) -> Option<QueueOperation> {
         match action {
-            PUBLISH => Some(Movement::Send),
-            ACK => Some(Movement::Delete),
-            _ => method::is_receive(action).then_some(Movement::Receive),
+            PUBLISH => Some(QueueOperation::Send),
+            ACK => Some(QueueOperation::Delete),
+            _ => method::is_receive(action).then_some(QueueOperation::Receive),
         }
     }
 
-    fn misdeeds(&self, asked: &Asked) -> &'static [Misdeed] {
-        match asked {
-            Asked::Action {
+    fn mutations(&self, request: &Signature) -> &'static [ProtocolMutation] {
+        match request {
+            Signature::Action {
                 action,
                 queue: Some(_),
-            } if action == ACK || action == PUBLISH => &[Misdeed::Pretence],
+            } if action == ACK || action == PUBLISH => &[ProtocolMutation::FakeSuccess],
             _ => &[],
         }
     }

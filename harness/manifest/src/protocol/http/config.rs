@@ -1,7 +1,7 @@
 //! The configuration of an HTTP dependency.
 
 use crate::protocol::Config;
-use crate::values::place::Place;
+use crate::values::selector::Selector;
 use crate::values::template::Template;
 
 /// The HTTP-specific settings of a dependency.
@@ -25,9 +25,9 @@ pub struct Route {
     /// Whether the stub acts as a key-value store for this route.
     pub store: bool,
     /// The selector for the job ID or IDs in a request.
-    pub job: Option<Place>,
+    pub job: Option<Selector>,
     /// The selector for the ID of a group of jobs. Each group may be written once.
-    pub group: Option<Place>,
+    pub group: Option<Selector>,
     /// The header that carries the idempotency key. An empty name disables deduplication.
     pub key_header: Option<Template>,
     /// The replies to send, in order. The last one repeats. Never empty.
@@ -37,25 +37,25 @@ pub struct Route {
 impl Route {
     /// Returns whether a request with this method is an external write. By default, requests to a
     /// `store` route are not.
-    pub fn writes(&self, method: &str) -> bool {
+    pub fn is_write(&self, method: &str) -> bool {
         self.write
-            .unwrap_or_else(|| writes_by_method(method, self.store))
+            .unwrap_or_else(|| is_write_by_default(method, self.store))
     }
 
     /// Returns whether any request to this route can be an external write.
     pub fn may_write(&self) -> bool {
-        self.writes(&self.method)
+        self.is_write(&self.method)
     }
 
     /// Formats the route as in the manifest: `POST /parcels`.
-    pub fn on(&self) -> String {
+    pub fn request_line(&self) -> String {
         format!("{} {}", self.method, self.path)
     }
 }
 
 /// Returns the default for a route's `write` key.
-pub(crate) fn writes_by_method(method: &str, store: bool) -> bool {
-    !store && !super::reads(method)
+pub(crate) fn is_write_by_default(method: &str, store: bool) -> bool {
+    !store && !super::is_read_only(method)
 }
 
 /// One reply of a stub.

@@ -2,11 +2,11 @@
 
 mod config;
 
-pub(crate) use self::config::writes_by_method;
+pub(crate) use self::config::is_write_by_default;
 pub use self::config::{HttpConfig, ReplyBody, Route, RouteReply};
-use crate::Holder;
-use crate::protocol::{Ability, Grammar, Misdeed, NotAShape, Protocol, Wording};
-use rehearsal_core::shape::{Asked, Form, path};
+use crate::SelectorTarget;
+use crate::protocol::{CallPatternError, Capability, Grammar, Protocol, ProtocolMutation, Wording};
+use rehearsal_core::normalized::{Signature, SignaturePattern, path};
 
 pub const HTTP: &dyn Protocol = &Http;
 
@@ -33,10 +33,10 @@ impl Protocol for Http {
         Wording {
             title: "HTTP",
             call: "a request",
-            nicknames: &[
+            aliases: &[
                 "outside", "partner", "service", "party", "endpoint", "webhook", "upstream",
             ],
-            passing_error: "503",
+            transient_error: "503",
             outage_error: "503",
             deletion: None,
         }
@@ -46,15 +46,15 @@ impl Protocol for Http {
         Grammar {
             provisions: &["stub", "process", "container", "external"],
             patterns: &["request"],
-            holder: Some(Holder::Request),
+            selector_target: Some(SelectorTarget::Request),
             ..Grammar::new(&["http", "https"], "http://127.0.0.1:8080")
         }
     }
 
-    fn form(&self, written: &str) -> Option<Result<Form, NotAShape>> {
+    fn parse_pattern(&self, written: &str) -> Option<Result<SignaturePattern, CallPatternError>> {
         match *written.split_whitespace().collect::<Vec<_>>() {
             [method] if METHODS.contains(&method) => {
-                Some(Err(NotAShape::NoPath(method.to_owned())))
+                Some(Err(CallPatternError::MissingPath(method.to_owned())))
             }
             [method, path] if is_method(method) && (path.starts_with('/') || path == "*") => {
                 let path = if path == "*" {
@@ -62,7 +62,10 @@ impl Protocol for Http {
                 } else {
                     path::without_ids(path, [])
                 };
-                Some(Ok(Form::Request(method.to_ascii_uppercase(), path)))
+                Some(Ok(SignaturePattern::Request(
+                    method.to_ascii_uppercase(),
+                    path,
+                )))
             }
             _ => None,
         }
@@ -75,21 +78,25 @@ impl Protocol for Http {
         }
     }
 
-    fn abilities(&self) -> &'static [Ability] {
-        &[Ability::AnswerStatus, Ability::RepeatLater, Ability::Spoil]
+    fn capabilities(&self) -> &'static [Capability] {
+        &[
+            Capability::ErrorStatus,
+            Capability::Replay,
+            Capability::Corrupt,
+        ]
     }
 
     fn is_service(&self) -> bool {
         true
     }
 
-    fn misdeeds(&self, asked: &Asked) -> &'static [Misdeed] {
-        match asked {
-            Asked::Request { method, .. } if !reads(method) => &[
-                Misdeed::Twice,
-                Misdeed::Later,
-                Misdeed::Pretence,
-                Misdeed::Altered,
+    fn mutations(&self, request: &Signature) -> &'static [ProtocolMutation] {
+        match request {
+            Signature::Request { method, .. } if !is_read_only(method) => &[
+                ProtocolMutation::Duplicate,
+                ProtocolMutation::Replay,
+                ProtocolMutation::FakeSuccess,
+                ProtocolMutation::Corrupt,
             ],
             _ => &[],
         }
@@ -104,6 +111,6 @@ fn is_method(word: &str) -> bool {
 }
 
 /// Returns whether a method is read-only (RFC 9110, section 9.2.1).
-pub fn reads(method: &str) -> bool {
+pub fn is_read_only(method: &str) -> bool {
     matches!(method, "GET" | "HEAD" | "OPTIONS")
 }

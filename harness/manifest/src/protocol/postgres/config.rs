@@ -22,13 +22,15 @@ impl Config for PgConfig {
     }
 
     fn is_unconsumed(&self, queue: &str) -> bool {
-        self.queues.get(queue).is_some_and(|own| own.unconsumed)
+        self.queues
+            .get(queue)
+            .is_some_and(|config| config.unconsumed)
     }
 
     fn has_visibility(&self, queue: &str) -> bool {
         self.queues
             .get(queue)
-            .is_some_and(|own| own.expire.is_some())
+            .is_some_and(|config| config.expire.is_some())
     }
 }
 
@@ -39,12 +41,12 @@ pub struct TableQueue {
     /// The expression that identifies a row.
     pub id: String,
     /// The condition for rows that belong to this queue.
-    pub only: Option<String>,
+    pub filter: Option<String>,
     /// The condition for rows that are waiting.
     pub waiting: String,
     /// The condition for rows that are in flight. If unset, a row is in flight while a transaction
     /// locks it.
-    pub in_hand: Option<String>,
+    pub in_flight: Option<String>,
     /// The condition for waiting rows that can be claimed now.
     pub due: Option<String>,
     /// An expression whose value changes each time a row is claimed.
@@ -52,7 +54,7 @@ pub struct TableQueue {
     /// Substrings of the names of functions that operate on the queue's rows.
     pub calls: Vec<String>,
     /// The statement that enqueues a message. It takes the body as `$1` and returns the ID.
-    pub put: Option<String>,
+    pub insert: Option<String>,
     /// The statement that releases a row after its worker has exited. It takes the ID as text in
     /// `$1`.
     pub expire: Option<String>,

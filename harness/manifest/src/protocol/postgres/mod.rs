@@ -3,11 +3,12 @@
 mod config;
 
 pub use self::config::{PgConfig, TableQueue};
-use crate::protocol::config::STARTED;
+use crate::protocol::config::SERVER_PROVISIONS;
 use crate::protocol::{
-    Ability, Grammar, Misdeed, NotAShape, Objection, Protocol, Receiving, Wording,
+    CallPatternError, Capability, Grammar, Protocol, ProtocolMutation, ReceiveMode, Unsupported,
+    Wording,
 };
-use rehearsal_core::shape::{Asked, Form};
+use rehearsal_core::normalized::{Signature, SignaturePattern};
 
 pub const POSTGRES: &dyn Protocol = &Postgres;
 
@@ -26,8 +27,8 @@ impl Protocol for Postgres {
         Wording {
             title: "PostgreSQL",
             call: "a statement",
-            nicknames: &["database", "db", "postgres", "postgresql"],
-            passing_error: "40001",
+            aliases: &["database", "db", "postgres", "postgresql"],
+            transient_error: "40001",
             outage_error: "53300",
             deletion: None,
         }
@@ -35,12 +36,12 @@ impl Protocol for Postgres {
 
     fn grammar(&self) -> Grammar {
         Grammar {
-            provisions: STARTED,
+            provisions: SERVER_PROVISIONS,
             port: Some(5432),
             default_ports: &[("postgres", 5432), ("postgresql", 5432)],
             has_image: true,
             patterns: &["statement", "transaction", "row"],
-            holder: None,
+            selector_target: None,
             placeholders: &["user", "password", "name"],
             ..Grammar::new(
                 &["postgres", "postgresql"],
@@ -50,8 +51,8 @@ impl Protocol for Postgres {
     }
 
     /// Accepts any text, because any text can be part of a statement.
-    fn form(&self, written: &str) -> Option<Result<Form, NotAShape>> {
-        Form::of_statement(written).map(Ok)
+    fn parse_pattern(&self, written: &str) -> Option<Result<SignaturePattern, CallPatternError>> {
+        SignaturePattern::parse_statement(written).map(Ok)
     }
 
     fn check_error(&self, code: &str) -> Result<(), &'static str> {
@@ -61,24 +62,24 @@ impl Protocol for Postgres {
             .ok_or("not a valid SQLSTATE; use a five-character code such as 40001")
     }
 
-    fn check_repetition(&self, _: Option<&str>) -> Result<(), Objection> {
-        Err(Objection {
+    fn check_duplication(&self, _: Option<&str>) -> Result<(), Unsupported> {
+        Err(Unsupported {
             reason: "database calls cannot be duplicated",
             help: None,
         })
     }
 
-    fn abilities(&self) -> &'static [Ability] {
+    fn capabilities(&self) -> &'static [Capability] {
         &[
-            Ability::AnswerCode,
-            Ability::StopServer,
-            Ability::ReadOnly,
-            Ability::Spoil,
+            Capability::ErrorCode,
+            Capability::StopServer,
+            Capability::ReadOnly,
+            Capability::Corrupt,
         ]
     }
 
-    fn receiving(&self) -> Option<Receiving> {
-        Some(Receiving::Claimed)
+    fn receive_mode(&self) -> Option<ReceiveMode> {
+        Some(ReceiveMode::Claimed)
     }
 
     fn is_database(&self) -> bool {
@@ -87,20 +88,22 @@ impl Protocol for Postgres {
 
     /// Only mutates inserts and commits. A correct system can tolerate losing a read or a lease
     /// update.
-    fn misdeeds(&self, asked: &Asked) -> &'static [Misdeed] {
-        match asked {
-            Asked::Statements(statements) if inserts(statements) => {
-                &[Misdeed::Pretence, Misdeed::Altered]
+    fn mutations(&self, request: &Signature) -> &'static [ProtocolMutation] {
+        match request {
+            Signature::Statements(statements) if has_insert(statements) => {
+                &[ProtocolMutation::FakeSuccess, ProtocolMutation::Corrupt]
             }
-            Asked::Commit(written) if !written.is_empty() => &[Misdeed::Pretence, Misdeed::Early],
+            Signature::Commit(written) if !written.is_empty() => {
+                &[ProtocolMutation::FakeSuccess, ProtocolMutation::EarlyReply]
+            }
             _ => &[],
         }
     }
 }
 
 /// Returns whether any of the statements is an `INSERT`.
-fn inserts(statements: &str) -> bool {
+fn has_insert(statements: &str) -> bool {
     statements
         .split("; ")
-        .any(|one| one.starts_with("insert into"))
+        .any(|statement| statement.starts_with("insert into"))
 }

@@ -20,7 +20,7 @@ pub enum KeyPositions {
     Streams,
 }
 
-pub fn keys_of(name: &str) -> KeyPositions {
+pub fn key_positions(name: &str) -> KeyPositions {
     match name {
         "PING" | "ECHO" | "HELLO" | "AUTH" | "SELECT" | "CLIENT" | "CONFIG" | "INFO" | "MULTI"
         | "EXEC" | "DISCARD" | "UNWATCH" | "SUBSCRIBE" | "UNSUBSCRIBE" | "PSUBSCRIBE"
@@ -172,14 +172,14 @@ pub const READS: &[&str] = &[
 ];
 
 /// Commands that overwrite a value regardless of its previous state, and are therefore idempotent.
-pub const SETTLING: &[&str] = &[
+pub const IDEMPOTENT_WRITES: &[&str] = &[
     "SET", "SETEX", "PSETEX", "MSET", "HSET", "HMSET", "GETSET", "ZADD",
 ];
 
 /// Commands for which a reply of 0 means that nothing changed.
 ///
 /// `HSET` and `ZADD` are not listed, because they also return 0 after updating an existing member.
-pub const NOUGHT_IS_NOTHING: &[&str] = &[
+pub const ZERO_MEANS_UNCHANGED: &[&str] = &[
     "DEL",
     "UNLINK",
     "SETNX",
@@ -314,14 +314,14 @@ const NAMES: &[&str] = &[
 
 /// Returns whether `name` is a known Redis command.
 pub fn is_known(name: &str) -> bool {
-    [NAMES, RECEIVES, READS, NOUGHT_IS_NOTHING]
+    [NAMES, RECEIVES, READS, ZERO_MEANS_UNCHANGED]
         .iter()
         .any(|names| names.contains(&name))
 }
 
 /// Returns the names of all known commands, sorted.
 pub fn known() -> Vec<&'static str> {
-    let mut names: Vec<&str> = [NAMES, RECEIVES, READS, NOUGHT_IS_NOTHING].concat();
+    let mut names: Vec<&str> = [NAMES, RECEIVES, READS, ZERO_MEANS_UNCHANGED].concat();
     names.sort_unstable();
     names.dedup();
     names

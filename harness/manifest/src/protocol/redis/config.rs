@@ -23,16 +23,20 @@ impl Config for RedisConfig {
     }
 
     fn is_unconsumed(&self, queue: &str) -> bool {
-        self.queues.get(queue).is_some_and(|own| own.unconsumed)
+        self.queues
+            .get(queue)
+            .is_some_and(|config| config.unconsumed)
     }
 
     fn has_visibility(&self, queue: &str) -> bool {
         let mut queues = self.queues.iter();
-        queues.any(|(name, own)| (name == queue || own.name() == queue) && own.has_visibility())
+        queues.any(|(name, config)| {
+            (name == queue || config.name() == queue) && config.has_visibility()
+        })
     }
 
-    fn queue_called(&self, at_server: &str) -> Option<&String> {
+    fn find_queue(&self, server_name: &str) -> Option<&String> {
         let mut queues = self.queues.iter();
-        queues.find_map(|(name, own)| (own.name() == at_server).then_some(name))
+        queues.find_map(|(name, config)| (config.name() == server_name).then_some(name))
     }
 }

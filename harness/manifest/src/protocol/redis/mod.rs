@@ -3,18 +3,20 @@
 pub mod commands;
 mod config;
 
+pub mod call_pattern;
 mod queue;
-pub mod shape;
 
 pub use self::commands::{is_receive, known};
 pub use self::config::RedisConfig;
 
 pub use self::queue::{KeyKind, RedisQueue};
-use crate::Holder;
-use crate::protocol::config::STARTED;
-use crate::protocol::{Grammar, Misdeed, NotAShape, Protocol, Receiving, Wording};
+use crate::SelectorTarget;
+use crate::protocol::config::SERVER_PROVISIONS;
+use crate::protocol::{
+    CallPatternError, Grammar, Protocol, ProtocolMutation, ReceiveMode, Wording,
+};
 pub use crate::values::key_pattern::KeyPattern;
-use rehearsal_core::shape::{Asked, Form};
+use rehearsal_core::normalized::{Signature, SignaturePattern};
 
 pub const REDIS: &dyn Protocol = &Redis;
 
@@ -33,8 +35,8 @@ impl Protocol for Redis {
         Wording {
             title: "Redis",
             call: "a Redis command",
-            nicknames: &["redis", "cache"],
-            passing_error: "LOADING",
+            aliases: &["redis", "cache"],
+            transient_error: "LOADING",
             outage_error: "LOADING",
             deletion: Some("XACK"),
         }
@@ -42,17 +44,21 @@ impl Protocol for Redis {
 
     fn grammar(&self) -> Grammar {
         Grammar {
-            provisions: STARTED,
+            provisions: SERVER_PROVISIONS,
             port: Some(6379),
             default_ports: &[("redis", 6379), ("rediss", 6379)],
             patterns: &["command"],
-            holder: Some(Holder::Command),
+            selector_target: Some(SelectorTarget::Command),
             ..Grammar::new(&["redis", "rediss"], "redis://127.0.0.1:6379")
         }
     }
 
-    fn form(&self, written: &str) -> Option<Result<Form, NotAShape>> {
-        shape::are_commands(written).then(|| Ok(Form::Commands(shape::wanted(written))))
+    fn parse_pattern(&self, written: &str) -> Option<Result<SignaturePattern, CallPatternError>> {
+        call_pattern::are_commands(written).then(|| {
+            Ok(SignaturePattern::Commands(call_pattern::parse_commands(
+                written,
+            )))
+        })
     }
 
     fn check_error(&self, code: &str) -> Result<(), &'static str> {
@@ -63,14 +69,14 @@ impl Protocol for Redis {
         )
     }
 
-    fn receiving(&self) -> Option<Receiving> {
-        Some(Receiving::Popped)
+    fn receive_mode(&self) -> Option<ReceiveMode> {
+        Some(ReceiveMode::Popped)
     }
 
-    fn misdeeds(&self, asked: &Asked) -> &'static [Misdeed] {
-        match asked {
-            Asked::Commands(commands) if matches!(commands.as_slice(), [one] if is_pretended(one)) => {
-                &[Misdeed::Pretence]
+    fn mutations(&self, request: &Signature) -> &'static [ProtocolMutation] {
+        match request {
+            Signature::Commands(commands) if matches!(commands.as_slice(), [one] if can_fake_success(one)) => {
+                &[ProtocolMutation::FakeSuccess]
             }
             _ => &[],
         }
@@ -80,13 +86,13 @@ impl Protocol for Redis {
 /// Returns whether the proxy can fake a success reply to a command.
 ///
 /// The listed commands enqueue, remove or acknowledge a job, or update a lease.
-fn is_pretended(command: &str) -> bool {
-    const PRETENDED: [&str; 12] = [
+fn can_fake_success(command: &str) -> bool {
+    const FAKEABLE: [&str; 12] = [
         "DEL", "UNLINK", "HDEL", "ZREM", "SREM", "XDEL", "XACK", "LREM", "LPUSH", "RPUSH", "ZADD",
         "SADD",
     ];
     let name = command.split(' ').next().unwrap_or_default();
-    PRETENDED.contains(&name.to_ascii_uppercase().as_str())
+    FAKEABLE.contains(&name.to_ascii_uppercase().as_str())
 }
 
 #[cfg(test)]
@@ -94,13 +100,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_of_redis_is_pretended_where_its_answer_is_known() {
-        let of = |commands: &[&str]| {
+    fn fakes_success_only_for_known_replies() {
+        let mutations = |commands: &[&str]| {
             let commands = commands.iter().map(ToString::to_string);
-            REDIS.misdeeds(&Asked::Commands(commands.collect()))
+            REDIS.mutations(&Signature::Commands(commands.collect()))
         };
-        assert_eq!(of(&["XACK jobs"]), [Misdeed::Pretence]);
-        assert!(of(&["GET jobs"]).is_empty());
-        assert!(of(&["LREM jobs", "LPUSH dead"]).is_empty());
+        assert_eq!(mutations(&["XACK jobs"]), [ProtocolMutation::FakeSuccess]);
+        assert!(mutations(&["GET jobs"]).is_empty());
+        assert!(mutations(&["LREM jobs", "LPUSH dead"]).is_empty());
     }
 }

@@ -34,14 +34,16 @@ impl Config for SqsConfig {
     }
 
     fn is_unconsumed(&self, queue: &str) -> bool {
-        self.queues.get(queue).is_some_and(|own| own.unconsumed)
+        self.queues
+            .get(queue)
+            .is_some_and(|config| config.unconsumed)
     }
 
     fn has_visibility(&self, _: &str) -> bool {
         true
     }
 
-    fn keeps_order(&self) -> bool {
+    fn is_ordered(&self) -> bool {
         self.queues.iter().any(|(name, queue)| queue.is_fifo(name))
     }
 }
@@ -61,19 +63,19 @@ pub struct Queue {
 pub const FIFO_QUEUE: &str = "FifoQueue";
 
 /// The required suffix of a FIFO queue's name.
-pub const FIFO_NAME: &str = ".fifo";
+pub const FIFO_SUFFIX: &str = ".fifo";
 
 impl Queue {
     /// Returns whether this is a FIFO queue, given its manifest name.
     pub fn is_fifo(&self, name: &str) -> bool {
         let attribute = self.attributes.get(FIFO_QUEUE);
-        name.ends_with(FIFO_NAME) || attribute == Some(&Template::literal("true"))
+        name.ends_with(FIFO_SUFFIX) || attribute == Some(&Template::literal("true"))
     }
 
     /// Returns the queue's name on the server, given its manifest name.
     pub fn name(&self, name: &str) -> String {
-        let lacks_end = self.is_fifo(name) && !name.ends_with(FIFO_NAME);
-        format!("{name}{}", if lacks_end { FIFO_NAME } else { "" })
+        let needs_suffix = self.is_fifo(name) && !name.ends_with(FIFO_SUFFIX);
+        format!("{name}{}", if needs_suffix { FIFO_SUFFIX } else { "" })
     }
 }
 

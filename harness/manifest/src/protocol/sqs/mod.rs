@@ -2,12 +2,13 @@
 
 mod config;
 
-pub use self::config::{FIFO_NAME, FIFO_QUEUE, QUEUE_ATTRIBUTES, Queue, SqsConfig};
-use crate::protocol::config::STARTED;
+pub use self::config::{FIFO_QUEUE, FIFO_SUFFIX, QUEUE_ATTRIBUTES, Queue, SqsConfig};
+use crate::protocol::config::SERVER_PROVISIONS;
 use crate::protocol::{
-    Ability, Grammar, Misdeed, Movement, NotAShape, Protocol, Receiving, Wording,
+    CallPatternError, Capability, Grammar, Protocol, ProtocolMutation, QueueOperation, ReceiveMode,
+    Wording,
 };
-use rehearsal_core::shape::{Asked, Form};
+use rehearsal_core::normalized::{Signature, SignaturePattern};
 
 pub const SQS: &dyn Protocol = &Sqs;
 
@@ -26,8 +27,8 @@ impl Protocol for Sqs {
         Wording {
             title: "SQS",
             call: "an SQS action",
-            nicknames: &[],
-            passing_error: "ServiceUnavailable",
+            aliases: &[],
+            transient_error: "ServiceUnavailable",
             outage_error: "InternalFailure",
             deletion: Some("DeleteMessage"),
         }
@@ -35,7 +36,7 @@ impl Protocol for Sqs {
 
     fn grammar(&self) -> Grammar {
         Grammar {
-            provisions: STARTED,
+            provisions: SERVER_PROVISIONS,
             port: Some(9324),
             has_image: true,
             queue_placeholders: &["url", "name"],
@@ -48,8 +49,8 @@ impl Protocol for Sqs {
     }
 
     /// Also accepts unknown actions, so that a typo is reported as an unknown SQS action.
-    fn form(&self, written: &str) -> Option<Result<Form, NotAShape>> {
-        Form::of_action(written, is_action).map(Ok)
+    fn parse_pattern(&self, written: &str) -> Option<Result<SignaturePattern, CallPatternError>> {
+        SignaturePattern::parse_action(written, is_action).map(Ok)
     }
 
     fn check_error(&self, code: &str) -> Result<(), &'static str> {
@@ -59,38 +60,44 @@ impl Protocol for Sqs {
             .ok_or("not a valid SQS error; use a name such as InternalError")
     }
 
-    fn abilities(&self) -> &'static [Ability] {
+    fn capabilities(&self) -> &'static [Capability] {
         &[
-            Ability::AnswerStatus,
-            Ability::AnswerCode,
-            Ability::StopServer,
-            Ability::RefuseEntry,
-            Ability::RepeatLater,
+            Capability::ErrorStatus,
+            Capability::ErrorCode,
+            Capability::StopServer,
+            Capability::RejectEntry,
+            Capability::Replay,
         ]
     }
 
-    fn receiving(&self) -> Option<Receiving> {
-        Some(Receiving::Polled)
+    fn receive_mode(&self) -> Option<ReceiveMode> {
+        Some(ReceiveMode::Polled)
     }
 
-    fn movement(&self, action: &str) -> Option<Movement> {
+    fn queue_operation(&self, action: &str) -> Option<QueueOperation> {
         match action {
-            "SendMessage" | "SendMessageBatch" => Some(Movement::Send),
-            "ReceiveMessage" => Some(Movement::Receive),
-            "DeleteMessage" | "DeleteMessageBatch" => Some(Movement::Delete),
+            "SendMessage" | "SendMessageBatch" => Some(QueueOperation::Send),
+            "ReceiveMessage" => Some(QueueOperation::Receive),
+            "DeleteMessage" | "DeleteMessageBatch" => Some(QueueOperation::Delete),
             _ => None,
         }
     }
 
-    fn misdeeds(&self, asked: &Asked) -> &'static [Misdeed] {
-        let Asked::Action { action, .. } = asked else {
+    fn mutations(&self, request: &Signature) -> &'static [ProtocolMutation] {
+        let Signature::Action { action, .. } = request else {
             return &[];
         };
         match action.strip_suffix("Batch").unwrap_or(action) {
-            "DeleteMessage" => &[Misdeed::Pretence],
-            "SendMessage" => &[Misdeed::Pretence, Misdeed::Later],
-            "ChangeMessageVisibility" => &[Misdeed::Pretence, Misdeed::Hidden],
-            "ReceiveMessage" => &[Misdeed::Hidden, Misdeed::AsksOn],
+            "DeleteMessage" => &[ProtocolMutation::FakeSuccess],
+            "SendMessage" => &[ProtocolMutation::FakeSuccess, ProtocolMutation::Replay],
+            "ChangeMessageVisibility" => &[
+                ProtocolMutation::FakeSuccess,
+                ProtocolMutation::LongVisibility,
+            ],
+            "ReceiveMessage" => &[
+                ProtocolMutation::LongVisibility,
+                ProtocolMutation::KeepPolling,
+            ],
             _ => &[],
         }
     }

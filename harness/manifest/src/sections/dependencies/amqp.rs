@@ -19,7 +19,7 @@ pub(super) fn read_amqp<'n>(
     provide: Option<&str>,
 ) -> Option<AmqpConfig> {
     if provide.is_some_and(|provide| provide != "external") {
-        table.refuse(cx, &[DependencyKeys::MANAGEMENT_PORT], EXTERNAL_BROKER);
+        table.reject(cx, &[DependencyKeys::MANAGEMENT_PORT], EXTERNAL_BROKER);
     }
     let queues = match table.get(DependencyKeys::QUEUES) {
         None => Some(IndexMap::new()),
@@ -91,8 +91,8 @@ fn read_queue<'n>(
     let table = Table::read(cx, node, AmqpQueueKeys::ALL, title)?;
     queue.unconsumed = !table.flag(cx, AmqpQueueKeys::CONSUMED)?;
     queue.declare = table.flag_or(cx, AmqpQueueKeys::DECLARE, false)?;
-    if let Some((at_broker, _)) = table.text(cx, AmqpQueueKeys::NAME)? {
-        at_broker.clone_into(&mut queue.name);
+    if let Some((broker_name, _)) = table.text(cx, AmqpQueueKeys::NAME)? {
+        broker_name.clone_into(&mut queue.name);
     }
     if let Some(target) = table.text(cx, AmqpQueueKeys::DEAD_LETTER)? {
         queue.dead_letter = Some(check_dead_letter(cx, name, target, names)?);

@@ -1,16 +1,16 @@
 //! Reads the routes of an HTTP dependency.
 
 use super::DependencyKeys;
-use crate::error::problem::Defect;
+use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
-use crate::protocol::http::{HttpConfig, ReplyBody, Route, RouteReply, writes_by_method};
+use crate::protocol::http::{HttpConfig, ReplyBody, Route, RouteReply, is_write_by_default};
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
 use crate::reader::value::{choice, item_path, list, scalar, text};
 use crate::sections::pattern::read_request_pattern;
-use crate::sections::place::{SelectorKeys, check_header, read_place};
-use crate::values::place::{Holder, Place};
+use crate::sections::selector::{SelectorKeys, check_header, read_selector};
+use crate::values::selector::{Selector, SelectorTarget};
 use crate::values::template::Template;
 use crate::yaml::node::{Node, Value};
 use crate::yaml::source::Span;
@@ -22,7 +22,9 @@ pub(super) fn read_http<'n>(
 ) -> Option<HttpConfig> {
     let stub = provide.is_none_or(|provide| provide == "stub" || provide == "embedded");
     let routes = match table.get(DependencyKeys::ROUTES) {
-        None if stub => table.need(cx, DependencyKeys::ROUTES).map(|_| Vec::new())?,
+        None if stub => table
+            .require(cx, DependencyKeys::ROUTES)
+            .map(|_| Vec::new())?,
         None => Vec::new(),
         Some(node) => read_routes(cx, node, &table.key_path(DependencyKeys::ROUTES), stub)?,
     };
@@ -104,7 +106,7 @@ fn read_route<'n>(
 ) -> Option<Route> {
     let table = Table::read(cx, node, RouteKeys::ALL, title)?;
     let key_path = table.key_path(RouteKeys::ON);
-    let on = table.need(cx, RouteKeys::ON).and_then(|node| {
+    let on = table.require(cx, RouteKeys::ON).and_then(|node| {
         let written = text(cx, node, &key_path)?;
         read_request_pattern(cx, node, written)
     });
@@ -114,24 +116,24 @@ fn read_route<'n>(
     };
     let store = table.flag(cx, RouteKeys::STORE);
     let path = on.as_ref().map(|(_, path)| path.as_str());
-    let job = read_place_of_route(cx, &table, RouteKeys::JOB, path);
-    let group = read_place_of_route(cx, &table, RouteKeys::GROUP, path);
+    let job = read_route_selector(cx, &table, RouteKeys::JOB, path);
+    let group = read_route_selector(cx, &table, RouteKeys::GROUP, path);
     let key_header = match table.get(RouteKeys::IDEMPOTENCY) {
         Some(node) => {
             let by_method = on
                 .as_ref()
-                .is_none_or(|(method, _)| writes_by_method(method, store == Some(true)));
+                .is_none_or(|(method, _)| is_write_by_default(method, store == Some(true)));
             if write.is_some_and(|write| !write.unwrap_or(by_method)) {
-                table.refuse(cx, &[RouteKeys::IDEMPOTENCY], "a route that is a write");
+                table.reject(cx, &[RouteKeys::IDEMPOTENCY], "a route that is a write");
             }
             read_idempotency(cx, node, &table.key_path(RouteKeys::IDEMPOTENCY)).map(Some)
         }
         None => Some(None),
     };
     if !stub {
-        let own = "a dependency with `provide: stub`";
-        let own_keys = [RouteKeys::STORE, RouteKeys::REPLY, RouteKeys::REPLIES];
-        table.refuse(cx, &own_keys, own);
+        let applies_to = "a dependency with `provide: stub`";
+        let stub_keys = [RouteKeys::STORE, RouteKeys::REPLY, RouteKeys::REPLIES];
+        table.reject(cx, &stub_keys, applies_to);
     }
     let replies = read_replies(cx, &table, node.span, stub);
     let (method, path) = on?;
@@ -143,7 +145,7 @@ fn read_route<'n>(
         .iter()
         .find(|(reply, _)| matches!(reply.body, ReplyBody::Message));
     if let (Some((_, span)), false, true) = (with_message, named, job.is_none()) {
-        cx.report(*span, Defect::ReplyWithoutMessage);
+        cx.report(*span, ManifestErrorKind::ReplyWithoutMessage);
         return None;
     }
     Some(Route {
@@ -163,29 +165,29 @@ fn read_route<'n>(
     clippy::option_option,
     reason = "distinguishes an invalid key from an absent one"
 )]
-fn read_place_of_route<'n>(
+fn read_route_selector<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
     key: &'static str,
     path: Option<&str>,
-) -> Option<Option<Place>> {
+) -> Option<Option<Selector>> {
     let Some(node) = table.get(key) else {
         return Some(None);
     };
     let key_path = table.key_path(key);
-    let place = read_place(cx, node, &key_path, Holder::Request)?;
-    if let (Place::Path(segment), Some(path)) = (&place, path)
+    let selector = read_selector(cx, node, &key_path, SelectorTarget::Request)?;
+    if let (Selector::Path(segment), Some(path)) = (&selector, path)
         && !path.split('/').any(|part| part == format!("{{{segment}}}"))
     {
-        let defect = Defect::PlaceDoesNotFit {
+        let kind = ManifestErrorKind::UnsupportedSelector {
             key_path,
             key: SelectorKeys::PATH,
             holder: "a route without that path segment",
         };
-        cx.report(node.span, defect);
+        cx.report(node.span, kind);
         return None;
     }
-    Some(Some(place))
+    Some(Some(selector))
 }
 
 /// Reads `reply` or `replies`. The default is an empty 200 response.
@@ -195,15 +197,15 @@ fn read_replies<'n>(
     span: Span,
     stub: bool,
 ) -> Option<Vec<(RouteReply, Span)>> {
-    let plain = RouteReply {
+    let default_reply = RouteReply {
         status: 200,
         body: ReplyBody::Empty,
     };
     if !stub {
-        return Some(vec![(plain, span)]);
+        return Some(vec![(default_reply, span)]);
     }
     match (table.get(RouteKeys::REPLY), table.get(RouteKeys::REPLIES)) {
-        (None, None) => Some(vec![(plain, span)]),
+        (None, None) => Some(vec![(default_reply, span)]),
         (Some(node), None) => {
             read_reply(cx, node, &table.key_path(RouteKeys::REPLY)).map(|one| vec![one])
         }
@@ -211,7 +213,7 @@ fn read_replies<'n>(
             let title = table.key_path(RouteKeys::REPLIES);
             let items = list(cx, node, &title)?;
             if items.is_empty() {
-                cx.report(node.span, Defect::Empty { key_path: title });
+                cx.report(node.span, ManifestErrorKind::Empty { key_path: title });
                 return None;
             }
             let replies: Vec<_> = items
@@ -239,9 +241,9 @@ keys! {
 fn read_idempotency<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Option<Template> {
     let table = Table::read(cx, node, IdempotencyKeys::ALL, title)?;
     let key_path = table.key_path(IdempotencyKeys::HEADER);
-    let node = table.need(cx, IdempotencyKeys::HEADER)?;
+    let node = table.require(cx, IdempotencyKeys::HEADER)?;
     let written = text(cx, node, &key_path)?;
-    let header = cx.template(node.span, written, &Placeholders::of_settings(&cx.names))?;
+    let header = cx.template(node.span, written, &Placeholders::settings_only(&cx.names))?;
     if header.placeholders().next().is_none() {
         check_header(cx, node.span, written)?;
     }
@@ -287,7 +289,7 @@ fn read_reply_body<'n>(cx: &mut Context<'n>, node: &'n Node, title: &str) -> Opt
     if matches!(node.value, Value::Table(_)) {
         let table = Table::read(cx, node, ReplyBodyKeys::ALL, title)?;
         let key_path = table.key_path(ReplyBodyKeys::TEXT);
-        let node = table.need(cx, ReplyBodyKeys::TEXT)?;
+        let node = table.require(cx, ReplyBodyKeys::TEXT)?;
         return scalar(cx, node, &key_path).map(|text| ReplyBody::Text(text.to_owned()));
     }
     let written = text(cx, node, title)?;

@@ -20,7 +20,7 @@ use self::redis::{RedisQueueKeys, read_redis};
 use self::sqs::{QueueKeys, read_sqs};
 use self::tls::{TlsOptions, read_tls};
 use super::container::read_plain_environment;
-use crate::error::problem::Defect;
+use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
 use crate::protocol::amqp::AMQP;
 use crate::protocol::http::{HTTP, HttpConfig, Route};
@@ -31,7 +31,7 @@ use crate::protocol::{self, Config, Protocol};
 use crate::reader::context::Context;
 use crate::reader::placeholders::RESERVED;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, choice, named_things, number, text};
+use crate::reader::value::{child_path, choice, named_entries, number, text};
 use crate::values::noun::Noun;
 use crate::yaml::node::Node;
 use crate::yaml::source::Span;
@@ -78,7 +78,7 @@ pub enum Provide {
 }
 
 /// Reads the keys of a dependency with `provide: container`.
-pub(crate) fn read_provided<'n>(
+pub(crate) fn read_container_keys<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
     protocol: &'static dyn Protocol,
@@ -86,16 +86,16 @@ pub(crate) fn read_provided<'n>(
     let image = match table.get(DependencyKeys::IMAGE) {
         // The harness cannot build an image for this protocol.
         None if !protocol.grammar().has_image => {
-            table.need(cx, DependencyKeys::IMAGE).map(|_| None)
+            table.require(cx, DependencyKeys::IMAGE).map(|_| None)
         }
         None => Some(None),
         Some(node) => text(cx, node, &table.key_path(DependencyKeys::IMAGE))
             .map(|image| Some(image.to_owned())),
     };
-    let usual = protocol.grammar().port;
-    let port = match (table.get(DependencyKeys::PORT), usual) {
-        (None, Some(usual)) => Some(usual),
-        (None, None) => table.need(cx, DependencyKeys::PORT).and(None),
+    let default_port = protocol.grammar().port;
+    let port = match (table.get(DependencyKeys::PORT), default_port) {
+        (None, Some(default_port)) => Some(default_port),
+        (None, None) => table.require(cx, DependencyKeys::PORT).and(None),
         (Some(node), _) => number(cx, node, table.key_path(DependencyKeys::PORT), (1, 65_535))
             .and_then(|port| u16::try_from(port).ok()),
     };
@@ -116,7 +116,7 @@ pub(crate) fn read_dependencies<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
 ) -> Option<IndexMap<DependencyName, Dependency>> {
-    let entries = named_things(cx, node, "`dependencies`", Noun::Dependency, RESERVED)?;
+    let entries = named_entries(cx, node, "`dependencies`", Noun::Dependency, RESERVED)?;
     let dependencies: Vec<_> = entries
         .into_iter()
         .map(|(name, node)| Some((name.into(), read_dependency(cx, name, node)?)))
@@ -231,7 +231,7 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
         child_path("`dependencies`", name),
     )?;
     let protocol = table
-        .need_text(cx, DependencyKeys::PROTOCOL)
+        .require_text(cx, DependencyKeys::PROTOCOL)
         .and_then(|(written, span)| {
             let key_path = table.key_path(DependencyKeys::PROTOCOL);
             let known: Vec<_> = protocol::all().map(Protocol::key).collect();
@@ -240,7 +240,7 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
         });
     let allow_external = table.flag(cx, DependencyKeys::ALLOW_EXTERNAL);
     let provide = table
-        .need_text(cx, DependencyKeys::PROVIDE)
+        .require_text(cx, DependencyKeys::PROVIDE)
         .and_then(|(written, span)| {
             let key_path = table.key_path(DependencyKeys::PROVIDE);
             let written = choice(
@@ -267,7 +267,7 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
     let tls = provide
         .as_ref()
         .and_then(|provide| read_tls(cx, &table, protocol, provide));
-    refuse_keys_of_others(cx, &table, protocol);
+    reject_other_protocol_keys(cx, &table, protocol);
     let config = read_config(cx, &table, protocol, written);
     Some(Dependency {
         protocol,
@@ -278,23 +278,27 @@ fn read_dependency<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Opti
     })
 }
 
-fn refuse_keys_of_others<'n>(cx: &mut Context<'n>, table: &Table<'n>, own: &'static dyn Protocol) {
-    if !own.has_queues() {
-        table.refuse(
+fn reject_other_protocol_keys<'n>(
+    cx: &mut Context<'n>,
+    table: &Table<'n>,
+    protocol: &'static dyn Protocol,
+) {
+    if !protocol.has_queues() {
+        table.reject(
             cx,
             &[DependencyKeys::QUEUES],
             "a dependency with `protocol: sqs`, `redis`, `amqp` or `postgres`",
         );
     }
-    if own != HTTP {
-        table.refuse(
+    if protocol != HTTP {
+        table.reject(
             cx,
             &[DependencyKeys::ROUTES],
             "a dependency with `protocol: http`",
         );
     }
-    if own != AMQP {
-        table.refuse(cx, &[DependencyKeys::MANAGEMENT_PORT], EXTERNAL_BROKER);
+    if protocol != AMQP {
+        table.reject(cx, &[DependencyKeys::MANAGEMENT_PORT], EXTERNAL_BROKER);
     }
 }
 
@@ -323,7 +327,7 @@ fn read_queues<'n, T>(
     title: &str,
     read_queue: impl Fn(&mut Context<'n>, &str, &str, &'n Node, &[&str]) -> Option<T>,
 ) -> Option<IndexMap<String, T>> {
-    let entries = named_things(cx, node, title, Noun::Queue, &[])?;
+    let entries = named_entries(cx, node, title, Noun::Queue, &[])?;
     let names: Vec<_> = entries.iter().map(|&(name, _)| name).collect();
     let queues: Vec<_> = entries
         .iter()
@@ -344,10 +348,10 @@ fn check_dead_letter(
     (target, span): (&str, Span),
     queues: &[&str],
 ) -> Option<String> {
-    cx.one_of(span, Noun::Queue, target, queues)?;
+    cx.check_name(span, Noun::Queue, target, queues)?;
     if target == queue {
         let queue = queue.to_owned();
-        cx.report(span, Defect::OwnDeadLetter { queue });
+        cx.report(span, ManifestErrorKind::SelfDeadLetter { queue });
         return None;
     }
     Some(target.to_owned())
@@ -362,40 +366,43 @@ fn read_provide<'n>(
     allow_external: bool,
 ) -> Option<Provide> {
     if !protocol.grammar().provisions.contains(&provide) {
-        cx.report(span, Defect::ProvideDoesNotFit { provide, protocol });
+        cx.report(
+            span,
+            ManifestErrorKind::UnsupportedProvide { provide, protocol },
+        );
         return None;
     }
     if provide != "external" {
-        table.refuse(
+        table.reject(
             cx,
             &[DependencyKeys::URL],
             "a dependency with `provide: external`",
         );
     }
     if provide != "process" {
-        table.refuse(
+        table.reject(
             cx,
             &[DependencyKeys::PROCESS],
             "a dependency with `provide: process`",
         );
     }
     if provide != "container" {
-        let own = "a dependency with `provide: container`";
-        table.refuse(
+        let applies_to = "a dependency with `provide: container`";
+        table.reject(
             cx,
             &[
                 DependencyKeys::IMAGE,
                 DependencyKeys::PORT,
                 DependencyKeys::ENVIRONMENT,
             ],
-            own,
+            applies_to,
         );
     }
     match provide {
         "embedded" => Some(Provide::Embedded),
         "stub" => Some(Provide::Stub),
         "process" => read_process(cx, table),
-        "container" => read_provided(cx, table, protocol),
+        "container" => read_container_keys(cx, table, protocol),
         _ => {
             read_url(cx, table, name, protocol, allow_external).map(|url| Provide::External { url })
         }
@@ -404,8 +411,8 @@ fn read_provide<'n>(
 
 /// Reads the keys of a dependency with `provide: process`.
 fn read_process<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Provide> {
-    let (written, span) = table.need_text(cx, DependencyKeys::PROCESS)?;
-    cx.listening(span, written, &table.key_path(DependencyKeys::PROCESS))?;
+    let (written, span) = table.require_text(cx, DependencyKeys::PROCESS)?;
+    cx.check_listens(span, written, &table.key_path(DependencyKeys::PROCESS))?;
     Some(Provide::Process {
         process: RoleName::new(written),
     })
@@ -418,7 +425,7 @@ fn read_url<'n>(
     protocol: &'static dyn Protocol,
     allow_external: bool,
 ) -> Option<String> {
-    let (written, span) = table.need_text(cx, DependencyKeys::URL)?;
+    let (written, span) = table.require_text(cx, DependencyKeys::URL)?;
     let schemes = protocol.grammar().schemes;
     let url = reqwest::Url::parse(written)
         .ok()
@@ -430,7 +437,7 @@ fn read_url<'n>(
     let Some(host) = host else {
         cx.report(
             span,
-            Defect::Url {
+            ManifestErrorKind::Url {
                 key_path: table.key_path(DependencyKeys::URL),
                 protocol,
             },
@@ -440,7 +447,7 @@ fn read_url<'n>(
     if !allow_external && !is_loopback(host) {
         let span = cx.source.narrow(span, host);
         let (dependency, host) = (name.to_owned(), host.to_owned());
-        cx.report(span, Defect::NotLoopback { dependency, host });
+        cx.report(span, ManifestErrorKind::NotLoopback { dependency, host });
         return None;
     }
     Some(written.to_owned())

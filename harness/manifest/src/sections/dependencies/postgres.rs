@@ -8,7 +8,7 @@ use indexmap::IndexMap;
 use serde::Deserialize;
 
 use super::{DependencyKeys, check_dead_letter, read_queues};
-use crate::error::problem::Defect;
+use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
 use crate::old_keys;
 use crate::protocol::postgres::{PgConfig, TableQueue};
@@ -46,21 +46,21 @@ struct Profile {
     table: Option<String>,
     id: Option<String>,
     #[serde(rename = "where")]
-    only: Option<String>,
+    filter: Option<String>,
     waiting: Option<String>,
     in_flight: Option<String>,
     due: Option<String>,
     claim: Option<String>,
-    calls: Option<Words>,
+    calls: Option<OneOrMany>,
     insert: Option<String>,
     expire: Option<String>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(untagged)]
-enum Words {
+enum OneOrMany {
     One(String),
-    Several(Vec<String>),
+    Many(Vec<String>),
 }
 
 type Profiles = BTreeMap<String, Profile>;
@@ -144,21 +144,21 @@ fn read_queue<'n>(
             Ok(profile) => profile,
             Err(reason) => {
                 let uses = uses.to_owned();
-                cx.report(span, Defect::QueueProfile { uses, reason });
+                cx.report(span, ManifestErrorKind::QueueProfile { uses, reason });
                 return None;
             }
         },
     };
-    let own = |cx: &mut Context<'n>, key: &'static str| -> Option<Option<String>> {
+    let optional = |cx: &mut Context<'n>, key: &'static str| -> Option<Option<String>> {
         Some(table.text(cx, key)?.map(|(text, _)| text.to_owned()))
     };
-    let needed = |cx: &mut Context<'n>, key: &'static str, of_profile: Option<String>| match (
-        own(cx, key)?,
-        of_profile,
+    let required = |cx: &mut Context<'n>, key: &'static str, default: Option<String>| match (
+        optional(cx, key)?,
+        default,
     ) {
-        (Some(own), _) => Some(own),
-        (None, Some(of_profile)) => Some(of_profile),
-        (None, None) => table.need_text(cx, key).map(|(text, _)| text.to_owned()),
+        (Some(optional), _) => Some(optional),
+        (None, Some(default)) => Some(default),
+        (None, None) => table.require_text(cx, key).map(|(text, _)| text.to_owned()),
     };
     let calls = match table.get(TableQueueKeys::CALLS) {
         Some(node) => Some(read_words(
@@ -167,31 +167,31 @@ fn read_queue<'n>(
             &table.key_path(TableQueueKeys::CALLS),
         )?),
         None => profile.calls.map(|words| match words {
-            Words::One(word) => vec![word],
-            Words::Several(words) => words,
+            OneOrMany::One(word) => vec![word],
+            OneOrMany::Many(words) => words,
         }),
     };
     let dead_letter = match table.text(cx, TableQueueKeys::DEAD_LETTER)? {
         None => None,
         Some(target) => Some(check_dead_letter(cx, name, target, names)?),
     };
-    let put = own(cx, TableQueueKeys::INSERT)?.or(profile.insert);
-    if put.is_none() {
-        cx.without_put.insert(name.to_owned());
+    let insert = optional(cx, TableQueueKeys::INSERT)?.or(profile.insert);
+    if insert.is_none() {
+        cx.queues_without_insert.insert(name.to_owned());
     }
     Some(TableQueue {
-        table: needed(cx, TableQueueKeys::TABLE, profile.table)?,
-        waiting: needed(cx, TableQueueKeys::WAITING, profile.waiting)?,
-        id: own(cx, TableQueueKeys::ID)?
+        table: required(cx, TableQueueKeys::TABLE, profile.table)?,
+        waiting: required(cx, TableQueueKeys::WAITING, profile.waiting)?,
+        id: optional(cx, TableQueueKeys::ID)?
             .or(profile.id)
             .unwrap_or("id".to_owned()),
-        only: own(cx, TableQueueKeys::WHERE)?.or(profile.only),
-        in_hand: own(cx, TableQueueKeys::IN_FLIGHT)?.or(profile.in_flight),
-        due: own(cx, TableQueueKeys::DUE)?.or(profile.due),
-        claim: own(cx, TableQueueKeys::CLAIM)?.or(profile.claim),
+        filter: optional(cx, TableQueueKeys::WHERE)?.or(profile.filter),
+        in_flight: optional(cx, TableQueueKeys::IN_FLIGHT)?.or(profile.in_flight),
+        due: optional(cx, TableQueueKeys::DUE)?.or(profile.due),
+        claim: optional(cx, TableQueueKeys::CLAIM)?.or(profile.claim),
         calls: calls.unwrap_or_default(),
-        put,
-        expire: own(cx, TableQueueKeys::EXPIRE)?.or(profile.expire),
+        insert,
+        expire: optional(cx, TableQueueKeys::EXPIRE)?.or(profile.expire),
         dead_letter,
         unconsumed: !table.flag(cx, TableQueueKeys::CONSUMED)?,
     })
@@ -220,9 +220,9 @@ fn profile(cx: &mut Context<'_>, uses: &str) -> Result<Profile, String> {
         let profiles: Profiles = serde_yaml::from_str(&text).map_err(|error| {
             format!("`{}` is not a valid profile file: {error}", path.display())
         })?;
-        return named(&profiles, name);
+        return find_profile(&profiles, name);
     }
-    named(&built_in(), uses)
+    find_profile(&built_in(), uses)
 }
 
 /// Returns the text of a profile file with old keys replaced, and records a warning for each.
@@ -236,7 +236,7 @@ fn upgrade_profiles(cx: &mut Context<'_>, path: &Path, text: &str) -> Result<Str
     for key in &found {
         if key.conflict.is_some() {
             let (old, new) = (key.rename.old, key.rename.new);
-            let error = Defect::BothSpellings { old, new };
+            let error = ManifestErrorKind::BothSpellings { old, new };
             return Err(format!("{error} in `{}`", path.display()));
         }
         cx.rename_warnings.insert(key.warning(path, &source));
@@ -244,7 +244,7 @@ fn upgrade_profiles(cx: &mut Context<'_>, path: &Path, text: &str) -> Result<Str
     Ok(old_keys::upgrade_text(text, &found))
 }
 
-fn named(profiles: &Profiles, name: &str) -> Result<Profile, String> {
+fn find_profile(profiles: &Profiles, name: &str) -> Result<Profile, String> {
     profiles.get(name).cloned().ok_or_else(|| {
         let known: Vec<&str> = profiles.keys().map(String::as_str).collect();
         format!("no profile has this name (available: {})", known.join(", "))
@@ -263,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_profile_that_is_built_in_describes_a_queue() {
+    fn built_in_profiles_are_complete() {
         let profiles = built_in();
         assert!(profiles.contains_key("procrastinate"));
         for (name, profile) in profiles {

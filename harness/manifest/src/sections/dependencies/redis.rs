@@ -8,7 +8,7 @@ use crate::protocol::redis::{KeyKind, RedisConfig, RedisQueue};
 use crate::reader::context::Context;
 use crate::reader::table::Table;
 use crate::reader::value::text;
-use crate::sections::place::read_key;
+use crate::sections::selector::read_key;
 use crate::values::key_pattern::KeyPattern;
 use crate::yaml::node::{Node, Value};
 
@@ -78,20 +78,20 @@ fn read_queue<'n>(
     let (kind, node) = table.exactly_one(cx, KINDS)?;
     let key = text(cx, node, &table.key_path(kind))?.to_owned();
     if kind != RedisQueueKeys::STREAM {
-        table.refuse(cx, &[RedisQueueKeys::GROUP], "a `stream`");
+        table.reject(cx, &[RedisQueueKeys::GROUP], "a `stream`");
     }
     if kind != RedisQueueKeys::SORTED_SET {
-        table.refuse(cx, &[RedisQueueKeys::CLAIM], "a `sorted_set`");
+        table.reject(cx, &[RedisQueueKeys::CLAIM], "a `sorted_set`");
     }
     let kind = match kind {
         RedisQueueKeys::LIST => KeyKind::List { key },
         RedisQueueKeys::STREAM => {
-            table.refuse(
+            table.reject(
                 cx,
                 &[RedisQueueKeys::PROCESSING],
                 "a `list` or a `sorted_set`",
             );
-            let (group, _) = table.need_text(cx, RedisQueueKeys::GROUP)?;
+            let (group, _) = table.require_text(cx, RedisQueueKeys::GROUP)?;
             let group = group.to_owned();
             KeyKind::Stream { key, group }
         }

@@ -5,21 +5,21 @@ use std::collections::BTreeMap;
 use indexmap::IndexMap;
 
 use super::{DependencyKeys, check_dead_letter};
-use crate::error::problem::Defect;
+use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
 use crate::protocol::DeadLetter;
 use crate::protocol::sqs::{FIFO_QUEUE, QUEUE_ATTRIBUTES, Queue, SqsConfig};
 use crate::reader::context::Context;
 use crate::reader::placeholders::Placeholders;
 use crate::reader::table::Table;
-use crate::reader::value::{child_path, named, named_things, template};
+use crate::reader::value::{child_path, mapping, named_entries, template};
 use crate::suggestion::nearest;
 use crate::values::noun::Noun;
 use crate::values::template::Template;
 use crate::yaml::node::{Node, Value};
 
 /// The integer attributes, each with the minimum and maximum that SQS accepts.
-const NUMBERS: &[(&str, u64, u64)] = &[
+const INTEGER_ATTRIBUTES: &[(&str, u64, u64)] = &[
     ("DelaySeconds", 0, 900),
     ("KmsDataKeyReusePeriodSeconds", 60, 86_400),
     ("MaximumMessageSize", 1_024, 1_048_576),
@@ -36,7 +36,7 @@ const FIFO_ATTRIBUTES: &[&str] = &[
 ];
 
 pub(super) fn read_sqs<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<SqsConfig> {
-    let node = table.need(cx, DependencyKeys::QUEUES)?;
+    let node = table.require(cx, DependencyKeys::QUEUES)?;
     let queues = read_queues(cx, node, &table.key_path(DependencyKeys::QUEUES))?;
     Some(SqsConfig { queues })
 }
@@ -46,11 +46,11 @@ fn read_queues<'n>(
     node: &'n Node,
     title: &str,
 ) -> Option<IndexMap<String, Queue>> {
-    let entries = named_things(cx, node, title, Noun::Queue, &[])?;
+    let entries = named_entries(cx, node, title, Noun::Queue, &[])?;
     if entries.is_empty() {
         cx.report(
             node.anchor(),
-            Defect::Empty {
+            ManifestErrorKind::Empty {
                 key_path: title.to_owned(),
             },
         );
@@ -75,7 +75,10 @@ fn read_queues<'n>(
         let target = &dead_letter.queue;
         if queues[target].is_fifo(target) != queue.is_fifo(name) {
             let (queue, target) = (name.to_owned(), target.clone());
-            cx.report(node.anchor(), Defect::DeadLetterType { queue, target });
+            cx.report(
+                node.anchor(),
+                ManifestErrorKind::DeadLetterType { queue, target },
+            );
         }
     }
     Some(queues)
@@ -110,7 +113,7 @@ fn read_queue<'n>(
         return Some(Queue::default());
     }
     let table = Table::read(cx, node, QueueKeys::ALL, title)?;
-    let placeholders = Placeholders::of_settings(&cx.names);
+    let placeholders = Placeholders::settings_only(&cx.names);
     let attributes = match table.get(QueueKeys::ATTRIBUTES) {
         None => Some(BTreeMap::new()),
         Some(node) => read_attributes(
@@ -150,12 +153,12 @@ fn read_attributes<'n>(
 ) -> Option<BTreeMap<String, Template>> {
     let mut is_valid = true;
     let mut attributes = BTreeMap::new();
-    for (name, key, value) in named(cx, node, title)? {
+    for (name, key, value) in mapping(cx, node, title)? {
         if !QUEUE_ATTRIBUTES.contains(&name) {
             let nearest = nearest(name, QUEUE_ATTRIBUTES.iter().copied());
             cx.report(
                 key,
-                Defect::QueueAttribute {
+                ManifestErrorKind::QueueAttribute {
                     name: name.to_owned(),
                     nearest,
                 },
@@ -163,9 +166,11 @@ fn read_attributes<'n>(
             is_valid = false;
         }
         let key_path = child_path(title, name);
-        let number = NUMBERS.iter().find(|(number, ..)| *number == name);
+        let number = INTEGER_ATTRIBUTES
+            .iter()
+            .find(|(number, ..)| *number == name);
         if let Some((_, min, max)) = number
-            && !is_number(cx, value, &key_path, (*min, *max))
+            && !check_integer(cx, value, &key_path, (*min, *max))
         {
             is_valid = false;
             continue;
@@ -180,15 +185,15 @@ fn read_attributes<'n>(
         ..Queue::default()
     }
     .is_fifo(queue);
-    for (name, key, value) in named(cx, node, title)? {
+    for (name, key, value) in mapping(cx, node, title)? {
         if FIFO_ATTRIBUTES.contains(&name) && !fifo {
             let (name, queue) = (name.to_owned(), queue.to_owned());
-            cx.report(key, Defect::FifoAttribute { name, queue });
+            cx.report(key, ManifestErrorKind::FifoAttribute { name, queue });
             is_valid = false;
         }
         let is_true = attributes.get(name) == Some(&Template::literal("true"));
         if name == FIFO_QUEUE && !is_true {
-            cx.report(value.span, Defect::QueueType);
+            cx.report(value.span, ManifestErrorKind::QueueType);
             is_valid = false;
         }
     }
@@ -198,27 +203,32 @@ fn read_attributes<'n>(
 /// Checks that a value, quoted or not, is an integer in the given range.
 ///
 /// Values with placeholders are accepted, because they are only resolved when a scenario runs.
-fn is_number(cx: &mut Context<'_>, node: &Node, key_path: &str, (min, max): (u64, u64)) -> bool {
+fn check_integer(
+    cx: &mut Context<'_>,
+    node: &Node,
+    key_path: &str,
+    (min, max): (u64, u64),
+) -> bool {
     let written = match &node.value {
         Value::Number(written) => written,
         Value::Text(written) if !written.contains("${") => written,
         // Other types are reported when the value is read as a template.
         _ => return true,
     };
-    let fits = written
+    let is_in_range = written
         .parse()
         .is_ok_and(|number| (min..=max).contains(&number));
-    if !fits {
+    if !is_in_range {
         let (key_path, written) = (key_path.to_owned(), written.clone());
-        let defect = Defect::OutOfRange {
+        let kind = ManifestErrorKind::OutOfRange {
             key_path,
             written,
             min,
             max,
         };
-        cx.report(node.span, defect);
+        cx.report(node.span, kind);
     }
-    fits
+    is_in_range
 }
 
 keys! {
@@ -259,13 +269,13 @@ fn read_dead_letter<'n>(
 ) -> Option<DeadLetter> {
     let table = Table::read(cx, node, DeadLetterKeys::ALL, title)?;
     let queue = table
-        .need_text(cx, DeadLetterKeys::QUEUE)
+        .require_text(cx, DeadLetterKeys::QUEUE)
         .and_then(|target| check_dead_letter(cx, name, target, queues));
     let key_path = table.key_path(DeadLetterKeys::MAX_RECEIVES);
     let max_receives = table
-        .need(cx, DeadLetterKeys::MAX_RECEIVES)
+        .require(cx, DeadLetterKeys::MAX_RECEIVES)
         .and_then(|node| {
-            if !is_number(cx, node, &key_path, (1, 1000)) {
+            if !check_integer(cx, node, &key_path, (1, 1000)) {
                 return None;
             }
             template(cx, node, &key_path, placeholders)
@@ -274,7 +284,7 @@ fn read_dead_letter<'n>(
         None => Some(None),
         Some(node) => template(cx, node, &table.key_path(key), placeholders).map(Some),
     };
-    let (attempts, setbacks) = (
+    let (attempts, extra_receives) = (
         optional(DeadLetterKeys::ATTEMPTS),
         optional(DeadLetterKeys::EXTRA_RECEIVES),
     );
@@ -282,6 +292,6 @@ fn read_dead_letter<'n>(
         queue: queue?,
         max_receives: max_receives?,
         attempts: attempts?,
-        setbacks: setbacks?,
+        extra_receives: extra_receives?,
     })
 }

@@ -8,7 +8,7 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 
 use super::{DependencyKeys, Provide};
-use crate::error::tls::TlsFault;
+use crate::error::tls::TlsOptionError;
 use crate::protocol::Protocol;
 use crate::reader::context::Context;
 use crate::reader::table::Table;
@@ -45,14 +45,14 @@ pub(crate) fn read_tls<'n>(
     let encrypted = url.filter(|_| options.verification.is_some());
     options.offered = table.flag_or(cx, DependencyKeys::TLS, encrypted.is_some())?;
     if encrypted.is_none() {
-        table.refuse(
+        table.reject(
             cx,
             &[DependencyKeys::CA],
             "a dependency whose `url` uses TLS",
         );
     }
     let Some(url) = encrypted.filter(|_| protocol == crate::protocol::sqs::SQS) else {
-        table.refuse(
+        table.reject(
             cx,
             &[DependencyKeys::REGION],
             "an SQS dependency whose `url` starts with `https://`",
@@ -65,7 +65,7 @@ pub(crate) fn read_tls<'n>(
                 .chars()
                 .all(|c| c.is_ascii_alphanumeric() || c == '-') =>
         {
-            return report_tls_error(cx, span, region.to_owned(), TlsFault::Region);
+            return report_tls_error(cx, span, region.to_owned(), TlsOptionError::Region);
         }
         Some((region, _)) => Some(region),
         None => url.host_str().and_then(aws_region),
@@ -85,10 +85,10 @@ fn read_verification<'n>(
         let option = format!("{name}={value}");
         match parse_tls_request(&name, &value) {
             Some(TlsRequest::Optional) => {
-                return report_tls_error(cx, span, option, TlsFault::Undecided);
+                return report_tls_error(cx, span, option, TlsOptionError::Optional);
             }
             Some(TlsRequest::EndToEnd) => {
-                return report_tls_error(cx, span, option, TlsFault::EndToEnd);
+                return report_tls_error(cx, span, option, TlsOptionError::EndToEnd);
             }
             Some(TlsRequest::TrustFile) => file = Some(read_file(cx, span, &value)?),
             Some(TlsRequest::Tls) => any_name |= value == "verify-ca",
@@ -114,7 +114,7 @@ fn read_file(cx: &mut Context<'_>, span: Span, written: &str) -> Option<PathBuf>
             cx,
             span,
             written.to_owned(),
-            TlsFault::Unreadable(error.to_string()),
+            TlsOptionError::Unreadable(error.to_string()),
         ),
     }
 }
@@ -122,10 +122,10 @@ fn read_file(cx: &mut Context<'_>, span: Span, written: &str) -> Option<PathBuf>
 /// Extracts the region from the host name of an AWS SQS endpoint.
 fn aws_region(host: &str) -> Option<&str> {
     let domains = [".amazonaws.com", ".amazonaws.com.cn", ".api.aws"];
-    let own = domains
+    let prefix = domains
         .iter()
         .find_map(|domain| host.strip_suffix(domain))?;
-    match own.split('.').collect::<Vec<_>>()[..] {
+    match prefix.split('.').collect::<Vec<_>>()[..] {
         // `sqs.s3.…` is an S3 bucket named `sqs`, which anyone could own.
         ["sqs" | "sqs-fips", region] | [_, "sqs", region, "vpce"] if !region.starts_with("s3") => {
             Some(region)
@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_endpoints_of_sqs_are_signed_for_unasked() {
+    fn infers_region_only_from_sqs_endpoints() {
         for host in [
             "sqs.eu-west-1.amazonaws.com",
             "sqs.eu-west-1.api.aws",

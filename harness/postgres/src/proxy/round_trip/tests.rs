@@ -2,12 +2,12 @@
 
 use proptest::prelude::*;
 
-use super::super::segment::Cutter;
+use super::super::segment::Segmenter;
 use super::*;
 
 fn segments(mut bytes: BytesMut) -> Vec<Segment> {
-    let mut cutter = Cutter::default();
-    std::iter::from_fn(|| cutter.cut(&mut bytes).unwrap()).collect()
+    let mut segmenter = Segmenter::default();
+    std::iter::from_fn(|| segmenter.next_segment(&mut bytes).unwrap()).collect()
 }
 
 fn query(sql: &str) -> Segment {
@@ -17,25 +17,25 @@ fn query(sql: &str) -> Segment {
 }
 
 /// Feeds server frames to a round trip.
-fn play(round_trip: &mut RoundTrip, session: &mut PgSession, frames: &[(u8, &[u8])]) -> Progress {
+fn feed(round_trip: &mut RoundTrip, session: &mut PgSession, frames: &[(u8, &[u8])]) -> Progress {
     frames.iter().fold(Progress::More, |_, (tag, body)| {
-        round_trip.frame(*tag, body, session).unwrap()
+        round_trip.on_frame(*tag, body, session).unwrap()
     })
 }
 
 #[test]
-fn an_answer_is_whole_at_ready_for_query_and_not_at_an_error() {
+fn reply_ends_at_ready_for_query_not_at_error() {
     let mut session = PgSession::default();
     let mut round_trip = RoundTrip::begin(&query("insert"), &mut session).unwrap();
     let error = b"SERROR\0C23505\0Mtaken\0\0";
     assert_eq!(
-        play(&mut round_trip, &mut session, &[(b'E', error)]),
+        feed(&mut round_trip, &mut session, &[(b'E', error)]),
         Progress::More
     );
-    assert!(!round_trip.is_whole());
+    assert!(!round_trip.is_complete());
     assert_eq!(
-        play(&mut round_trip, &mut session, &[(b'Z', b"I")]),
-        Progress::Whole
+        feed(&mut round_trip, &mut session, &[(b'Z', b"I")]),
+        Progress::Complete
     );
     let reply = round_trip.reply();
     assert_eq!(reply.error.unwrap().code, "23505");
@@ -43,26 +43,26 @@ fn an_answer_is_whole_at_ready_for_query_and_not_at_an_error() {
 }
 
 #[test]
-fn a_tag_alone_makes_nothing_durable() {
+fn command_tag_alone_is_not_durable() {
     let mut session = PgSession::default();
     let mut round_trip = RoundTrip::begin(&query("insert"), &mut session).unwrap();
-    play(&mut round_trip, &mut session, &[(b'C', b"INSERT 0 1\0")]);
+    feed(&mut round_trip, &mut session, &[(b'C', b"INSERT 0 1\0")]);
     assert!(round_trip.reply().durable.is_empty());
-    play(&mut round_trip, &mut session, &[(b'Z', b"I")]);
+    feed(&mut round_trip, &mut session, &[(b'Z', b"I")]);
     assert_eq!(round_trip.reply().durable[0].sql, "insert".into());
 }
 
 #[test]
-fn strings_are_split_as_the_session_reads_them() {
+fn splitting_respects_backslash_escapes() {
     let mut session = PgSession::default();
-    session.parameter(b"standard_conforming_strings\0off\0");
+    session.on_parameter_status(b"standard_conforming_strings\0off\0");
     let round_trip = RoundTrip::begin(&query(r"select '\';'"), &mut session).unwrap();
-    assert_eq!(round_trip.executed().count(), 1);
+    assert_eq!(round_trip.executions().count(), 1);
 }
 
 proptest! {
     #[test]
-    fn no_answer_makes_reading_panic(
+    fn arbitrary_replies_do_not_panic(
         frames in prop::collection::vec(
             (
                 prop::sample::select(b"123ACDEGHIKNSTVZcdnst".to_vec()),
@@ -90,10 +90,10 @@ proptest! {
         let segment = segments(bytes).remove(0);
         let mut round_trip = RoundTrip::begin(&segment, &mut session).unwrap();
         for (tag, body) in &frames {
-            if matches!(round_trip.frame(*tag, body, &mut session), Ok(Progress::Whole)) {
+            if matches!(round_trip.on_frame(*tag, body, &mut session), Ok(Progress::Complete)) {
                 break;
             }
         }
-        let _ = (round_trip.reply(), round_trip.success(&round_trip.reply()));
+        let _ = (round_trip.reply(), round_trip.success_response(&round_trip.reply()));
     }
 }

@@ -1,15 +1,15 @@
 //! Works out how one row changed between two scans.
 
-use rehearsal_core::ids::{Author, ConnectionId};
+use rehearsal_core::ids::{Caller, ConnectionId};
 use rehearsal_manifest::protocol::postgres::TableQueue;
 use rehearsal_proxy::call::QueueEffect;
 
 use super::evidence::Evidence;
-use super::state::{Row, RowAt, RowCopy, Rows};
+use super::state::{Row, RowState, TrackedRow, TrackedRows};
 
 /// The call that may have made a change.
-pub(super) struct Suspects<'a> {
-    pub(super) author: &'a Author,
+pub(super) struct Actor<'a> {
+    pub(super) caller: &'a Caller,
     pub(super) connection: ConnectionId,
     pub(super) evidence: &'a Evidence,
 }
@@ -17,95 +17,109 @@ pub(super) struct Suspects<'a> {
 /// Returns whether the row changed in a way that `actor` could have caused.
 pub(super) fn is_changed(
     queue: &TableQueue,
-    copy: Option<&RowCopy>,
-    now: Option<&Row>,
-    by: &Suspects<'_>,
+    tracked: Option<&TrackedRow>,
+    current: Option<&Row>,
+    actor: &Actor<'_>,
 ) -> bool {
-    match (copy, now) {
+    match (tracked, current) {
         (None, None) => false,
-        (Some(copy), Some(now)) => match &copy.at {
-            RowAt::Waiting => now.in_hand,
-            RowAt::Hand => !now.in_hand || is_claimed_again(queue, copy, now, by),
-            RowAt::Taken(on, _) => *on == by.connection,
+        (Some(tracked), Some(current)) => match &tracked.state {
+            RowState::Waiting => current.in_flight,
+            RowState::InFlight => {
+                !current.in_flight || is_claimed_again(queue, tracked, current, actor)
+            }
+            RowState::Locked(on, _) => *on == actor.connection,
         },
         _ => true,
     }
 }
 
 /// Returns whether the row is unchanged, so that `is_changed` is false for every actor.
-pub(super) fn is_settled(queue: &TableQueue, copy: Option<&RowCopy>, now: Option<&Row>) -> bool {
-    match (copy, now) {
+pub(super) fn is_unchanged(
+    queue: &TableQueue,
+    tracked: Option<&TrackedRow>,
+    current: Option<&Row>,
+) -> bool {
+    match (tracked, current) {
         (None, None) => true,
-        (Some(copy), Some(now)) => match &copy.at {
-            RowAt::Waiting => !now.in_hand,
-            RowAt::Hand => now.in_hand && !has_moved_on(queue, copy, now),
-            RowAt::Taken(..) => false,
+        (Some(tracked), Some(current)) => match &tracked.state {
+            RowState::Waiting => !current.in_flight,
+            RowState::InFlight => current.in_flight && !may_be_reclaimed(queue, tracked, current),
+            RowState::Locked(..) => false,
         },
         _ => false,
     }
 }
 
 /// Returns whether the row's own columns are consistent with a new claim.
-fn has_moved_on(queue: &TableQueue, copy: &RowCopy, now: &Row) -> bool {
+fn may_be_reclaimed(queue: &TableQueue, tracked: &TrackedRow, current: &Row) -> bool {
     if queue.claim.is_some() {
         // Clearing the claim column is not a claim.
-        return now.turn.is_some() && copy.seen.turn != now.turn;
+        return current.claim.is_some() && tracked.last_scan.claim != current.claim;
     }
-    copy.seen.version != now.version
+    tracked.last_scan.version != current.version
 }
 
 /// Returns whether an in-flight row was claimed again. If the queue has a `claim` expression, its
 /// value must have changed. Otherwise, a writing call must have returned the row without naming it.
-fn is_claimed_again(queue: &TableQueue, copy: &RowCopy, now: &Row, by: &Suspects<'_>) -> bool {
-    has_moved_on(queue, copy, now)
+fn is_claimed_again(
+    queue: &TableQueue,
+    tracked: &TrackedRow,
+    current: &Row,
+    actor: &Actor<'_>,
+) -> bool {
+    may_be_reclaimed(queue, tracked, current)
         && (queue.claim.is_some()
-            || (!by.evidence.only_reads()
-                && by.evidence.brought(queue, &copy.row)
-                && !by.evidence.names(queue, &copy.row)))
+            || (!actor.evidence.only_reads()
+                && actor.evidence.returned_row(queue, &tracked.row_id)
+                && !actor.evidence.names_row(queue, &tracked.row_id)))
 }
 
 /// Applies a change to the tracked rows and returns its effects. A new row that another call has
 /// already claimed stays waiting until that call is processed.
 pub(super) fn apply(
     (name, queue): (&str, &TableQueue),
-    rows: &mut Rows,
-    (id, now): (&str, Option<&Row>),
-    by: &Suspects<'_>,
+    rows: &mut TrackedRows,
+    (id, current): (&str, Option<&Row>),
+    actor: &Actor<'_>,
     may_claim: bool,
 ) -> Vec<QueueEffect> {
     let mut effects = Vec::new();
-    let Some(copy) = rows.copies.get_mut(id) else {
-        if let Some(now) = now {
-            let copy = rows.come(name, id, now);
-            effects.push(QueueEffect::Sent(copy.item(name)));
-            if now.in_hand && may_claim {
-                effects.push(copy.deliver(name, by.author, RowAt::Hand));
+    let Some(tracked) = rows.tracked.get_mut(id) else {
+        if let Some(current) = current {
+            let tracked = rows.enqueue(name, id, current);
+            effects.push(QueueEffect::Sent(tracked.item(name)));
+            if current.in_flight && may_claim {
+                effects.push(tracked.deliver(name, actor.caller, RowState::InFlight));
             }
         }
         return effects;
     };
-    let Some(now) = now else {
-        let popped = matches!(copy.at, RowAt::Waiting) && by.evidence.brought(queue, id);
+    let Some(current) = current else {
+        let popped =
+            matches!(tracked.state, RowState::Waiting) && actor.evidence.returned_row(queue, id);
         if popped {
-            effects.push(copy.deliver(name, by.author, RowAt::Hand));
+            effects.push(tracked.deliver(name, actor.caller, RowState::InFlight));
         }
-        effects.push(QueueEffect::Deleted(copy.item(name), copy.receipt()));
-        rows.copies.remove(id);
+        effects.push(QueueEffect::Deleted(tracked.item(name), tracked.receipt()));
+        rows.tracked.remove(id);
         return effects;
     };
-    match (&copy.at, now.in_hand) {
-        (RowAt::Waiting, true) => effects.push(copy.deliver(name, by.author, RowAt::Hand)),
-        (RowAt::Hand | RowAt::Taken(..), false) => effects.push(copy.release()),
-        (RowAt::Taken(..), true) => copy.at = RowAt::Hand,
-        (RowAt::Hand, true) if is_claimed_again(queue, copy, now, by) => {
-            effects.push(copy.deliver(name, by.author, RowAt::Hand));
+    match (&tracked.state, current.in_flight) {
+        (RowState::Waiting, true) => {
+            effects.push(tracked.deliver(name, actor.caller, RowState::InFlight))
         }
-        (RowAt::Hand, true) | (RowAt::Waiting, false) => {}
+        (RowState::InFlight | RowState::Locked(..), false) => effects.push(tracked.release()),
+        (RowState::Locked(..), true) => tracked.state = RowState::InFlight,
+        (RowState::InFlight, true) if is_claimed_again(queue, tracked, current, actor) => {
+            effects.push(tracked.deliver(name, actor.caller, RowState::InFlight));
+        }
+        (RowState::InFlight, true) | (RowState::Waiting, false) => {}
     }
-    let turn = now.turn.clone().or(copy.seen.turn.take());
-    copy.seen = Row {
-        turn,
-        ..now.clone()
+    let claim = current.claim.clone().or(tracked.last_scan.claim.take());
+    tracked.last_scan = Row {
+        claim,
+        ..current.clone()
     };
     effects
 }

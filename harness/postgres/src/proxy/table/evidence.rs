@@ -9,14 +9,14 @@ use crate::proxy::Statement;
 
 /// The values in a reply's rows, each with its column name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Returned(Vec<(String, String)>);
+pub(crate) struct ReturnedValues(Vec<(String, String)>);
 
 /// The maximum number of values to keep from one reply.
-const MOST: usize = 20_000;
+const MAX_VALUES: usize = 20_000;
 
-impl Returned {
+impl ReturnedValues {
     pub(crate) fn push(&mut self, column: impl Into<String>, value: String) {
-        if self.0.len() < MOST {
+        if self.0.len() < MAX_VALUES {
             self.0.push((column.into(), value));
         }
     }
@@ -35,52 +35,52 @@ fn fields(value: &str) -> impl Iterator<Item = &str> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Evidence {
     /// Whether any statement is more than a plain read.
-    acts: bool,
-    queues: Vec<OfQueue>,
+    has_side_effects: bool,
+    queues: Vec<QueueEvidence>,
 }
 
 /// The evidence about one queue.
 #[derive(Clone, Debug, Default)]
-struct OfQueue {
+struct QueueEvidence {
     queue: TableQueue,
     /// Whether any statement mentions the queue.
-    works: bool,
+    is_mentioned: bool,
     /// Whether any of those statements does more than insert.
-    changes: bool,
+    has_non_insert: bool,
     /// The values in those statements.
     values: HashSet<String>,
     /// Whether any reply had a column with the name of the queue's ID column.
-    has_id: bool,
+    has_id_column: bool,
     /// Possible row IDs from the replies: the values of the ID column if there was one, or else of
     /// all columns.
     ids: HashSet<String>,
 }
 
-impl OfQueue {
+impl QueueEvidence {
     /// Returns whether `queue` looks the same as this queue in SQL traffic.
-    fn is_of(&self, queue: &TableQueue) -> bool {
-        let own = &self.queue;
-        own.table == queue.table && own.id == queue.id && own.calls == queue.calls
+    fn matches(&self, queue: &TableQueue) -> bool {
+        let other = &self.queue;
+        other.table == queue.table && other.id == queue.id && other.calls == queue.calls
     }
 
-    fn add(&mut self, statements: &[Statement], returned: &Returned) {
+    fn add(&mut self, statements: &[Statement], returned: &ReturnedValues) {
         for statement in statements
             .iter()
-            .filter(|it| crate::proxy::table::is_named_in(&self.queue, it))
+            .filter(|it| crate::proxy::table::is_mentioned_in(&self.queue, it))
         {
-            self.works = true;
-            self.changes = self.changes || !inserts(statement);
+            self.is_mentioned = true;
+            self.has_non_insert = self.has_non_insert || !is_plain_insert(statement);
             self.values.extend(statement.values());
         }
-        let own = self.queue.id_column();
-        if !self.has_id && returned.0.iter().any(|(column, _)| column == own) {
-            self.has_id = true;
+        let id_column = self.queue.id_column();
+        if !self.has_id_column && returned.0.iter().any(|(column, _)| column == id_column) {
+            self.has_id_column = true;
             self.ids.clear();
         }
         for (column, value) in &returned.0 {
-            if !self.has_id {
+            if !self.has_id_column {
                 self.ids.extend(fields(value).map(str::to_owned));
-            } else if column == own {
+            } else if column == id_column {
                 self.ids.insert(value.clone());
             }
         }
@@ -92,66 +92,75 @@ impl Evidence {
     pub(super) fn new<'q>(queues: impl IntoIterator<Item = &'q TableQueue>) -> Self {
         let mut evidence = Self::default();
         for queue in queues {
-            if evidence.of(queue).is_none() {
-                evidence.queues.push(OfQueue {
+            if evidence.for_queue(queue).is_none() {
+                evidence.queues.push(QueueEvidence {
                     queue: queue.clone(),
-                    ..OfQueue::default()
+                    ..QueueEvidence::default()
                 });
             }
         }
         evidence
     }
 
-    pub(super) fn add(&mut self, statements: &[Statement], returned: &Returned) {
-        self.acts = self.acts || !statements.iter().all(asks);
-        for of_queue in &mut self.queues {
-            of_queue.add(statements, returned);
+    pub(super) fn add(&mut self, statements: &[Statement], returned: &ReturnedValues) {
+        self.has_side_effects = self.has_side_effects || !statements.iter().all(is_plain_read);
+        for evidence in &mut self.queues {
+            evidence.add(statements, returned);
         }
     }
 
-    fn of(&self, queue: &TableQueue) -> Option<&OfQueue> {
-        self.queues.iter().find(|it| it.is_of(queue))
+    fn for_queue(&self, queue: &TableQueue) -> Option<&QueueEvidence> {
+        self.queues.iter().find(|it| it.matches(queue))
     }
 
     /// Returns whether a reply returned this row.
-    pub(super) fn brought(&self, queue: &TableQueue, row: &str) -> bool {
-        self.of(queue).is_some_and(|it| it.ids.contains(row))
+    pub(super) fn returned_row(&self, queue: &TableQueue, row: &str) -> bool {
+        self.for_queue(queue).is_some_and(|it| it.ids.contains(row))
     }
 
     /// Returns the possible row IDs in the replies, if any statement mentions the queue. With
     /// `id_column_only`, only values from the ID column count.
-    pub(super) fn mentioned(&self, queue: &TableQueue, named: bool) -> impl Iterator<Item = &str> {
-        let told = self
-            .of(queue)
-            .filter(|it| it.works && (it.has_id || !named));
-        told.into_iter().flat_map(|it| &it.ids).map(String::as_str)
+    pub(super) fn returned_ids(
+        &self,
+        queue: &TableQueue,
+        id_column_only: bool,
+    ) -> impl Iterator<Item = &str> {
+        let evidence = self
+            .for_queue(queue)
+            .filter(|it| it.is_mentioned && (it.has_id_column || !id_column_only));
+        evidence
+            .into_iter()
+            .flat_map(|it| &it.ids)
+            .map(String::as_str)
     }
 
     /// Returns whether all statements are plain reads.
     pub(super) fn only_reads(&self) -> bool {
-        !self.acts
+        !self.has_side_effects
     }
 
     /// Returns whether all statements that mention the queue are inserts.
     pub(super) fn only_inserts(&self, queue: &TableQueue) -> bool {
-        self.of(queue).is_some_and(|it| it.works && !it.changes)
+        self.for_queue(queue)
+            .is_some_and(|it| it.is_mentioned && !it.has_non_insert)
     }
 
     /// Returns whether a statement that mentions the queue contains this row's ID.
-    pub(super) fn names(&self, queue: &TableQueue, row: &str) -> bool {
-        self.of(queue).is_some_and(|it| it.values.contains(row))
+    pub(super) fn names_row(&self, queue: &TableQueue, row: &str) -> bool {
+        self.for_queue(queue)
+            .is_some_and(|it| it.values.contains(row))
     }
 }
 
 /// Returns whether a statement is a plain read, `BEGIN` or `COMMIT`.
-fn asks(statement: &Statement) -> bool {
+fn is_plain_read(statement: &Statement) -> bool {
     let word = statement.sql.split_whitespace().next().unwrap_or_default();
     let word = word.trim_end_matches(';').to_lowercase();
     matches!(word.as_str(), "select" | "begin" | "commit") && !statement.calls_function()
 }
 
 /// Returns whether a statement only inserts, based on its text.
-fn inserts(statement: &Statement) -> bool {
+fn is_plain_insert(statement: &Statement) -> bool {
     let text = statement.sql.trim_start().to_lowercase();
     text.starts_with("insert ") && !text.contains(" for update")
 }

@@ -9,18 +9,18 @@ use rehearsal_manifest::protocol::postgres::TableQueue;
 use sha2::{Digest as _, Sha256};
 
 use super::change;
-use super::state::{Row, RowAt, Rows};
+use super::state::{Row, RowState, TrackedRows};
 
 /// The result of a scan for one bucket.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct ScannedBucket {
     /// The fingerprints of all rows, including those that belong to no queue.
-    pub(super) marks: Vec<Vec<u8>>,
+    pub(super) fingerprints: Vec<Vec<u8>>,
     pub(super) rows: HashMap<String, Row>,
 }
 
 #[derive(Debug)]
-struct Part {
+struct Bucket {
     /// Empty if the next scan must read the bucket even if it is unchanged.
     digest: Vec<u8>,
     ids: Vec<String>,
@@ -30,11 +30,11 @@ struct Part {
 pub(super) struct Mirror {
     /// Each row with its bucket number.
     rows: HashMap<String, (i32, Row)>,
-    parts: HashMap<i32, Part>,
+    buckets: HashMap<i32, Bucket>,
     /// The rows that an open transaction has locked or changed.
     held: BTreeSet<String>,
     /// The rows that may differ from their tracked state. All other rows are known to match it.
-    unsettled: BTreeSet<String>,
+    dirty: BTreeSet<String>,
 }
 
 impl Mirror {
@@ -43,13 +43,13 @@ impl Mirror {
     }
 
     /// Returns the IDs of the rows that may have changed, in order.
-    pub(super) fn unsettled(&self) -> impl Iterator<Item = &String> {
-        self.unsettled.iter()
+    pub(super) fn dirty(&self) -> impl Iterator<Item = &String> {
+        self.dirty.iter()
     }
 
     /// Marks a row whose tracked state changed, even if the row itself did not.
-    pub(super) fn unsettle(&mut self, id: String) {
-        self.unsettled.insert(id);
+    pub(super) fn mark_dirty(&mut self, id: String) {
+        self.dirty.insert(id);
     }
 
     /// Returns the IDs of the rows that a server process holds, in order.
@@ -61,57 +61,60 @@ impl Mirror {
     }
 
     /// Makes the next scan return this row even if it is unchanged.
-    pub(super) fn read_anew(&mut self, id: &str) {
-        if let Some((part, _)) = self.rows.get(id)
-            && let Some(part) = self.parts.get_mut(part)
+    pub(super) fn force_read(&mut self, id: &str) {
+        if let Some((bucket, _)) = self.rows.get(id)
+            && let Some(bucket) = self.buckets.get_mut(bucket)
         {
-            part.digest.clear();
+            bucket.digest.clear();
         }
     }
 
     /// Prepares for a scan by clearing the dirty mark of rows that match their tracked state. The
     /// others are read again, because `ALTER TABLE` can change their content without a write.
-    pub(super) fn settle(&mut self, queue: &TableQueue, rows: &Rows) {
-        let mut unsettled = std::mem::take(&mut self.unsettled);
-        unsettled.retain(|id| {
-            let (copy, now) = (rows.copies.get(id), self.get(id));
-            if change::is_settled(queue, copy, now) {
+    pub(super) fn prepare_scan(&mut self, queue: &TableQueue, rows: &TrackedRows) {
+        let mut dirty = std::mem::take(&mut self.dirty);
+        dirty.retain(|id| {
+            let (tracked, current) = (rows.tracked.get(id), self.get(id));
+            if change::is_unchanged(queue, tracked, current) {
                 return false;
             }
             // The scan returns such a row anyway once its transaction ends.
-            let is_taken = copy.is_some_and(|copy| matches!(copy.at, RowAt::Taken(..)))
-                && now.is_some_and(|now| now.holder.is_some());
+            let is_taken = tracked
+                .is_some_and(|tracked| matches!(tracked.state, RowState::Locked(..)))
+                && current.is_some_and(|current| current.holder.is_some());
             if !is_taken {
-                self.read_anew(id);
+                self.force_read(id);
             }
             true
         });
-        self.unsettled = unsettled;
+        self.dirty = dirty;
     }
 
     /// Returns the numbers and digests of the non-empty buckets.
     pub(super) fn digests(&self) -> (Vec<i32>, Vec<Vec<u8>>) {
-        let parts = self.parts.iter();
-        parts.map(|(at, part)| (*at, part.digest.clone())).unzip()
+        let buckets = self.buckets.iter();
+        buckets
+            .map(|(index, bucket)| (*index, bucket.digest.clone()))
+            .unzip()
     }
 
     /// Replaces the rows of a bucket.
-    pub(super) fn replace(&mut self, at: i32, mut found: Found) {
-        let before = self.parts.remove(&at).map(|part| part.ids);
+    pub(super) fn replace(&mut self, index: i32, mut scanned: ScannedBucket) {
+        let before = self.buckets.remove(&index).map(|bucket| bucket.ids);
         for id in before.into_iter().flatten() {
-            if !found.rows.contains_key(&id) {
+            if !scanned.rows.contains_key(&id) {
                 self.rows.remove(&id);
                 self.held.remove(&id);
-                self.unsettled.insert(id);
+                self.dirty.insert(id);
             }
         }
-        if !found.marks.is_empty() {
-            found.marks.sort_unstable();
-            let digest = Sha256::digest(found.marks.concat()).to_vec();
-            let ids = found.rows.keys().cloned().collect();
-            self.parts.insert(at, Part { digest, ids });
+        if !scanned.fingerprints.is_empty() {
+            scanned.fingerprints.sort_unstable();
+            let digest = Sha256::digest(scanned.fingerprints.concat()).to_vec();
+            let ids = scanned.rows.keys().cloned().collect();
+            self.buckets.insert(index, Bucket { digest, ids });
         }
-        for (id, row) in found.rows {
+        for (id, row) in scanned.rows {
             if self.get(&id) == Some(&row) {
                 continue;
             }
@@ -120,8 +123,8 @@ impl Mirror {
             } else {
                 self.held.remove(&id);
             }
-            self.unsettled.insert(id.clone());
-            self.rows.insert(id, (at, row));
+            self.dirty.insert(id.clone());
+            self.rows.insert(id, (index, row));
         }
     }
 }
@@ -130,30 +133,33 @@ impl Mirror {
 mod tests {
     use super::*;
 
-    fn found(ids: &[&str]) -> Found {
+    fn scanned(ids: &[&str]) -> ScannedBucket {
         let row = |id: &&str| ((*id).to_owned(), Row::default());
-        Found {
-            marks: ids.iter().map(|id| id.as_bytes().to_vec()).collect(),
+        ScannedBucket {
+            fingerprints: ids.iter().map(|id| id.as_bytes().to_vec()).collect(),
             rows: ids.iter().map(row).collect(),
         }
     }
 
     #[test]
-    fn a_row_is_looked_at_until_its_copy_is_as_it_is() {
-        let (queue, mut rows) = (TableQueue::default(), Rows::default());
+    fn row_stays_dirty_until_tracked_state_matches() {
+        let (queue, mut rows) = (TableQueue::default(), TrackedRows::default());
         let mut mirror = Mirror::default();
-        mirror.replace(0, found(&["1", "2"]));
-        rows.come("jobs", "1", &Row::default());
-        mirror.settle(&queue, &rows);
-        assert!(mirror.unsettled().eq(["2"]));
-        assert!(mirror.digests().1[0].is_empty(), "the bucket must be read again");
+        mirror.replace(0, scanned(&["1", "2"]));
+        rows.enqueue("jobs", "1", &Row::default());
+        mirror.prepare_scan(&queue, &rows);
+        assert!(mirror.dirty().eq(["2"]));
+        assert!(
+            mirror.digests().1[0].is_empty(),
+            "the bucket must be read again"
+        );
 
-        rows.come("jobs", "2", &Row::default());
-        mirror.settle(&queue, &rows);
-        mirror.replace(0, found(&["2"]));
-        assert!(mirror.unsettled().eq(["1"]) && mirror.get("1").is_none());
+        rows.enqueue("jobs", "2", &Row::default());
+        mirror.prepare_scan(&queue, &rows);
+        mirror.replace(0, scanned(&["2"]));
+        assert!(mirror.dirty().eq(["1"]) && mirror.get("1").is_none());
 
-        mirror.replace(0, Found::default());
-        assert!(mirror.unsettled().eq(["1", "2"]) && mirror.digests().0.is_empty());
+        mirror.replace(0, ScannedBucket::default());
+        assert!(mirror.dirty().eq(["1", "2"]) && mirror.digests().0.is_empty());
     }
 }

@@ -22,26 +22,26 @@
 
 mod change;
 mod evidence;
-mod fleeting;
 mod mirror;
+mod short_lived;
 mod state;
 #[cfg(test)]
 mod tests;
-mod watch;
+mod watcher;
 
 use serde_json::Value;
 
-pub(crate) use self::evidence::Returned;
-pub(crate) use self::watch::{Seen, Watch};
+pub(crate) use self::evidence::ReturnedValues;
+pub(crate) use self::watcher::{ReplySummary, TableWatcher};
 use crate::proxy::Statement;
 pub(crate) use rehearsal_manifest::protocol::postgres::TableQueue;
-use rehearsal_proxy::call::{IdCandidate, Item, is_telling};
+use rehearsal_proxy::call::{IdCandidate, Item, is_distinctive};
 
 /// The number of buckets that row IDs are hashed into. Must be a power of two.
-const PARTS: u32 = 512;
+const BUCKETS: u32 = 512;
 
 /// Returns whether a statement's text mentions the queue's table or one of its functions.
-pub(crate) fn is_named_in(queue: &TableQueue, statement: &Statement) -> bool {
+pub(crate) fn is_mentioned_in(queue: &TableQueue, statement: &Statement) -> bool {
     let text = statement.sql.to_lowercase();
     let table = queue.table.rsplit('.').next().unwrap_or_default();
     let table = table.trim_matches('"').to_lowercase();
@@ -58,23 +58,23 @@ pub(crate) fn is_named_in(queue: &TableQueue, statement: &Statement) -> bool {
 /// A row's `mark` is a fingerprint of everything that is read except its content. Conditions can
 /// depend on the time or on other tables, so they are evaluated for every row, even if it was not
 /// written.
-pub(crate) fn rows_sql<'q>(
+pub(crate) fn scan_sql<'q>(
     queue: &TableQueue,
     all: impl Iterator<Item = &'q TableQueue>,
 ) -> String {
     let declared: Vec<String> = all
         .filter(|other| other.table == queue.table)
-        .map(|other| format!("({})", other.only.as_deref().unwrap_or("true")))
+        .map(|other| format!("({})", other.filter.as_deref().unwrap_or("true")))
         .collect();
     let declared = declared.join(" or ");
-    let in_hand = queue.in_hand.as_deref().unwrap_or("false");
+    let in_flight = queue.in_flight.as_deref().unwrap_or("false");
     let claim = queue.claim.as_deref().unwrap_or("null");
     let (id, table, waiting) = (&queue.id, &queue.table, &queue.waiting);
-    let only = queue.only.as_deref().unwrap_or("true");
-    let last = PARTS - 1;
+    let only = queue.filter.as_deref().unwrap_or("true");
+    let last = BUCKETS - 1;
     let part = format!("coalesce(hashtext(({id})::text collate \"C\"), 0) & {last}");
     let columns = format!(
-        "{part} as part, ({id})::text as id, ({in_hand}) is true as in_flight, \
+        "{part} as part, ({id})::text as id, ({in_flight}) is true as in_flight, \
              ({claim})::text as turn, queued.xmin::text as version, \
              case when queued.xmax::text <> '0' then \
              ((select jsonb_object_agg(backend_xid::text, pid) from pg_stat_activity \
@@ -83,7 +83,7 @@ pub(crate) fn rows_sql<'q>(
     );
     let rows = format!(
         "from {table} queued \
-             where (({only}) or ({declared}) is not true) and (({waiting}) or ({in_hand}))"
+             where (({only}) or ({declared}) is not true) and (({waiting}) or ({in_flight}))"
     );
     let mark = "convert_to(row(id, in_flight, turn, version, holder, own)::text, 'UTF8')";
     // `offset 0` stops the planner from evaluating each column twice.
@@ -104,7 +104,7 @@ pub(crate) fn rows_sql<'q>(
 }
 
 /// Returns the query that selects rows by ID, in any state.
-pub(crate) fn left_sql(queue: &TableQueue) -> String {
+pub(crate) fn rows_by_id_sql(queue: &TableQueue) -> String {
     format!(
         "select ({id})::text, to_jsonb(queued)::text from {table} queued \
              where ({id})::text in (select unnest($1::text[]))",
@@ -114,40 +114,40 @@ pub(crate) fn left_sql(queue: &TableQueue) -> String {
 }
 
 pub(crate) fn counts_sql(queue: &TableQueue) -> String {
-    let in_hand = queue.in_hand.as_deref().unwrap_or("false");
+    let in_flight = queue.in_flight.as_deref().unwrap_or("false");
     let due = queue.due.as_deref().unwrap_or("true");
     format!(
         "select count(*) filter (where ({waiting}) and ({due})), \
-             count(*) filter (where ({in_hand})), \
+             count(*) filter (where ({in_flight})), \
              count(*) filter (where ({waiting}) and ({due}) is not true) \
              from {table} queued where ({only})",
         waiting = queue.waiting,
         table = queue.table,
-        only = queue.only.as_deref().unwrap_or("true"),
+        only = queue.filter.as_deref().unwrap_or("true"),
     )
 }
 
 /// Returns the queue message ID of a row.
-pub(crate) fn copy_id(queue: &str, row: &str) -> String {
+pub(crate) fn message_id(queue: &str, row: &str) -> String {
     format!("{queue}/{row}")
 }
 
 /// Returns the row's own ID and all candidate IDs in its columns.
 pub(crate) fn ids_in_item(item: &Item) -> Vec<IdCandidate> {
     let mut ids: Vec<IdCandidate> = item
-        .entry
+        .entry_id
         .iter()
         .map(|id| IdCandidate::Exact(String::from_utf8_lossy(id).into_owned()))
         .collect();
-    if let Ok(row) = serde_json::from_slice(&item.text) {
-        collect(&row, &mut ids);
+    if let Ok(row) = serde_json::from_slice(&item.body) {
+        collect_ids(&row, &mut ids);
     }
     ids
 }
 
 /// Returns a column's value as text, or `None` if it is null or missing.
 pub(crate) fn column(item: &Item, name: &str) -> Option<String> {
-    let row: Value = serde_json::from_slice(&item.text).ok()?;
+    let row: Value = serde_json::from_slice(&item.body).ok()?;
     match row.get(name)? {
         Value::Null => None,
         Value::String(text) => Some(text.clone()),
@@ -155,23 +155,23 @@ pub(crate) fn column(item: &Item, name: &str) -> Option<String> {
     }
 }
 
-fn collect(value: &Value, into: &mut Vec<IdCandidate>) {
+fn collect_ids(value: &Value, into: &mut Vec<IdCandidate>) {
     match value {
         Value::Null | Value::Bool(_) => {}
         Value::Number(number) => {
             let text = number.to_string();
-            if is_telling(&text) {
+            if is_distinctive(&text) {
                 into.push(IdCandidate::Exact(text));
             }
         }
         Value::String(text) => {
             match serde_json::from_str::<Value>(text) {
-                Ok(inner @ (Value::Object(_) | Value::Array(_))) => collect(&inner, into),
+                Ok(inner @ (Value::Object(_) | Value::Array(_))) => collect_ids(&inner, into),
                 _ => into.push(IdCandidate::TextWithoutSmallNumbers(text.clone())),
             }
             into.push(IdCandidate::Exact(text.clone()));
         }
-        Value::Array(items) => items.iter().for_each(|item| collect(item, into)),
-        Value::Object(members) => members.values().for_each(|item| collect(item, into)),
+        Value::Array(items) => items.iter().for_each(|item| collect_ids(item, into)),
+        Value::Object(members) => members.values().for_each(|item| collect_ids(item, into)),
     }
 }

@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rehearsal_core::ids::{Author, ConnectionId};
+use rehearsal_core::ids::{Caller, ConnectionId};
 use rehearsal_proxy::call::{Item, QueueEffect};
-use rehearsal_proxy::tap::Call;
+use rehearsal_proxy::intercept::Call;
 
-use super::copy_id;
+use super::message_id;
 
 /// A row as a scan found it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Row {
-    pub(super) in_hand: bool,
-    pub(super) turn: Option<String>,
+    pub(super) in_flight: bool,
+    pub(super) claim: Option<String>,
     /// The ID of the transaction that last wrote the row.
     pub(super) version: String,
     pub(super) text: String,
@@ -24,32 +24,32 @@ pub(super) struct Row {
 
 /// An unfinished row, tracked as a queue message.
 #[derive(Clone, Debug)]
-pub(super) struct RowCopy {
-    pub(super) id: String,
-    pub(super) row: String,
-    pub(super) at: RowAt,
-    pub(super) seen: Row,
+pub(super) struct TrackedRow {
+    pub(super) message_id: String,
+    pub(super) row_id: String,
+    pub(super) state: RowState,
+    pub(super) last_scan: Row,
     pub(super) deliveries: u32,
-    pub(super) owner: Option<Author>,
+    pub(super) owner: Option<Caller>,
 }
 
 /// The delivery state of a row.
 #[derive(Clone, Debug)]
-pub(super) enum RowAt {
+pub(super) enum RowState {
     Waiting,
-    Hand,
+    InFlight,
     /// Delivered inside a transaction that is still open.
-    Taken(ConnectionId, Arc<Call>),
+    Locked(ConnectionId, Arc<Call>),
 }
 
-impl RowCopy {
+impl TrackedRow {
     pub(super) fn item(&self, queue: &str) -> Item {
         Item {
             queue: queue.to_owned(),
-            copy: self.id.clone(),
-            text: Bytes::from(self.seen.text.clone()),
+            message_id: self.message_id.clone(),
+            body: Bytes::from(self.last_scan.text.clone()),
             fields: Vec::new(),
-            entry: Some(Bytes::from(self.row.clone())),
+            entry_id: Some(Bytes::from(self.row_id.clone())),
         }
     }
 
@@ -57,57 +57,57 @@ impl RowCopy {
     pub(super) fn receipt(&self) -> String {
         match self.deliveries {
             0 => String::new(),
-            number => format!("{}~{number}", self.id),
+            number => format!("{}~{number}", self.message_id),
         }
     }
 
-    pub(super) fn deliver(&mut self, queue: &str, author: &Author, at: RowAt) -> QueueEffect {
+    pub(super) fn deliver(&mut self, queue: &str, caller: &Caller, state: RowState) -> QueueEffect {
         self.deliveries += 1;
-        self.owner = Some(author.clone());
-        self.at = at;
+        self.owner = Some(caller.clone());
+        self.state = state;
         QueueEffect::Delivered(self.item(queue), self.receipt())
     }
 
     pub(super) fn release(&mut self) -> QueueEffect {
-        self.at = RowAt::Waiting;
+        self.state = RowState::Waiting;
         QueueEffect::Released(self.receipt())
     }
 
-    pub(super) fn is_taken_on(&self, connection: ConnectionId) -> bool {
-        matches!(self.at, RowAt::Taken(on, _) if on == connection)
+    pub(super) fn is_locked_by(&self, connection: ConnectionId) -> bool {
+        matches!(self.state, RowState::Locked(on, _) if on == connection)
     }
 }
 
 /// The tracked rows of one queue.
 #[derive(Debug, Default)]
-pub(super) struct Rows {
-    pub(super) copies: BTreeMap<String, RowCopy>,
+pub(super) struct TrackedRows {
+    pub(super) tracked: BTreeMap<String, TrackedRow>,
     /// The number of times that each row ID was enqueued.
-    came: HashMap<String, u32>,
+    enqueue_counts: HashMap<String, u32>,
 }
 
-impl Rows {
-    pub(super) fn ever_had(&self, id: &str) -> bool {
-        self.came.contains_key(id)
+impl TrackedRows {
+    pub(super) fn has_ever_tracked(&self, id: &str) -> bool {
+        self.enqueue_counts.contains_key(id)
     }
 
     /// Starts tracking a row. If the row had finished before, it becomes a new queue message.
-    pub(super) fn come(&mut self, queue: &str, id: &str, row: &Row) -> &mut RowCopy {
-        let came = self.came.entry(id.to_owned()).or_default();
-        *came += 1;
-        let mut name = copy_id(queue, id);
-        if *came > 1 {
-            name = format!("{name}#{came}");
+    pub(super) fn enqueue(&mut self, queue: &str, id: &str, row: &Row) -> &mut TrackedRow {
+        let count = self.enqueue_counts.entry(id.to_owned()).or_default();
+        *count += 1;
+        let mut name = message_id(queue, id);
+        if *count > 1 {
+            name = format!("{name}#{count}");
         }
-        let copy = RowCopy {
-            id: name,
-            row: id.to_owned(),
-            at: RowAt::Waiting,
-            seen: row.clone(),
+        let tracked = TrackedRow {
+            message_id: name,
+            row_id: id.to_owned(),
+            state: RowState::Waiting,
+            last_scan: row.clone(),
             deliveries: 0,
             owner: None,
         };
-        self.copies.insert(id.to_owned(), copy);
-        self.copies.get_mut(id).expect("the row was just inserted")
+        self.tracked.insert(id.to_owned(), tracked);
+        self.tracked.get_mut(id).expect("the row was just inserted")
     }
 }

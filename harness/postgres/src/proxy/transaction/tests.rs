@@ -4,15 +4,15 @@ use TransactionStatus::{Failed, Idle, Open};
 
 use super::*;
 
-fn executed(sql: &str) -> Executed {
-    Executed::new(Statement::new(sql, Vec::new()), StatementKind::of(sql))
+fn executed(sql: &str) -> Execution {
+    Execution::new(Statement::new(sql, Vec::new()), StatementKind::parse(sql))
 }
 
 fn complete(transaction: &mut Transaction, statements: &[&str]) -> Vec<String> {
     let mut durable = Vec::new();
     for sql in statements {
         let tag = sql.split(' ').next().unwrap().to_uppercase();
-        transaction.completed(executed(sql), &tag, &mut durable);
+        transaction.on_completed(executed(sql), &tag, &mut durable);
     }
     durable
         .into_iter()
@@ -21,7 +21,7 @@ fn complete(transaction: &mut Transaction, statements: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn rolling_back_to_a_savepoint_forgets_what_came_after() {
+fn rollback_to_savepoint_drops_later_statements() {
     let mut transaction = Transaction::default();
     let durable = complete(
         &mut transaction,
@@ -47,17 +47,17 @@ fn rolling_back_to_a_savepoint_forgets_what_came_after() {
 }
 
 #[test]
-fn a_commit_that_answers_rollback_makes_nothing_durable() {
+fn commit_with_rollback_tag_is_not_durable() {
     let mut transaction = Transaction::default();
     let mut durable = Vec::new();
     complete(&mut transaction, &["begin", "a"]);
-    transaction.completed(executed("commit"), "ROLLBACK", &mut durable);
-    transaction.ready(TransactionStatus::Idle, false, &mut durable);
+    transaction.on_completed(executed("commit"), "ROLLBACK", &mut durable);
+    transaction.on_ready(TransactionStatus::Idle, false, &mut durable);
     assert!(durable.is_empty());
 }
 
 /// Runs the statements and returns whether a durable one matches `pattern`.
-fn finds(statements: &[&str], wanted: &str) -> bool {
+fn is_durable(statements: &[&str], pattern: &str) -> bool {
     let mut transaction = Transaction::default();
     let mut durable = Vec::new();
     for sql in statements {
@@ -67,36 +67,42 @@ fn finds(statements: &[&str], wanted: &str) -> bool {
         } else {
             &verb
         };
-        transaction.completed(executed(sql), tag, &mut durable);
+        transaction.on_completed(executed(sql), tag, &mut durable);
         if *sql != "begin" && !statements.contains(&"begin") {
-            transaction.ready(Idle, false, &mut durable);
+            transaction.on_ready(Idle, false, &mut durable);
         }
     }
     durable
         .iter()
-        .any(|statement| statement.sql.find(&wanted.into()).is_some())
+        .any(|statement| statement.sql.find(&pattern.into()).is_some())
 }
 
 #[test]
-fn what_is_written_to_a_temporary_table_is_found_nowhere() {
+fn ignores_writes_to_temporary_tables() {
     let (create, insert) = ("create temp table a (b int)", "insert into a values (1)");
-    assert!(!finds(&[create, insert], "insert into a"));
-    assert!(finds(&[create, "drop table a", insert], "insert into a"));
-    assert!(finds(&[create, "discard temp", insert], "insert into a"));
+    assert!(!is_durable(&[create, insert], "insert into a"));
+    assert!(is_durable(
+        &[create, "drop table a", insert],
+        "insert into a"
+    ));
+    assert!(is_durable(
+        &[create, "discard temp", insert],
+        "insert into a"
+    ));
     let until_commit = "create temp table a (b int) on commit drop";
-    assert!(!finds(
+    assert!(!is_durable(
         &["begin", until_commit, insert, "commit"],
         "insert into a"
     ));
-    assert!(finds(
+    assert!(is_durable(
         &["begin", until_commit, "commit", "begin", insert, "commit"],
         "insert into a"
     ));
-    assert!(finds(
+    assert!(is_durable(
         &["begin", create, "rollback", "begin", insert, "commit"],
         "insert into a"
     ));
-    assert!(finds(
+    assert!(is_durable(
         &[
             "begin",
             "savepoint s",
@@ -110,21 +116,21 @@ fn what_is_written_to_a_temporary_table_is_found_nowhere() {
 }
 
 #[test]
-fn a_table_without_a_schema_is_one_of_the_search_path() {
+fn resolves_unqualified_tables_by_search_path() {
     let (set, insert) = (
         "set search_path to shop, public",
         "insert into a values (1)",
     );
     let qualified = "insert into shop.a";
-    assert!(finds(&[set, insert], qualified));
-    assert!(finds(&["set schema 'shop'", insert], qualified));
-    assert!(finds(
+    assert!(is_durable(&[set, insert], qualified));
+    assert!(is_durable(&["set schema 'shop'", insert], qualified));
+    assert!(is_durable(
         &["SET SESSION search_path = \"shop\"", insert],
         qualified
     ));
     let by_function = "select pg_catalog.set_config('search_path', 'shop', false)";
-    assert!(finds(&[by_function, insert], qualified));
-    assert!(!finds(
+    assert!(is_durable(&[by_function, insert], qualified));
+    assert!(!is_durable(
         &["set search_path to \"$user\", public, shop", insert],
         qualified
     ));
@@ -133,44 +139,47 @@ fn a_table_without_a_schema_is_one_of_the_search_path() {
         "set search_path to default",
         "discard all",
     ] {
-        assert!(!finds(&[set, undone, insert], qualified), "{undone}");
+        assert!(!is_durable(&[set, undone, insert], qualified), "{undone}");
     }
     let local = "set local search_path to shop";
-    assert!(finds(&["begin", local, insert, "commit"], qualified));
-    assert!(!finds(
+    assert!(is_durable(&["begin", local, insert, "commit"], qualified));
+    assert!(!is_durable(
         &["begin", local, "commit", "begin", insert, "commit"],
         qualified
     ));
-    assert!(!finds(
+    assert!(!is_durable(
         &["begin", set, "rollback", "begin", insert, "commit"],
         qualified
     ));
-    assert!(finds(
+    assert!(is_durable(
         &["begin", set, "commit", "begin", insert, "commit"],
         qualified
     ));
 }
 
 #[test]
-fn a_portal_that_is_executed_in_parts_is_one_statement() {
+fn suspended_portal_is_one_statement() {
     let mut transaction = Transaction::default();
     let mut durable = Vec::new();
-    let part = || Executed {
+    let part = || Execution {
         portal: Some(b"p".to_vec()),
         returned: 1,
         ..executed("insert")
     };
     transaction.suspended(part());
     transaction.suspended(part());
-    transaction.completed(part(), "INSERT 0 1", &mut durable);
-    transaction.completed(part(), "INSERT 0 0", &mut durable);
-    transaction.ready(Idle, false, &mut durable);
-    let wrote: Vec<_> = durable.iter().map(|statement| statement.wrote).collect();
+    transaction.on_completed(part(), "INSERT 0 1", &mut durable);
+    transaction.on_completed(part(), "INSERT 0 0", &mut durable);
+    transaction.on_ready(Idle, false, &mut durable);
+    let wrote: Vec<_> = durable
+        .iter()
+        .map(|statement| statement.row_count)
+        .collect();
     assert_eq!(wrote, [Some(3), Some(0)]);
 }
 
 #[test]
-fn what_commits_is_foreseen() {
+fn predicts_commits() {
     let commits = |status, statements: &[&str], ends| {
         let transaction = Transaction {
             status,
@@ -178,7 +187,7 @@ fn what_commits_is_foreseen() {
         };
         let kinds: Vec<_> = statements
             .iter()
-            .map(|sql| StatementKind::of(sql))
+            .map(|sql| StatementKind::parse(sql))
             .collect();
         transaction.commits(kinds.iter(), ends)
     };
@@ -195,7 +204,7 @@ fn what_commits_is_foreseen() {
 }
 
 #[test]
-fn the_count_of_rows_written_stands_in_the_tag() {
+fn reads_row_count_from_tag() {
     let written = |tag| rows_written(tag, &StatementKind::Plain);
     assert_eq!(written("INSERT 0 2"), Some(2));
     assert_eq!(written("UPDATE 0"), Some(0));
@@ -203,6 +212,6 @@ fn the_count_of_rows_written_stands_in_the_tag() {
     assert_eq!(written("SELECT 3"), None);
     assert_eq!(written("COMMIT"), None);
     assert_eq!(written("COPY 3"), None);
-    let copy = StatementKind::of("copy t from stdin");
+    let copy = StatementKind::parse("copy t from stdin");
     assert_eq!(rows_written("COPY 3", &copy), Some(3));
 }

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use super::{fixed, from_binary, oid};
 
 /// Larger arrays stay opaque.
-const MOST: usize = 100_000;
+const MAX_ELEMENTS: usize = 100_000;
 
 /// Formats a binary array, if its element type is known.
 pub(super) fn text(bytes: &[u8]) -> Option<String> {
@@ -21,21 +21,21 @@ pub(super) fn text(bytes: &[u8]) -> Option<String> {
     }
     let mut lengths = Vec::with_capacity(dimensions);
     let mut lower_bounds = String::new();
-    let mut usual = true;
+    let mut has_default_bounds = true;
     for _ in 0..dimensions {
         let (length, lower) = (reader.number()?, reader.number()?);
         let upper = lower.checked_add(length)?.checked_sub(1)?;
-        usual &= lower == 1;
+        has_default_bounds &= lower == 1;
         let _ = write!(lower_bounds, "[{lower}:{upper}]");
         lengths.push(usize::try_from(length).ok()?);
     }
     let count = lengths
         .iter()
         .try_fold(1_usize, |count, length| count.checked_mul(*length))?;
-    if !(1..=MOST).contains(&count) {
+    if !(1..=MAX_ELEMENTS).contains(&count) {
         return None;
     }
-    let mut text = if usual {
+    let mut text = if has_default_bounds {
         String::new()
     } else {
         format!("{lower_bounds}=")
@@ -88,8 +88,8 @@ impl ArrayReader<'_> {
 
 /// Appends an element, with quotes if it could be mistaken for array syntax.
 fn push_quoted(element: &str, text: &mut String) {
-    let is_escaped = |sign: u8| matches!(sign, b'"' | b'\\');
-    let is_special = |sign: u8| sign.is_ascii_whitespace() || matches!(sign, b'{' | b'}' | b',');
+    let is_escaped = |byte: u8| matches!(byte, b'"' | b'\\');
+    let is_special = |byte: u8| byte.is_ascii_whitespace() || matches!(byte, b'{' | b'}' | b',');
     if element.bytes().any(is_escaped) {
         text.push('"');
         text.push_str(&element.replace('\\', "\\\\").replace('"', "\\\""));
@@ -109,7 +109,7 @@ fn push_quoted(element: &str, text: &mut String) {
 mod tests {
     use super::*;
 
-    fn wire(dimensions: &[(i32, i32)], oid: i32, elements: &[Option<&[u8]>]) -> Vec<u8> {
+    fn encode(dimensions: &[(i32, i32)], oid: i32, elements: &[Option<&[u8]>]) -> Vec<u8> {
         let mut bytes = Vec::new();
         let number = |number: i32| number.to_be_bytes();
         bytes.extend(number(i32::try_from(dimensions.len()).unwrap()));
@@ -132,8 +132,8 @@ mod tests {
     }
 
     #[test]
-    fn elements_are_quoted_where_needed() {
-        let bytes = wire(
+    fn quotes_elements_when_needed() {
+        let bytes = encode(
             &[(4, 1)],
             25,
             &[Some(b"a"), None, Some(b"null"), Some(b"x \"y\"")],
@@ -145,24 +145,24 @@ mod tests {
     }
 
     #[test]
-    fn dimensions_and_lower_bounds_show() {
+    fn formats_dimensions_and_bounds() {
         let one = 1_i32.to_be_bytes();
-        let bytes = wire(&[(2, 1), (1, 1)], 23, &[Some(&one), Some(&one)]);
+        let bytes = encode(&[(2, 1), (1, 1)], 23, &[Some(&one), Some(&one)]);
         assert_eq!(text(&bytes).as_deref(), Some("{{1},{1}}"));
-        let bytes = wire(&[(1, 0)], 23, &[Some(&one)]);
+        let bytes = encode(&[(1, 0)], 23, &[Some(&one)]);
         assert_eq!(text(&bytes).as_deref(), Some("[0:0]={1}"));
-        assert_eq!(text(&wire(&[], 23, &[])).as_deref(), Some("{}"));
+        assert_eq!(text(&encode(&[], 23, &[])).as_deref(), Some("{}"));
     }
 
     #[test]
-    fn an_element_of_an_unknown_type_leaves_the_array_opaque() {
-        assert_eq!(text(&wire(&[(1, 1)], 600, &[Some(b"a")])), None);
-        assert_eq!(text(&wire(&[(1, 1)], 16_500, &[Some(b"\0\x01")])), None);
+    fn unknown_element_type_stays_opaque() {
+        assert_eq!(text(&encode(&[(1, 1)], 600, &[Some(b"a")])), None);
+        assert_eq!(text(&encode(&[(1, 1)], 16_500, &[Some(b"\0\x01")])), None);
     }
 
     #[test]
-    fn labels_of_an_enum_are_read() {
-        let labels = text(&wire(&[(1, 1)], 16_500, &[Some(b"a")]));
+    fn reads_enum_labels() {
+        let labels = text(&encode(&[(1, 1)], 16_500, &[Some(b"a")]));
         assert_eq!(labels.as_deref(), Some("{a}"));
     }
 }

@@ -39,7 +39,7 @@ pub(in crate::proxy) mod oid {
     /// The types whose binary format is the same as their text format.
     pub(super) const TEXTS: [u32; 8] = [CHAR, NAME, TEXT, JSON, XML, UNKNOWN, BPCHAR, VARCHAR];
     /// The first OID of user-defined types.
-    pub(in crate::proxy) const FIRST_DEFINED: u32 = 16_384;
+    pub(in crate::proxy) const FIRST_USER_DEFINED: u32 = 16_384;
     /// The array types of the types above.
     pub(in crate::proxy) const ARRAYS: [u32; 22] = [
         143, 199, 1000, 1001, 1002, 1003, 1005, 1007, 1009, 1014, 1015, 1016, 1021, 1022, 1028,
@@ -48,14 +48,14 @@ pub(in crate::proxy) mod oid {
 }
 
 /// Decodes a value of type `oid`, where 0 means that the type is unknown.
-pub(super) fn read(oid: u32, value: Value<'_>) -> Bind {
+pub(super) fn decode(oid: u32, value: Value<'_>) -> Bind {
     let Some(bytes) = value.bytes else {
         return Bind::Null;
     };
     let text = match value.format {
         Format::Text => from_text(oid, bytes),
         // A one-dimensional array of a user-defined type.
-        Format::Binary if oid >= oid::FIRST_DEFINED && bytes.starts_with(&[0, 0, 0, 1]) => {
+        Format::Binary if oid >= oid::FIRST_USER_DEFINED && bytes.starts_with(&[0, 0, 0, 1]) => {
             array::text(bytes)
         }
         Format::Binary => from_binary(oid, bytes),
@@ -85,7 +85,7 @@ fn from_text(oid: u32, bytes: &[u8]) -> Option<String> {
                 .filter(u8::is_ascii_alphanumeric)
                 .collect();
             match digits.as_slice() {
-                digits if digits.len() == 32 => uuid_of_digits(&digits.to_ascii_lowercase())?,
+                digits if digits.len() == 32 => format_uuid(&digits.to_ascii_lowercase())?,
                 _ => text,
             }
         }
@@ -99,7 +99,7 @@ fn from_text(oid: u32, bytes: &[u8]) -> Option<String> {
     })
 }
 
-fn uuid_of_digits(digits: &[u8]) -> Option<String> {
+fn format_uuid(digits: &[u8]) -> Option<String> {
     let digits = std::str::from_utf8(digits).ok()?;
     Some(
         [
@@ -145,7 +145,7 @@ fn from_binary(oid: u32, bytes: &[u8]) -> Option<String> {
         oid::TIMESTAMP => time::timestamp(i64::from_be_bytes(fixed(bytes)?), ""),
         oid::TIMESTAMPTZ => time::timestamp(i64::from_be_bytes(fixed(bytes)?), "+00"),
         _ if oid::ARRAYS.contains(&oid) => array::text(bytes)?,
-        oid::FIRST_DEFINED.. => label(bytes)?,
+        oid::FIRST_USER_DEFINED.. => label(bytes)?,
         _ => return None,
     })
 }
@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     fn binary(oid: u32, bytes: &[u8]) -> Bind {
-        read(
+        decode(
             oid,
             Value {
                 format: Format::Binary,
@@ -167,7 +167,7 @@ mod tests {
     }
 
     fn text(oid: u32, text: &str) -> Bind {
-        read(
+        decode(
             oid,
             Value {
                 format: Format::Text,
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn binary_values_read_as_the_server_prints_them() {
+    fn formats_binary_values_like_the_server() {
         for (oid, bytes, printed) in [
             (oid::BOOL, vec![1], "t"),
             (oid::INT2, vec![0xff, 0xfe], "-2"),
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_keeps_type_and_bytes() {
+    fn unknown_types_stay_opaque() {
         let bytes = Bytes::from_static(&[0, 1]);
         for oid in [0, 1186, 16_500, oid::INT4] {
             assert_eq!(
@@ -210,7 +210,7 @@ mod tests {
         }
         assert_eq!(text(0, "abc"), Bind::Text("abc".into()));
         assert_eq!(
-            read(
+            decode(
                 0,
                 Value {
                     format: Format::Binary,
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn one_form_for_each_value_that_text_can_write_in_several() {
+    fn normalizes_text_values() {
         let upper = "{A0EEBC99-9C0B4EF8-BB6D6BB9-BD380A11}";
         assert_eq!(
             text(oid::UUID, upper),
@@ -234,13 +234,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_reading_panic(
+        fn arbitrary_bytes_do_not_panic(
             oid in prop_oneof![0_u32..4000, prop::sample::select(oid::ARRAYS.to_vec())],
             bytes in prop::collection::vec(any::<u8>(), 0..40),
             binary: bool,
         ) {
             let format = if binary { Format::Binary } else { Format::Text };
-            read(oid, Value { format, bytes: Some(&bytes) });
+            decode(oid, Value { format, bytes: Some(&bytes) });
         }
     }
 }

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn floats_have_an_exponent_only_where_the_server_writes_one() {
+    fn formats_floats_like_the_server() {
         for (value, printed) in [
             (0.0, "0"),
             (-0.0, "-0"),
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn numerics_keep_their_scale() {
-        let wire = |words: &[u16]| -> Vec<u8> {
+        let encode = |words: &[u16]| -> Vec<u8> {
             words.iter().flat_map(|word| word.to_be_bytes()).collect()
         };
         for (words, printed) in [
@@ -145,8 +145,8 @@ mod tests {
             (&[1, 0xfffe, 0, 6, 1200], "0.000012"),
             (&[0, 0, 0xc000, 0], "NaN"),
         ] {
-            assert_eq!(numeric(&wire(words)).as_deref(), Some(printed));
+            assert_eq!(numeric(&encode(words)).as_deref(), Some(printed));
         }
-        assert_eq!(numeric(&wire(&[2, 0, 0, 0, 1])), None);
+        assert_eq!(numeric(&encode(&[2, 0, 0, 0, 1])), None);
     }
 }

@@ -1,6 +1,6 @@
 //! Formats dates and times, which the server stores relative to 2000-01-01.
 
-const MICROS_OF_DAY: i64 = 86_400_000_000;
+const MICROS_PER_DAY: i64 = 86_400_000_000;
 
 /// Days from 0000-03-01 to 2000-01-01 in the Gregorian calendar.
 const EPOCH: i64 = 730_425;
@@ -19,7 +19,9 @@ pub(super) fn date(days: i32) -> String {
 
 /// Formats a `time`, given in microseconds since midnight.
 pub(super) fn time_of_day(micros: i64) -> Option<String> {
-    (0..=MICROS_OF_DAY).contains(&micros).then(|| clock(micros))
+    (0..=MICROS_PER_DAY)
+        .contains(&micros)
+        .then(|| clock(micros))
 }
 
 /// Formats a `timestamp` or `timestamptz`, given in microseconds.
@@ -28,8 +30,8 @@ pub(super) fn timestamp(micros: i64, zone: &str) -> String {
         i64::MAX => "infinity".to_owned(),
         i64::MIN => "-infinity".to_owned(),
         micros => {
-            let (year, rest) = calendar(micros.div_euclid(MICROS_OF_DAY));
-            let clock = clock(micros.rem_euclid(MICROS_OF_DAY));
+            let (year, rest) = calendar(micros.div_euclid(MICROS_PER_DAY));
+            let clock = clock(micros.rem_euclid(MICROS_PER_DAY));
             with_era(year, &rest, &format!(" {clock}{zone}"))
         }
     }
@@ -80,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_follow_the_calendar_on_both_sides_of_the_epoch() {
+    fn formats_dates_before_and_after_epoch() {
         for (days, printed) in [
             (0, "2000-01-01"),
             (59, "2000-02-29"),
@@ -98,10 +100,10 @@ mod tests {
     }
 
     #[test]
-    fn fractions_lose_their_trailing_zeros() {
+    fn trims_trailing_zeros() {
         assert_eq!(timestamp(1_500_000, "+00"), "2000-01-01 00:00:01.5+00");
         assert_eq!(timestamp(-1, ""), "1999-12-31 23:59:59.999999");
         assert_eq!(timestamp(i64::MIN, "+00"), "-infinity");
-        assert_eq!(time_of_day(MICROS_OF_DAY).as_deref(), Some("24:00:00"));
+        assert_eq!(time_of_day(MICROS_PER_DAY).as_deref(), Some("24:00:00"));
     }
 }

@@ -21,8 +21,8 @@ fn launch(command: &[&str], directory: &Path, path: Option<&str>) -> Launch {
         stderr: output,
         account: None,
         memory: None,
-        mark: None,
-        ties: Ties::Group,
+        marker: None,
+        isolation: Isolation::Group,
     }
 }
 
@@ -48,7 +48,7 @@ fn script(path: &Path, text: &str, mode: u32) {
 }
 
 #[test]
-fn a_program_is_looked_for_by_the_path_and_from_the_directory_of_the_child() {
+fn searches_child_path_and_directory() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     script(
@@ -69,10 +69,10 @@ fn a_program_is_looked_for_by_the_path_and_from_the_directory_of_the_child() {
 }
 
 #[test]
-fn what_cannot_start_is_an_error_and_leaves_no_child() {
+fn failed_spawn_leaves_no_child() {
     let kind = |launch: Launch| launch.spawn().unwrap_err().kind();
-    let nowhere = launch(&["true"], "/no/such/directory".as_ref(), None);
-    assert_eq!(kind(nowhere), io::ErrorKind::NotFound);
+    let missing_directory = launch(&["true"], "/no/such/directory".as_ref(), None);
+    assert_eq!(kind(missing_directory), io::ErrorKind::NotFound);
     let nul = launch(&["true", "a\0b"], "/".as_ref(), None);
     assert_eq!(kind(nul), io::ErrorKind::InvalidInput);
     // Some kernels do not provide this file.
@@ -81,7 +81,7 @@ fn what_cannot_start_is_an_error_and_leaves_no_child() {
 }
 
 #[test]
-fn a_child_blocks_and_ignores_no_signal_and_its_parent_s_mask_stays() {
+fn resets_signals_in_child_only() {
     let mask = SigSet::from(Signal::SIGUSR1);
     mask.thread_set_mask().unwrap();
     let command = ["grep", "-E", "^Sig(Blk|Ign)", "/proc/self/status"];
@@ -92,7 +92,7 @@ fn a_child_blocks_and_ignores_no_signal_and_its_parent_s_mask_stays() {
 }
 
 #[test]
-fn a_script_without_a_first_line_takes_many_arguments() {
+fn script_without_shebang_accepts_many_arguments() {
     let directory = tempfile::tempdir().unwrap();
     script(&directory.path().join("count"), "echo $#", 0o755);
     let mut command = vec!["x"; 50_001];

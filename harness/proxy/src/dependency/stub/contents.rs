@@ -10,10 +10,10 @@ pub struct StubContent {
 }
 
 /// Looks up the content of the messages in a rehearsal.
-pub trait Contents: Send + Sync + 'static {
+pub trait ContentSource: Send + Sync + 'static {
     /// Returns the content of the message with this name.
-    fn of_message(&self, name: &str) -> Option<StubContent>;
+    fn for_message(&self, name: &str) -> Option<StubContent>;
 
     /// Returns the content of the message with this job ID.
-    fn of_job(&self, job: &str) -> Option<StubContent>;
+    fn for_job(&self, job: &str) -> Option<StubContent>;
 }

@@ -4,42 +4,43 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::{Mutex, PoisonError};
 
-use super::routes::{RouteOutcome, plain};
+use super::routes::{RouteOutcome, text_response};
 use crate::http::HttpRequest;
 
 /// The first request and its outcome for each idempotency key of one stub.
 #[derive(Default)]
-pub(super) struct Keys(Mutex<HashMap<String, (HttpRequest, RouteOutcome)>>);
+pub(super) struct IdempotencyKeys(Mutex<HashMap<String, (HttpRequest, RouteOutcome)>>);
 
-impl Keys {
+impl IdempotencyKeys {
     /// Returns the outcome of a write with this key. The first request is performed, an identical
     /// one gets the same response again, and a different one is rejected.
-    pub(super) fn honour(
+    pub(super) fn deduplicate(
         &self,
         key: &str,
         request: &HttpRequest,
         outcome: RouteOutcome,
     ) -> RouteOutcome {
         // Poisoning is harmless, because no update can panic halfway.
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match known.entry(key.to_owned()) {
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        match entries.entry(key.to_owned()) {
             Entry::Vacant(vacant) => {
                 vacant.insert((request.clone(), outcome.clone()));
                 outcome
             }
             Entry::Occupied(occupied) => {
-                let (first, answered) = occupied.get();
-                if same(first, request) {
+                let (first, first_outcome) = occupied.get();
+                if is_same_request(first, request) {
                     return RouteOutcome {
-                        write: false,
-                        repeated: true,
-                        ..answered.clone()
+                        is_write: false,
+                        is_deduplicated: true,
+                        ..first_outcome.clone()
                     };
                 }
-                let text = format!("idempotency key `{key}` was already used for a different request");
+                let text =
+                    format!("idempotency key `{key}` was already used for a different request");
                 RouteOutcome {
-                    write: false,
-                    response: plain(422, &text),
+                    is_write: false,
+                    response: text_response(422, &text),
                     ..outcome
                 }
             }
@@ -47,16 +48,16 @@ impl Keys {
     }
 
     /// Removes the keys of the writes that match `predicate`. Returns how many were removed.
-    pub(super) fn forget(&self, which: impl Fn(&RouteOutcome) -> bool) -> usize {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = known.len();
-        known.retain(|_, (_, outcome)| !which(outcome));
-        before - known.len()
+    pub(super) fn forget(&self, predicate: impl Fn(&RouteOutcome) -> bool) -> usize {
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = entries.len();
+        entries.retain(|_, (_, outcome)| !predicate(outcome));
+        before - entries.len()
     }
 }
 
 /// Compares two requests, ignoring their headers.
-fn same(one: &HttpRequest, other: &HttpRequest) -> bool {
+fn is_same_request(one: &HttpRequest, other: &HttpRequest) -> bool {
     one.method == other.method
         && one.path == other.path
         && one.query == other.query

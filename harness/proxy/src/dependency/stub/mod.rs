@@ -6,10 +6,10 @@
 
 mod contents;
 mod keys;
-mod performed;
+mod observed;
+mod request_log;
 mod routes;
 mod store;
-mod witnessed;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -21,16 +21,16 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub use self::contents::{Contents, StubContent};
-pub use self::performed::Performed;
-use self::performed::RequestLog;
+pub use self::contents::{ContentSource, StubContent};
+pub use self::observed::ObservedService;
+pub use self::request_log::HandledRequest;
+use self::request_log::RequestLog;
 use self::routes::Routes;
-pub use self::routes::{PlayedRoute, UnplayableRoute};
-pub use self::witnessed::Witnessed;
+pub use self::routes::{RouteError, StubRoute};
 use super::Server;
 use crate::http::HttpRequest;
-use crate::http::client::{Client, Incoming, Parting};
-use crate::tap::Discard;
+use crate::http::client::{Client, ClientClose, Incoming};
+use crate::intercept::CloseMode;
 
 /// A running stub.
 pub struct Stub {
@@ -43,7 +43,7 @@ pub struct Stub {
 
 struct Service {
     routes: Routes,
-    record: RequestLog,
+    log: RequestLog,
 }
 
 impl Stub {
@@ -53,14 +53,14 @@ impl Stub {
     /// # Errors
     /// Fails if no port is available.
     pub async fn start(
-        routes: Vec<PlayedRoute>,
-        contents: Arc<dyn Contents>,
-        on_performed: impl Fn(&Performed) + Send + Sync + 'static,
+        routes: Vec<StubRoute>,
+        contents: Arc<dyn ContentSource>,
+        on_request: impl Fn(&HandledRequest) + Send + Sync + 'static,
     ) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let service = Arc::new(Service {
             routes: Routes::new(routes, contents),
-            record: RequestLog::new(on_performed),
+            log: RequestLog::new(on_request),
         });
         let stub = Self {
             address: listener.local_addr()?,
@@ -81,7 +81,7 @@ impl Stub {
                 let Ok((stream, peer)) = accepted else {
                     continue;
                 };
-                service.record.reached(peer.port());
+                service.log.record_connection(peer.port());
                 let _ = stream.set_nodelay(true);
                 connections.spawn(serve(stream, closing.clone(), Arc::clone(&service)));
             }
@@ -95,23 +95,23 @@ impl Stub {
 
     /// Returns the total number of writes performed.
     pub fn writes(&self) -> u64 {
-        self.service.record.writes()
+        self.service.log.writes()
     }
 
     /// Returns the number of writes for a job ID or message name, as it appeared in the requests.
     pub fn writes_for(&self, job_or_message: &str) -> u64 {
-        self.service.record.writes_for(job_or_message)
+        self.service.log.writes_for(job_or_message)
     }
 
     /// Removes the idempotency keys of the writes whose job ID or message name matches `predicate`.
     /// Returns how many were removed.
-    pub fn forget_keys(&self, meant: impl Fn(&str) -> bool) -> usize {
-        self.service.routes.forget_keys(meant)
+    pub fn forget_keys(&self, predicate: impl Fn(&str) -> bool) -> usize {
+        self.service.routes.forget_keys(predicate)
     }
 
     /// Returns the source ports of all connections so far.
-    pub fn callers(&self) -> BTreeSet<u16> {
-        self.service.record.callers()
+    pub fn client_ports(&self) -> BTreeSet<u16> {
+        self.service.log.client_ports()
     }
 
     /// Stops listening, closes every connection and waits until all have ended.
@@ -128,8 +128,8 @@ impl Server for Stub {
         self.address
     }
 
-    fn visitor_log(&self) -> super::VisitorLog {
-        super::VisitorLog::Ports(self.callers())
+    fn connection_log(&self) -> super::ConnectionLog {
+        super::ConnectionLog::Ports(self.client_ports())
     }
 
     fn stop(&self) -> BoxFuture<'_, Result<(), String>> {
@@ -149,25 +149,25 @@ impl Drop for Stub {
 
 async fn serve(stream: TcpStream, closing: CancellationToken, service: Arc<Service>) {
     let mut client = Client::new(stream.into(), closing);
-    let parting = loop {
-        let request = match client.request().await {
+    let close = loop {
+        let request = match client.next_complete_request().await {
             Incoming::Request(request, _) => request,
-            Incoming::Left => break Parting::Left,
-            Incoming::Refused(malformed) => {
-                client.refuse(&malformed).await;
-                break Parting::Discard(Discard::Close);
+            Incoming::Disconnected => break ClientClose::Disconnected,
+            Incoming::Malformed(malformed) => {
+                client.reject(&malformed).await;
+                break ClientClose::Disconnect(CloseMode::Close);
             }
         };
-        let recorded: HttpRequest = request.recorded();
+        let recorded: HttpRequest = request.to_recorded();
         let outcome = service.routes.outcome(&recorded);
-        service.record.performed(recorded, &outcome);
-        let keeps_alive = request.keeps_alive();
-        if !client.send(&outcome.response, &request, keeps_alive).await {
-            break Parting::Left;
+        service.log.record_request(recorded, &outcome);
+        let keep_alive = request.keep_alive();
+        if !client.send(&outcome.response, &request, keep_alive).await {
+            break ClientClose::Disconnected;
         }
-        if !keeps_alive {
-            break Parting::Discard(Discard::Close);
+        if !keep_alive {
+            break ClientClose::Disconnect(CloseMode::Close);
         }
     };
-    client.part(parting).await;
+    client.close(close).await;
 }

@@ -5,27 +5,27 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rehearsal_core::url::{Captures, match_path};
 use rehearsal_manifest::protocol::http::{ReplyBody, Route, RouteReply};
-use rehearsal_manifest::{Lookup, Place, UnknownPlaceholder};
+use rehearsal_manifest::{Lookup, Selector, UnknownPlaceholder};
 use reqwest::header::HeaderName;
 
-use super::contents::{Contents, StubContent};
-use super::keys::Keys;
+use super::contents::{ContentSource, StubContent};
+use super::keys::IdempotencyKeys;
 use super::store::{self, Store};
 use crate::http::message::ResponseMessage;
 use crate::http::{HttpRequest, lookup, lookup_header};
 
 /// A manifest route with its settings resolved for one rehearsal.
 #[derive(Debug)]
-pub struct PlayedRoute {
+pub struct StubRoute {
     route: Route,
     key_header: Option<HeaderName>,
     /// The number of requests served so far.
-    answered: AtomicUsize,
+    request_count: AtomicUsize,
 }
 
 /// An error while resolving a route's settings.
 #[derive(Debug, thiserror::Error)]
-pub enum UnplayableRoute {
+pub enum RouteError {
     /// A placeholder has no value.
     #[error("`{on}`: {source}")]
     Placeholder {
@@ -34,38 +34,43 @@ pub enum UnplayableRoute {
         source: UnknownPlaceholder,
     },
     /// The idempotency key header resolves to an invalid name.
-    #[error("`{on}`: invalid idempotency key header `{written}`: expected an HTTP header name")]
+    #[error("`{on}`: invalid idempotency key header `{header_name}`: expected an HTTP header name")]
     KeyHeader {
         /// The route's method and path.
         on: String,
         /// The header name after substituting the settings.
-        written: String,
+        header_name: String,
     },
 }
 
-impl PlayedRoute {
+impl StubRoute {
     /// Resolves the route's placeholders from the settings.
     ///
     /// # Errors
     /// Fails if a value is missing or invalid.
-    pub fn new(route: Route, settings: &Lookup<'_>) -> Result<Self, UnplayableRoute> {
-        let on = || route.on();
-        let written = match &route.key_header {
+    pub fn new(route: Route, settings: &Lookup<'_>) -> Result<Self, RouteError> {
+        let on = || route.request_line();
+        let header_name = match &route.key_header {
             Some(header) => match header.render(settings) {
-                Ok(written) => written,
-                Err(source) => return Err(UnplayableRoute::Placeholder { on: on(), source }),
+                Ok(header_name) => header_name,
+                Err(source) => return Err(RouteError::Placeholder { on: on(), source }),
             },
             None => String::new(),
         };
-        let key_header = match written.as_str() {
+        let key_header = match header_name.as_str() {
             "" => None,
             name => match HeaderName::try_from(name) {
                 Ok(name) => Some(name),
-                Err(_) => return Err(UnplayableRoute::KeyHeader { on: on(), written }),
+                Err(_) => {
+                    return Err(RouteError::KeyHeader {
+                        on: on(),
+                        header_name,
+                    });
+                }
             },
         };
         Ok(Self {
-            answered: AtomicUsize::new(0),
+            request_count: AtomicUsize::new(0),
             route,
             key_header,
         })
@@ -73,7 +78,7 @@ impl PlayedRoute {
 
     /// Returns the next configured reply. The last one repeats forever.
     fn next_reply(&self) -> &RouteReply {
-        let number = self.answered.fetch_add(1, Ordering::Relaxed);
+        let number = self.request_count.fetch_add(1, Ordering::Relaxed);
         let last = self.route.replies.len() - 1;
         &self.route.replies[number.min(last)]
     }
@@ -86,133 +91,133 @@ pub(super) struct RouteOutcome {
     pub(super) route: Option<String>,
     pub(super) job: Option<String>,
     /// Any further job IDs in the request.
-    pub(super) others: Vec<String>,
+    pub(super) other_jobs: Vec<String>,
     pub(super) group: Option<String>,
     pub(super) message: Option<String>,
-    pub(super) write: bool,
+    pub(super) is_write: bool,
     /// Whether the request got the response of an earlier write with the same idempotency key.
-    pub(super) repeated: bool,
+    pub(super) is_deduplicated: bool,
     /// Whether no route matched.
-    pub(super) stray: bool,
+    pub(super) is_unmatched: bool,
     pub(super) response: ResponseMessage,
 }
 
 impl RouteOutcome {
     /// Returns the job IDs and the message name in the request.
     pub(super) fn names(&self) -> impl Iterator<Item = &String> {
-        self.job.iter().chain(&self.others).chain(&self.message)
+        self.job.iter().chain(&self.other_jobs).chain(&self.message)
     }
 }
 
 pub(super) struct Routes {
-    played: Vec<PlayedRoute>,
-    contents: Arc<dyn Contents>,
-    keys: Keys,
+    routes: Vec<StubRoute>,
+    contents: Arc<dyn ContentSource>,
+    keys: IdempotencyKeys,
     store: Store,
 }
 
 impl Routes {
-    pub(super) fn new(mut played: Vec<PlayedRoute>, contents: Arc<dyn Contents>) -> Self {
-        let families: Vec<String> = played
+    pub(super) fn new(mut routes: Vec<StubRoute>, contents: Arc<dyn ContentSource>) -> Self {
+        let families: Vec<String> = routes
             .iter()
             .filter(|it| it.route.store)
             .map(|it| it.route.path.clone())
             .collect();
-        for one in &mut played {
-            let path = &one.route.path;
+        for stub_route in &mut routes {
+            let path = &stub_route.route.path;
             let is_stored = families
                 .iter()
-                .any(|family| store::same_family(family, path));
-            one.route.store |= is_stored;
+                .any(|family| store::share_keys(family, path));
+            stub_route.route.store |= is_stored;
         }
         Self {
-            played,
+            routes,
             contents,
-            keys: Keys::default(),
+            keys: IdempotencyKeys::default(),
             store: Store::default(),
         }
     }
 
     pub(super) fn outcome(&self, request: &HttpRequest) -> RouteOutcome {
-        let fitting = self.played.iter().find_map(|played| {
-            let route = &played.route;
+        let matched = self.routes.iter().find_map(|stub_route| {
+            let route = &stub_route.route;
             let method = route.method == "*" || route.method == request.method;
             method.then(|| {
-                match_path(&route.path, &request.path).map(|captures| (played, captures))
+                match_path(&route.path, &request.path).map(|captures| (stub_route, captures))
             })?
         });
-        match fitting {
-            Some((played, captures)) => {
-                let outcome = self.take(played, &captures, request);
-                let key = played
+        match matched {
+            Some((stub_route, captures)) => {
+                let outcome = self.apply_route(stub_route, &captures, request);
+                let key = stub_route
                     .key_header
                     .as_ref()
                     .and_then(|header| lookup_header(&request.headers, header.as_str()))
                     .filter(|key| !key.is_empty());
                 match key {
-                    Some(key) if outcome.write => self.keys.honour(key, request, outcome),
+                    Some(key) if outcome.is_write => self.keys.deduplicate(key, request, outcome),
                     _ => outcome,
                 }
             }
             None => RouteOutcome {
                 route: None,
                 job: None,
-                others: Vec::new(),
+                other_jobs: Vec::new(),
                 group: None,
                 message: None,
-                write: false,
-                repeated: false,
-                stray: true,
-                response: self.unknown(request),
+                is_write: false,
+                is_deduplicated: false,
+                is_unmatched: true,
+                response: self.no_route_response(request),
             },
         }
     }
 
-    pub(super) fn are_none(&self) -> bool {
-        self.played.is_empty()
+    pub(super) fn is_empty(&self) -> bool {
+        self.routes.is_empty()
     }
 
-    pub(super) fn forget_keys(&self, meant: impl Fn(&str) -> bool) -> usize {
-        let for_whom = |outcome: &RouteOutcome| {
+    pub(super) fn forget_keys(&self, predicate: impl Fn(&str) -> bool) -> usize {
+        let is_match = |outcome: &RouteOutcome| {
             let mut names = outcome.names();
-            names.any(|name| meant(name))
+            names.any(|name| predicate(name))
         };
-        self.keys.forget(for_whom)
+        self.keys.forget(is_match)
     }
 
-    fn take(
+    fn apply_route(
         &self,
-        played: &PlayedRoute,
+        stub_route: &StubRoute,
         captures: &Captures,
         request: &HttpRequest,
     ) -> RouteOutcome {
-        let route = &played.route;
-        let at = |place: Option<&Place>| {
-            place.map_or_else(Vec::new, |place| {
-                lookup(place, request, [route.path.as_str()])
+        let route = &stub_route.route;
+        let select = |selector: Option<&Selector>| {
+            selector.map_or_else(Vec::new, |selector| {
+                lookup(selector, request, [route.path.as_str()])
             })
         };
-        let mut jobs = at(route.job.as_ref()).into_iter();
+        let mut jobs = select(route.job.as_ref()).into_iter();
         let job = jobs.next();
         let job = job.or_else(|| captures.get("job").map(str::to_owned));
-        let others: Vec<String> = jobs.filter(|other| Some(other) != job.as_ref()).collect();
-        let group = at(route.group.as_ref()).into_iter().next();
+        let other_jobs: Vec<String> = jobs.filter(|other| Some(other) != job.as_ref()).collect();
+        let group = select(route.group.as_ref()).into_iter().next();
         let message = captures.get("message").map(str::to_owned);
-        let reply = played.next_reply();
-        let outcome = |write, response| RouteOutcome {
-            route: Some(route.on()),
+        let reply = stub_route.next_reply();
+        let outcome = |is_write, response| RouteOutcome {
+            route: Some(route.request_line()),
             job: job.clone(),
-            others: others.clone(),
+            other_jobs: other_jobs.clone(),
             group: group.clone(),
             message: message.clone(),
-            write,
-            repeated: false,
-            stray: false,
+            is_write,
+            is_deduplicated: false,
+            is_unmatched: false,
             response,
         };
         let name = message.as_deref().or(job.as_deref());
         let response = match (route.store, &reply.body) {
-            (true, body) if reply.status < 400 => self.stored(
+            (true, body) if reply.status < 400 => self.handle_stored(
                 route,
                 (reply.status, body),
                 request,
@@ -221,12 +226,12 @@ impl Routes {
             (_, ReplyBody::Empty) => Some(ResponseMessage::new(reply.status, "", "")),
             (_, ReplyBody::Text(text)) => Some(ResponseMessage::new(
                 reply.status,
-                text_type(text),
+                guess_media_type(text),
                 text.clone(),
             )),
             (_, ReplyBody::Message) => self
                 .content(message.as_deref(), job.as_deref())
-                .map(|content| of(reply.status, content)),
+                .map(|content| content_response(reply.status, content)),
         };
         let Some(response) = response else {
             let name = name.unwrap_or("(none)");
@@ -234,12 +239,12 @@ impl Routes {
             return outcome(false, response);
         };
         // An error response means that the write was not performed.
-        let refused = reply.status >= 400;
-        outcome(route.writes(&request.method) && !refused, response)
+        let is_error = reply.status >= 400;
+        outcome(route.is_write(&request.method) && !is_error, response)
     }
 
     /// Handles a request to a route with `store`, which saves, deletes or returns content.
-    fn stored(
+    fn handle_stored(
         &self,
         route: &Route,
         (status, body): (u16, &ReplyBody),
@@ -248,32 +253,34 @@ impl Routes {
     ) -> Option<ResponseMessage> {
         let key = store::key(&route.path, &request.path, job);
         // Content that is stored under a job ID can only come from the system under test.
-        let is_filled = message.is_none()
-            && self.played.iter().any(|PlayedRoute { route: other, .. }| {
+        let is_written_by_system = message.is_none()
+            && self.routes.iter().any(|StubRoute { route: other, .. }| {
                 matches!(other.method.as_str(), "PUT" | "POST" | "PATCH" | "*")
-                    && store::same_family(&other.path, &route.path)
+                    && store::share_keys(&other.path, &route.path)
             });
-        let plain = || match body {
-            ReplyBody::Text(text) => ResponseMessage::new(status, text_type(text), text.clone()),
+        let configured_response = || match body {
+            ReplyBody::Text(text) => {
+                ResponseMessage::new(status, guess_media_type(text), text.clone())
+            }
             ReplyBody::Empty | ReplyBody::Message => ResponseMessage::new(status, "", ""),
         };
         match request.method.as_str() {
             "GET" | "HEAD" => {
-                let first = match body {
-                    _ if is_filled => None,
+                let initial = match body {
+                    _ if is_written_by_system => None,
                     ReplyBody::Text(text) => Some(StubContent {
-                        media_type: text_type(text).to_owned(),
+                        media_type: guess_media_type(text).to_owned(),
                         bytes: text.clone().into(),
                     }),
                     ReplyBody::Empty | ReplyBody::Message => self.content(message, job),
                 };
                 self.store
-                    .get(&key, first)
-                    .map(|content| of(status, content))
+                    .get(&key, initial)
+                    .map(|content| content_response(status, content))
             }
             "DELETE" => {
                 self.store.delete(key);
-                Some(plain())
+                Some(configured_response())
             }
             "PUT" | "POST" | "PATCH" => {
                 let media_type = lookup_header(&request.headers, "content-type");
@@ -282,23 +289,23 @@ impl Routes {
                     media_type: media_type.unwrap_or("application/octet-stream").to_owned(),
                 };
                 self.store.put(key, content);
-                Some(plain())
+                Some(configured_response())
             }
-            _ => Some(plain()),
+            _ => Some(configured_response()),
         }
     }
 
     fn content(&self, message: Option<&str>, job: Option<&str>) -> Option<StubContent> {
         message
-            .and_then(|name| self.contents.of_message(name))
-            .or_else(|| job.and_then(|job| self.contents.of_job(job)))
+            .and_then(|name| self.contents.for_message(name))
+            .or_else(|| job.and_then(|job| self.contents.for_job(job)))
     }
 
-    fn unknown(&self, request: &HttpRequest) -> ResponseMessage {
+    fn no_route_response(&self, request: &HttpRequest) -> ResponseMessage {
         let known: Vec<String> = self
-            .played
+            .routes
             .iter()
-            .map(|PlayedRoute { route, .. }| route.on())
+            .map(|StubRoute { route, .. }| route.request_line())
             .collect();
         let known = if known.is_empty() {
             "none".to_owned()
@@ -312,20 +319,20 @@ impl Routes {
     }
 }
 
-fn of(status: u16, content: StubContent) -> ResponseMessage {
+fn content_response(status: u16, content: StubContent) -> ResponseMessage {
     let StubContent { bytes, media_type } = content;
     ResponseMessage::new(status, &media_type, bytes)
 }
 
 fn not_found(text: &str) -> ResponseMessage {
-    plain(404, text)
+    text_response(404, text)
 }
 
-pub(super) fn plain(status: u16, text: &str) -> ResponseMessage {
+pub(super) fn text_response(status: u16, text: &str) -> ResponseMessage {
     ResponseMessage::new(status, "text/plain; charset=utf-8", format!("{text}\n"))
 }
 
-fn text_type(text: &str) -> &'static str {
+fn guess_media_type(text: &str) -> &'static str {
     let json = serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
     if json {
         "application/json"

@@ -14,22 +14,22 @@ pub(super) struct Store(Mutex<BTreeMap<String, Option<StubContent>>>);
 
 impl Store {
     /// Returns the content for a key, or `initial` if the key was never written or deleted.
-    pub(super) fn get(&self, key: &str, first: Option<StubContent>) -> Option<StubContent> {
-        match self.kept().get(key) {
-            Some(kept) => kept.clone(),
-            None => first,
+    pub(super) fn get(&self, key: &str, initial: Option<StubContent>) -> Option<StubContent> {
+        match self.entries().get(key) {
+            Some(content) => content.clone(),
+            None => initial,
         }
     }
 
     pub(super) fn put(&self, key: String, content: StubContent) {
-        self.kept().insert(key, Some(content));
+        self.entries().insert(key, Some(content));
     }
 
     pub(super) fn delete(&self, key: String) {
-        self.kept().insert(key, None);
+        self.entries().insert(key, None);
     }
 
-    fn kept(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Option<StubContent>>> {
+    fn entries(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Option<StubContent>>> {
         // Poisoning is harmless, because nothing panics while holding the lock.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -38,24 +38,24 @@ impl Store {
 /// Returns the store key for a request. This is its path, followed by the job ID if the pattern has
 /// no parameters. `POST /blobs` and `GET /blobs/{job}` therefore use the same key.
 pub(super) fn key(pattern: &str, path: &str, job: Option<&str>) -> String {
-    let names = pattern
+    let has_parameters = pattern
         .split('/')
         .any(|segment| segment == "*" || segment.starts_with('{'));
     let path = path.trim_end_matches('/');
     match job {
-        Some(job) if !names => format!("{path}/{job}"),
+        Some(job) if !has_parameters => format!("{path}/{job}"),
         _ => path.to_owned(),
     }
 }
 
 /// Returns whether two path patterns can refer to the same keys. They can if one matches the other,
 /// or if one is the other plus a parameter segment.
-pub(super) fn same_family(one: &str, other: &str) -> bool {
-    let collection = |one: &str, other: &str| match other.rsplit_once('/') {
+pub(super) fn share_keys(one: &str, other: &str) -> bool {
+    let is_parent = |one: &str, other: &str| match other.rsplit_once('/') {
         Some((parent, last)) => parent == one && (last == "*" || last.starts_with('{')),
         None => false,
     };
-    match_path(one, other).is_some() || collection(one, other) || collection(other, one)
+    match_path(one, other).is_some() || is_parent(one, other) || is_parent(other, one)
 }
 
 #[cfg(test)]
@@ -63,12 +63,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_a_path_or_a_job_behind_it() {
+    fn key_is_path_with_optional_job_id() {
         assert_eq!(key("/blobs/{message}", "/blobs/M1", Some("j")), "/blobs/M1");
         assert_eq!(key("/blobs", "/blobs", Some("j")), "/blobs/j");
         assert_eq!(key("/state", "/state", None), "/state");
-        assert!(same_family("/blobs/{job}", "/blobs/{job}"));
-        assert!(same_family("/blobs", "/blobs/{job}") && same_family("/blobs/*", "/blobs"));
-        assert!(!same_family("/blobs/{job}", "/mails/{job}"));
+        assert!(share_keys("/blobs/{job}", "/blobs/{job}"));
+        assert!(share_keys("/blobs", "/blobs/{job}") && share_keys("/blobs/*", "/blobs"));
+        assert!(!share_keys("/blobs/{job}", "/mails/{job}"));
     }
 }

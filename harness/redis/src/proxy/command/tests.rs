@@ -18,7 +18,7 @@ fn keys(line: &str) -> Vec<String> {
 }
 
 #[test]
-fn keys_stand_where_each_command_has_them() {
+fn finds_key_arguments() {
     assert_eq!(keys("LPUSH jobs a b"), ["jobs"]);
     assert_eq!(keys("BLPOP a b 0"), ["a", "b"]);
     assert_eq!(keys("LMOVE a b LEFT RIGHT"), ["a", "b"]);
@@ -40,18 +40,18 @@ fn keys_stand_where_each_command_has_them() {
 }
 
 #[test]
-fn an_answer_says_whether_something_was_done() {
-    let did = |line: &str, answer: RespValue| command(line).wrote(&answer);
-    assert!(did("SETNX a b", RespValue::Integer(1)));
-    assert!(!did("SETNX a b", RespValue::Integer(0)));
+fn detects_writes_from_replies() {
+    let wrote = |line: &str, reply: RespValue| command(line).wrote(&reply);
+    assert!(wrote("SETNX a b", RespValue::Integer(1)));
+    assert!(!wrote("SETNX a b", RespValue::Integer(0)));
     assert!(
-        did("HSET a b c", RespValue::Integer(0)),
+        wrote("HSET a b c", RespValue::Integer(0)),
         "HSET returns 0 when it overwrites a field"
     );
-    assert!(!did("SET a b NX", RespValue::Null));
-    assert!(!did("LPOP a", RespValue::Null));
-    assert!(!did("GET a", RespValue::Text(Bytes::from_static(b"b"))));
-    assert!(!did(
+    assert!(!wrote("SET a b NX", RespValue::Null));
+    assert!(!wrote("LPOP a", RespValue::Null));
+    assert!(!wrote("GET a", RespValue::Text(Bytes::from_static(b"b"))));
+    assert!(!wrote(
         "LPUSH a b",
         RespValue::Error(Bytes::from_static(b"OOM"))
     ));
@@ -79,7 +79,7 @@ proptest! {
         let mut cuts: Vec<usize> = cuts.iter().map(|cut| cut.index(bytes.len())).collect();
         cuts.sort_unstable();
         cuts.push(bytes.len());
-        let (mut commands, mut buffer) = (Commands::default(), BytesMut::new());
+        let (mut commands, mut buffer) = (CommandParser::default(), BytesMut::new());
         let (mut seen, mut found, mut from) = (Vec::new(), 0, 0);
         for cut in cuts {
             buffer.extend_from_slice(&bytes[from..cut]);
@@ -107,7 +107,7 @@ proptest! {
         ],
     ) {
         let mut buffer = BytesMut::from(bytes.as_slice());
-        let mut commands = Commands::default();
+        let mut commands = CommandParser::default();
         while let Ok(Some((_, command))) = commands.next(&mut buffer) {
             if let Some(command) = command {
                 let _ = (command.keys(), command.values());
@@ -117,9 +117,9 @@ proptest! {
 }
 
 #[test]
-fn a_command_in_one_line_is_read_as_the_server_does() {
+fn parses_inline_commands() {
     let mut buffer = BytesMut::from(&b"set a \"b \\\"c\"\r\n\r\nPING\n"[..]);
-    let mut commands = Commands::default();
+    let mut commands = CommandParser::default();
     let (_, first) = commands.next(&mut buffer).unwrap().unwrap();
     assert_eq!(first.unwrap(), Command::new(&[b"SET", b"a", b"b \"c"]));
     assert_eq!(commands.next(&mut buffer).unwrap().unwrap().1, None);
@@ -127,6 +127,6 @@ fn a_command_in_one_line_is_read_as_the_server_does() {
         commands.next(&mut buffer).unwrap().unwrap().1.unwrap().name,
         "PING"
     );
-    let mut open = BytesMut::from(&b"set \"a\r\n"[..]);
-    assert_eq!(commands.next(&mut open), Err(MalformedResp::Quotes));
+    let mut unclosed = BytesMut::from(&b"set \"a\r\n"[..]);
+    assert_eq!(commands.next(&mut unclosed), Err(MalformedResp::Quotes));
 }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn written(value: &RespValue, into: &mut Vec<u8>) {
+fn encode(value: &RespValue, into: &mut Vec<u8>) {
     let line = |into: &mut Vec<u8>, kind: char, text: &[u8]| {
         into.push(kind as u8);
         into.extend_from_slice(text);
@@ -32,14 +32,14 @@ fn written(value: &RespValue, into: &mut Vec<u8>) {
             };
             count(into, kind, items.len());
             for item in items {
-                written(item, into);
+                encode(item, into);
             }
         }
         RespValue::Map(pairs) => {
             count(into, '%', pairs.len());
             for (key, value) in pairs {
-                written(key, into);
-                written(value, into);
+                encode(key, into);
+                encode(value, into);
             }
         }
     }
@@ -76,7 +76,7 @@ proptest! {
     ) {
         let mut bytes = Vec::new();
         for value in &all {
-            written(value, &mut bytes);
+            encode(value, &mut bytes);
         }
         for cuts in ways {
             let mut cuts: Vec<usize> = cuts.iter().map(|cut| cut.index(bytes.len())).collect();
@@ -90,7 +90,7 @@ proptest! {
                 while !buffer.is_empty() {
                     let Some(length) = scanner.frame(&buffer).unwrap() else { break };
                     let frame: Vec<u8> = buffer.drain(..length).collect();
-                    found.push(RespValue::read(&Bytes::from(frame)).unwrap());
+                    found.push(RespValue::parse(&Bytes::from(frame)).unwrap());
                 }
             }
             prop_assert_eq!(&found, &all);
@@ -110,7 +110,7 @@ proptest! {
     ) {
         let mut scanner = Scanner::default();
         if let Ok(Some(length)) = scanner.frame(&bytes) {
-            let _ = RespValue::read(&Bytes::copy_from_slice(&bytes[..length]));
+            let _ = RespValue::parse(&Bytes::copy_from_slice(&bytes[..length]));
         }
     }
 }
@@ -122,11 +122,11 @@ fn read(text: &str) -> RespValue {
         Ok(Some(text.len())),
         "{text}"
     );
-    RespValue::read(&Bytes::copy_from_slice(text.as_bytes())).unwrap()
+    RespValue::parse(&Bytes::copy_from_slice(text.as_bytes())).unwrap()
 }
 
 #[test]
-fn both_protocols_say_the_same() {
+fn parses_resp2_and_resp3() {
     let pair = RespValue::List(vec![
         RespValue::Text(Bytes::from_static(b"a")),
         RespValue::Integer(1),
@@ -143,11 +143,11 @@ fn both_protocols_say_the_same() {
     );
     assert_eq!(read("|1\r\n+ttl\r\n:3\r\n:7\r\n"), RespValue::Integer(7));
     assert_eq!(read("!5\r\nERR x\r\n").error().as_deref(), Some("ERR x"));
-    assert!(read("*0\r\n").is_nothing());
+    assert!(read("*0\r\n").is_empty());
 }
 
 #[test]
-fn what_is_no_frame_is_refused() {
+fn rejects_malformed_frames() {
     let scan = |text: &str| Scanner::default().frame(text.as_bytes());
     assert_eq!(scan("x\r\n"), Err(MalformedResp::Kind(b'x')));
     assert_eq!(scan("$x\r\n"), Err(MalformedResp::Length));

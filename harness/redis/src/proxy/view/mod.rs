@@ -13,13 +13,13 @@
 //! For example, a blocked pop in another process returns as soon as the element arrives, possibly
 //! before the proxy sees the reply to the push.
 
-mod copies;
-mod copy;
+mod element;
 mod removed;
 mod scripts;
+mod table;
 #[cfg(test)]
 mod tests;
-mod texts;
+mod text_index;
 
 use std::cell::LazyCell;
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -27,35 +27,35 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use indexmap::IndexMap;
-use rehearsal_core::ids::{Author, CallId, ConnectionId};
+use rehearsal_core::ids::{CallId, Caller, ConnectionId};
 use rehearsal_manifest::protocol::redis::{KeyKind, KeyPattern, RedisQueue};
 use tokio::sync::OwnedMutexGuard;
 
-use self::copies::{Copies, Mark};
-use self::copy::{ElementAt, ElementCopy};
+use self::element::{Location, TrackedElement};
 use self::removed::Removed;
-use self::scripts::{Steps, addition, is_popped, lacking, removal};
-use self::texts::{Texts, stands_in};
+use self::scripts::{Executions, addition, difference, is_popped, removal};
+use self::table::{ElementTable, IndexKey};
+use self::text_index::{TextIndex, appears_in};
 use super::call::{RedisReply, RedisRequest};
 use super::command::Command;
+use super::correlation::entry_id;
 use super::elements::Element;
-use super::script::{Member, Readings};
-use super::subject::entry_id;
+use super::script::{Member, Snapshots};
 use super::value::RespValue;
 
-pub(crate) use self::copy::Orphan;
+pub(crate) use self::element::OrphanAction;
 pub use rehearsal_proxy::call::{Item, QueueEffect};
 
 /// The state of every queue element in one rehearsal.
 #[derive(Debug, Default)]
-pub(crate) struct View {
+pub(crate) struct QueueView {
     queues: IndexMap<String, RedisQueue>,
     state: Mutex<ViewState>,
     /// Held while a script is running.
     scripts: Arc<tokio::sync::Mutex<()>>,
 }
 
-impl View {
+impl QueueView {
     pub(crate) fn new(queues: IndexMap<String, RedisQueue>) -> Self {
         Self {
             queues,
@@ -69,7 +69,7 @@ impl View {
     }
 
     /// Records the pushes and moves of a call that is about to be forwarded.
-    pub(super) fn sending(&self, author: &Author, call: CallId, request: &RedisRequest) {
+    pub(super) fn on_send(&self, caller: &Caller, call: CallId, request: &RedisRequest) {
         if self.queues.is_empty() {
             return;
         }
@@ -78,23 +78,23 @@ impl View {
         for command in &request.commands {
             for (queue, text) in self.pushed(command) {
                 let removed = removed.get_or_insert_with(|| {
-                    Removed::by(request, self.queues.values(), &state.copies)
+                    Removed::from_request(request, self.queues.values(), &state.elements)
                 });
-                state.push(queue, text, (author, call), removed);
+                state.push(queue, text, (caller, call), removed);
             }
-            state.moves(call, command);
+            state.record_move(call, command);
         }
     }
 
     /// Rolls back a call that never reached the dependency or had no effect.
-    pub(super) fn unsent(&self, call: CallId) {
+    pub(super) fn on_unsent(&self, call: CallId) {
         self.state().undo(call);
     }
 
     /// Applies a call's reply and returns the resulting queue effects.
-    pub(super) fn answered(
+    pub(super) fn on_reply(
         &self,
-        author: &Author,
+        caller: &Caller,
         (call, connection): (CallId, ConnectionId),
         request: &RedisRequest,
         reply: &RedisReply,
@@ -103,8 +103,8 @@ impl View {
             return Vec::new();
         }
         let mut state = self.state();
-        let mut effects = self.let_go(&mut state, (author, connection), request);
-        effects.extend(self.apply(&mut state, (author, call, connection), request, reply));
+        let mut effects = self.finish_popped(&mut state, (caller, connection), request);
+        effects.extend(self.apply(&mut state, (caller, call, connection), request, reply));
         state.undo(call);
         effects
     }
@@ -112,9 +112,9 @@ impl View {
     /// Records an element that the harness adds to a queue, and returns its ID.
     pub(crate) fn put(&self, queue: &RedisQueue, text: &Bytes) -> String {
         let mut state = self.state();
-        let copy = state.new_copy(queue, text.clone());
-        let id = copy.id.clone();
-        state.copies.add(copy);
+        let element = state.new_element(queue, text.clone());
+        let id = element.id.clone();
+        state.elements.add(element);
         id
     }
 
@@ -122,14 +122,19 @@ impl View {
     pub(crate) fn put_entry(&self, queue: &RedisQueue, entry: &Bytes) -> String {
         let mut state = self.state();
         for group in self.queues_at(queue.key().as_bytes()) {
-            state.added(group, entry, Vec::new());
+            state.on_entry_added(group, entry, Vec::new());
         }
         entry_id(&queue.name(), entry)
     }
 
     /// Returns the queue name and message ID of the same stream entry in each other consumer group.
-    pub(crate) fn copies_beside(&self, queue: &RedisQueue, copy: &str) -> Vec<(String, String)> {
-        let (KeyKind::Stream { key, .. }, Some((_, entry))) = (&queue.kind, copy.rsplit_once('/'))
+    pub(crate) fn sibling_messages(
+        &self,
+        queue: &RedisQueue,
+        message_id: &str,
+    ) -> Vec<(String, String)> {
+        let (KeyKind::Stream { key, .. }, Some((_, entry))) =
+            (&queue.kind, message_id.rsplit_once('/'))
         else {
             return Vec::new();
         };
@@ -143,25 +148,29 @@ impl View {
     /// Returns the number of waiting elements. A popped element counts until the pop's reply is
     /// seen.
     pub(crate) fn waiting(&self, queue: &RedisQueue) -> i64 {
-        let count = self.state().copies.with(&Mark::Ready(queue.name())).len();
+        let count = self
+            .state()
+            .elements
+            .matching(&IndexKey::Ready(queue.name()))
+            .len();
         i64::try_from(count).unwrap_or(i64::MAX)
     }
 
     /// Decides what to do with an element whose owner is gone.
-    pub(crate) fn orphaned(&self, receipt: &str) -> Orphan {
+    pub(crate) fn handle_orphan(&self, receipt: &str) -> OrphanAction {
         self.state().orphan(receipt)
     }
 
     /// Finishes the elements that a caller popped earlier when it receives again on the same
     /// connection without having stored them.
-    fn let_go(
+    fn finish_popped(
         &self,
         state: &mut ViewState,
-        (author, connection): (&Author, ConnectionId),
+        (caller, connection): (&Caller, ConnectionId),
         request: &RedisRequest,
     ) -> Vec<QueueEffect> {
         let mut effects = Vec::new();
-        let asked: BTreeSet<String> = request
+        let queue_names: BTreeSet<String> = request
             .commands
             .iter()
             .filter(|command| command.is_receive())
@@ -171,12 +180,12 @@ impl View {
             .collect();
         let popped = |queue| {
             state
-                .copies
-                .with(&Mark::Popped(author.clone(), connection, queue))
+                .elements
+                .matching(&IndexKey::Popped(caller.clone(), connection, queue))
         };
-        let left: BTreeSet<u64> = asked.into_iter().flat_map(popped).copied().collect();
-        for number in left {
-            state.done(number, &mut effects);
+        let unstored: BTreeSet<u64> = queue_names.into_iter().flat_map(popped).copied().collect();
+        for number in unstored {
+            state.finished(number, &mut effects);
         }
         effects
     }
@@ -192,13 +201,13 @@ impl View {
     }
 
     /// Returns the queues that use `key` as a processing key.
-    fn processed_at(&self, key: &[u8]) -> Vec<&RedisQueue> {
+    fn queues_processing_at(&self, key: &[u8]) -> Vec<&RedisQueue> {
         let key = String::from_utf8_lossy(key);
-        let is = |queue: &&RedisQueue| {
+        let is_match = |queue: &&RedisQueue| {
             let mut keys = queue.processing.iter();
             keys.any(|pattern| pattern.matches(&key).is_some())
         };
-        self.queues.values().filter(is).collect()
+        self.queues.values().filter(is_match).collect()
     }
 
     /// Returns the queue that uses `key` as a claim, and the ID in the key.
@@ -227,7 +236,7 @@ impl View {
                 command.arguments.last().cloned().into_iter().collect()
             }
             ("ZADD", KeyKind::Sorted { .. }) => command
-                .scored()
+                .zadd_members()
                 .into_iter()
                 .map(|(member, _)| member)
                 .collect(),
@@ -240,13 +249,17 @@ impl View {
     }
 
     /// Returns the effects of a move that was already applied because another reply overtook it.
-    fn outrun(state: &mut ViewState, call: CallId, text: &Bytes) -> Option<Vec<QueueEffect>> {
-        let is = |one: &Outrun| one.call == call && one.text == *text;
-        let place = state.outrun.iter().position(is)?;
-        Some(match state.outrun.remove(place).did {
-            Did::Returned => Vec::new(),
-            Did::PassedOn(item) => vec![QueueEffect::Sent(item)],
-            Did::HandedOver(item, receipt) => vec![
+    fn take_overtaken(
+        state: &mut ViewState,
+        call: CallId,
+        text: &Bytes,
+    ) -> Option<Vec<QueueEffect>> {
+        let is_match = |one: &OvertakenMove| one.call == call && one.text == *text;
+        let identity = state.overtaken.iter().position(is_match)?;
+        Some(match state.overtaken.remove(identity).effect {
+            MoveEffect::Returned => Vec::new(),
+            MoveEffect::Forwarded(item) => vec![QueueEffect::Sent(item)],
+            MoveEffect::Delivered(item, receipt) => vec![
                 QueueEffect::Delivered(item, receipt.clone()),
                 QueueEffect::Released(receipt),
             ],
@@ -255,44 +268,51 @@ impl View {
 
     /// Infers the element that a pending move must have put in this processing key, given that
     /// another call has taken it from there. The element now counts as waiting.
-    fn handed_over(&self, state: &mut ViewState, key: &Bytes, text: &Bytes) -> Option<u64> {
-        let (at, copy, queue) = state.moving.iter().enumerate().find_map(|(at, moving)| {
-            let queue = self.queue_at(&moving.from).filter(|_| moving.to == *key)?;
-            let waits = Mark::Waiting(queue.name(), text.clone());
-            Some((at, state.copies.first([waits])?, queue))
-        })?;
-        let moving = state.moving.remove(at);
-        let did = state.copies.change(copy, |copied| {
-            copied.queue = queue.name();
-            copied.deliveries += 1;
-            Did::HandedOver(copied.item(), copied.receipt())
+    fn infer_delivery(&self, state: &mut ViewState, key: &Bytes, text: &Bytes) -> Option<u64> {
+        let (at, number, queue) =
+            state
+                .pending_moves
+                .iter()
+                .enumerate()
+                .find_map(|(at, pending)| {
+                    let queue = self
+                        .queue_at(&pending.from)
+                        .filter(|_| pending.to == *key)?;
+                    let waiting_key = IndexKey::Waiting(queue.name(), text.clone());
+                    Some((at, state.elements.first([waiting_key])?, queue))
+                })?;
+        let pending = state.pending_moves.remove(at);
+        let effect = state.elements.update(number, |element| {
+            element.queue = queue.name();
+            element.deliveries += 1;
+            MoveEffect::Delivered(element.item(), element.receipt())
         });
-        state.outrun(moving.call, text, did);
-        Some(copy)
+        state.overtaken(pending.call, text, effect);
+        Some(number)
     }
 
     /// Records the scores that a command sets in a queue's sorted sets.
-    fn scored(&self, state: &mut ViewState, command: &Command, answer: &RespValue) {
+    fn record_scores(&self, state: &mut ViewState, command: &Command, result: &RespValue) {
         if !matches!(command.name.as_str(), "ZADD" | "ZINCRBY") {
             return;
         }
         let Some(key) = command.arguments.first() else {
             return;
         };
-        if self.queue_at(key).is_none() && self.processed_at(key).is_empty() {
+        if self.queue_at(key).is_none() && self.queues_processing_at(key).is_empty() {
             return;
         }
         let scores = state.scores.entry(key.clone()).or_default();
         if command.name == "ZINCRBY" {
-            let score = answer.text().and_then(|text| number(text));
+            let score = result.text().and_then(|text| number(text));
             if let (Some(member), Some(score)) = (command.arguments.get(2), score) {
                 scores.insert(member.clone(), score);
             }
             return;
         }
         let only_known = command.option("XX").is_some();
-        for (member, score) in command.scored() {
-            if !only_known || scores.of.contains_key(&member) {
+        for (member, score) in command.zadd_members() {
+            if !only_known || scores.by_member.contains_key(&member) {
                 scores.insert(member, score);
             }
         }
@@ -307,14 +327,14 @@ impl View {
                 KeyKind::Sorted { claim, .. } => globs.extend(claim.iter().map(KeyPattern::glob)),
                 KeyKind::List { .. } => {}
             }
-            globs.push(KeyPattern::escaped(queue.key()));
+            globs.push(KeyPattern::escape(queue.key()));
             globs.extend(queue.processing.iter().map(KeyPattern::glob));
         }
         globs
     }
 
     /// Waits until no script is running, and takes the script lock.
-    pub(super) async fn turn(&self) -> OwnedMutexGuard<()> {
+    pub(super) async fn lock_scripts(&self) -> OwnedMutexGuard<()> {
         Arc::clone(&self.scripts).lock_owned().await
     }
 
@@ -322,7 +342,7 @@ impl View {
     ///
     /// A script's pushes are only known from its reply, and the reply to a pop of those elements
     /// may arrive first.
-    pub(super) async fn turn_of_answer(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+    pub(super) async fn lock_scripts_for_reply(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         if self.queues.is_empty() {
             return None;
         }
@@ -331,107 +351,114 @@ impl View {
 
     /// Applies the effects of a script. A script that fails keeps the changes that it made before
     /// the error.
-    pub(super) fn scripted(
+    pub(super) fn on_script_reply(
         &self,
-        author: &Author,
+        caller: &Caller,
         at: (CallId, ConnectionId),
-        (script, answer): (&Command, &RespValue),
-        readings: Option<&Readings>,
+        (script, result): (&Command, &RespValue),
+        snapshots: Option<&Snapshots>,
     ) -> Vec<QueueEffect> {
-        let unseen = |queue: &String| QueueEffect::Unseen {
+        let untracked_effect = |queue: &String| QueueEffect::Unobservable {
             queue: queue.clone(),
             command: script.name.clone(),
         };
-        let Some(steps) = readings.and_then(|readings| self.steps(author, readings, answer)) else {
-            return self.queues.keys().map(unseen).collect();
+        let Some(steps) =
+            snapshots.and_then(|snapshots| self.diff_to_commands(caller, snapshots, result))
+        else {
+            return self.queues.keys().map(untracked_effect).collect();
         };
-        let (commands, answers) = steps.into_iter().unzip();
+        let (commands, results) = steps.into_iter().unzip();
         let request = RedisRequest {
             commands,
             transaction: true,
         };
-        self.sending(author, at.0, &request);
-        self.note_bodies(at.0, script);
+        self.on_send(caller, at.0, &request);
+        self.attach_bodies(at.0, script);
         let reply = RedisReply {
-            answers,
+            results,
             ..RedisReply::default()
         };
-        let mut effects = self.answered(author, at, &request, &reply);
+        let mut effects = self.on_reply(caller, at, &request, &reply);
         let streams = self.queues.iter().filter(|(_, queue)| {
-            matches!(queue.kind, KeyKind::Stream { .. }) && script.reaches(queue.key())
+            matches!(queue.kind, KeyKind::Stream { .. }) && script.touches_key(queue.key())
         });
-        effects.extend(streams.map(|(name, _)| unseen(name)));
+        effects.extend(streams.map(|(name, _)| untracked_effect(name)));
         effects
     }
 
     /// Attaches bodies to the elements that a script pushed. An element may be just a reference, in
     /// which case its body is the script argument that mentions it.
-    fn note_bodies(&self, call: CallId, script: &Command) {
-        let values = LazyCell::new(|| Texts::of(script.values()));
-        let copies = &mut self.state().copies;
-        for number in copies.with(&Mark::PushedBy(call)).clone() {
-            let copy = &copies[number];
-            if copy.pushing == Some((call, None)) {
+    fn attach_bodies(&self, call: CallId, script: &Command) {
+        let values = LazyCell::new(|| TextIndex::from_texts(script.values()));
+        let elements = &mut self.state().elements;
+        for number in elements.matching(&IndexKey::PushedBy(call)).clone() {
+            let element = &elements[number];
+            if element.pushing == Some((call, None)) {
                 let bodies = values
-                    .all(&copy.text)
-                    .filter(|(_, value)| stands_in(&copy.text, value));
+                    .all(&element.text)
+                    .filter(|(_, value)| appears_in(&element.text, value));
                 let fields = bodies
                     .map(|(_, body)| (Bytes::from_static(b"body"), body.clone()))
                     .collect();
-                copies.change(number, |copy| copy.fields = fields);
+                elements.update(number, |element| element.fields = fields);
             }
         }
     }
 
     /// Returns `true` if this caller owns the member of a processing key.
-    fn is_of(&self, author: &Author, member: &Member) -> bool {
+    fn is_owned_by(&self, caller: &Caller, member: &Member) -> bool {
         let state = self.state();
         let number = state.processing(&member.key, &member.name);
-        number.is_some_and(|number| state.copies[number].owner.as_ref() == Some(author))
+        number.is_some_and(|number| state.elements[number].owner.as_ref() == Some(caller))
     }
 
     /// Translates the difference between two snapshots into plain commands.
     ///
     /// Returns `None` if an element was taken and an unrelated value was stored in a processing
     /// key, because the two cannot be matched.
-    fn steps(
+    fn diff_to_commands(
         &self,
-        author: &Author,
-        Readings { before, after }: &Readings,
-        answer: &RespValue,
-    ) -> Option<Steps> {
-        let place = |member: &Member| (member.key.clone(), member.name.clone());
-        let new = lacking(after, before, place);
+        caller: &Caller,
+        Snapshots { before, after }: &Snapshots,
+        result: &RespValue,
+    ) -> Option<Executions> {
+        let identity = |member: &Member| (member.key.clone(), member.name.clone());
+        let new = difference(after, before, identity);
         // This also includes members whose score or value changed.
-        let written = lacking(after, before, Member::clone);
-        let is_kept = |member: &&Member| !self.processed_at(&member.key).is_empty();
-        let kept: Vec<&Member> = new.iter().copied().filter(is_kept).collect();
-        let gone = lacking(before, after, place);
-        let gone_names = Texts::of(gone.iter().map(|gone| &gone.name));
-        let names_none = |text: &Bytes| gone_names.first(text).is_none();
+        let written = difference(after, before, Member::clone);
+        let is_processing = |member: &&Member| !self.queues_processing_at(&member.key).is_empty();
+        let kept: Vec<&Member> = new.iter().copied().filter(is_processing).collect();
+        let gone = difference(before, after, identity);
+        let gone_names = TextIndex::from_texts(gone.iter().map(|gone| &gone.name));
+        let matches_no_removed = |text: &Bytes| gone_names.first(text).is_none();
         let stray = kept
             .iter()
-            .any(|kept| names_none(&kept.name) && names_none(&kept.value));
-        let kept_texts = Texts::of(kept.iter().flat_map(|kept| [&kept.name, &kept.value]));
-        let kept_as = |name: &Bytes| kept.get(usize::try_from(kept_texts.first(name)? / 2).ok()?);
-        let answered = LazyCell::new(|| Texts::of(answer.texts()));
+            .any(|kept| matches_no_removed(&kept.name) && matches_no_removed(&kept.value));
+        let kept_texts =
+            TextIndex::from_texts(kept.iter().flat_map(|kept| [&kept.name, &kept.value]));
+        let stored_as = |name: &Bytes| kept.get(usize::try_from(kept_texts.first(name)? / 2).ok()?);
+        let reply_texts = LazyCell::new(|| TextIndex::from_texts(result.texts()));
         let queued = new.iter().filter(|to| self.queue_at(&to.key).is_some());
         let queued: HashSet<&[u8]> = queued.map(|to| &to.name[..]).collect();
-        let mut steps = Steps::new();
+        let mut steps = Executions::new();
         for member in gone {
             let Member { key, name, .. } = member;
-            let taking = |words: &[&[u8]]| (Command::new(words), RespValue::Text(name.clone()));
+            let taking = |args: &[&[u8]]| (Command::new(args), RespValue::Text(name.clone()));
             let removing = |member: &Member| (removal(member), RespValue::Integer(1));
-            let is_answered = answered.first(name).is_some();
-            let moves = queued.contains(&name[..]);
+            let is_in_reply = reply_texts.first(name).is_some();
+            let is_move = queued.contains(&name[..]);
             let from = self.queue_at(key).filter(|queue| is_popped(queue));
-            match (from, kept_as(name)) {
+            match (from, stored_as(name)) {
                 // Together with its push, this removal is a move to a queue.
-                _ if moves => steps.push(removing(member)),
+                _ if is_move => steps.push(removing(member)),
                 (Some(from), Some(to)) => {
                     // The element may have passed through another queue on the way.
-                    let of = self.processed_at(&to.key);
-                    let last = if of.contains(&from) { from } else { of[0] };
+                    let source_queues = self.queues_processing_at(&to.key);
+                    let last = if source_queues.contains(&from) {
+                        from
+                    } else {
+                        source_queues[0]
+                    };
                     if last != from {
                         steps.push(taking(&[b"LMOVE", key, last.key().as_bytes()]));
                     }
@@ -439,7 +466,8 @@ impl View {
                 }
                 // The element is taken over from another worker.
                 (None, Some(to))
-                    if is_kept(&member) && (is_answered || !self.is_of(author, member)) =>
+                    if is_processing(&member)
+                        && (is_in_reply || !self.is_owned_by(caller, member)) =>
                 {
                     steps.push(taking(&[b"LMOVE", key, &to.key]));
                     if to.name != *name {
@@ -450,7 +478,7 @@ impl View {
                     }
                 }
                 (Some(_), None) if stray => return None,
-                (Some(from), None) if is_answered || from.processing.is_empty() => {
+                (Some(from), None) if is_in_reply || from.processing.is_empty() => {
                     steps.push(taking(&[b"LPOP", key]));
                 }
                 _ => steps.push(removing(member)),
@@ -469,36 +497,36 @@ impl View {
     fn apply(
         &self,
         state: &mut ViewState,
-        by: By<'_>,
+        origin: CallOrigin<'_>,
         request: &RedisRequest,
         reply: &RedisReply,
     ) -> Vec<QueueEffect> {
         let mut effects = Vec::new();
         let done: Vec<(&Command, &RespValue)> = request.effective(reply).collect();
-        for (command, answer) in &done {
+        for (command, result) in &done {
             for (queue, text) in self.pushed(command) {
-                effects.extend(state.arrived(queue, &text, by));
+                effects.extend(state.confirm_push(queue, &text, origin));
             }
-            self.taken(state, by, command, answer, &mut effects);
-            self.of_streams(state, by, command, answer, &mut effects);
-            self.claimed(state, by, command, &mut effects);
-            self.scored(state, command, answer);
-            self.placed(state, by, command);
-            effects.extend(self.unseen(command));
+            self.track_receives(state, origin, command, result, &mut effects);
+            self.track_streams(state, origin, command, result, &mut effects);
+            self.track_claims(state, origin, command, &mut effects);
+            self.record_scores(state, command, result);
+            self.track_processing(state, origin, command);
+            effects.extend(self.untracked_effect(command));
         }
-        for (command, answer) in &done {
+        for (command, result) in &done {
             for (key, handle) in removals(command) {
-                self.gone(state, by, (&key, &handle), answer, &mut effects);
+                self.track_removal(state, origin, (&key, &handle), result, &mut effects);
             }
-            for (key, member) in state.in_range(command) {
+            for (key, member) in state.remove_score_range(command) {
                 let once = RespValue::Integer(1);
-                self.gone(state, by, (&key, &member), &once, &mut effects);
+                self.track_removal(state, origin, (&key, &member), &once, &mut effects);
             }
         }
         for (command, _) in &done {
             if matches!(command.name.as_str(), "DEL" | "UNLINK" | "GETDEL") {
                 for key in command.keys() {
-                    self.key_gone(state, key, &mut effects);
+                    self.track_key_deletion(state, key, &mut effects);
                 }
             }
         }
@@ -507,18 +535,18 @@ impl View {
 
     /// Returns an ambiguous observation if a command changes a queue in a way that cannot be
     /// tracked.
-    fn unseen(&self, command: &Command) -> Option<QueueEffect> {
+    fn untracked_effect(&self, command: &Command) -> Option<QueueEffect> {
         let name = command.name.as_str();
         if command.is_read()
             || command.is_receive()
-            || HARMLESS.contains(&name)
-            || FOLLOWED.contains(&name)
+            || IGNORED_COMMANDS.contains(&name)
+            || TRACKED_COMMANDS.contains(&name)
         {
             return None;
         }
         let keys = command.keys();
         let touched = self.queues.iter().find(|(_, queue)| {
-            command.reaches(queue.key())
+            command.touches_key(queue.key())
                 || keys.iter().any(|key| {
                     let text = String::from_utf8_lossy(key);
                     let mut processing = queue.processing.iter();
@@ -528,78 +556,82 @@ impl View {
         let everything = matches!(name, "FLUSHALL" | "FLUSHDB" | "SWAPDB");
         let queue = touched.map(|(queue, _)| queue);
         let queue = queue.or_else(|| self.queues.keys().next().filter(|_| everything))?;
-        Some(QueueEffect::Unseen {
+        Some(QueueEffect::Unobservable {
             queue: queue.clone(),
             command: name.to_owned(),
         })
     }
 
     /// Tracks the elements that a command popped or moved.
-    fn taken(
+    fn track_receives(
         &self,
         state: &mut ViewState,
-        by: By<'_>,
+        origin: CallOrigin<'_>,
         command: &Command,
-        answer: &RespValue,
+        result: &RespValue,
         effects: &mut Vec<QueueEffect>,
     ) {
         if command.name.starts_with('X') {
             return;
         }
-        let to = ends(command).map(|(_, to)| to);
-        for Element { key, text, .. } in command.received(answer) {
-            if let Some(outrun) = Self::outrun(state, by.1, &text) {
-                effects.extend(outrun);
+        let to = move_endpoints(command).map(|(_, to)| to);
+        for Element { key, text, .. } in command.received(result) {
+            if let Some(overtaken) = Self::take_overtaken(state, origin.1, &text) {
+                effects.extend(overtaken);
                 continue;
             }
-            let onward = to.as_ref().and_then(|to| self.queue_at(to));
+            let destination = to.as_ref().and_then(|to| self.queue_at(to));
             if let Some(queue) = self.queue_at(&key) {
-                effects.extend(match onward {
-                    Some(onward) if onward.key() != queue.key() => {
-                        state.moved(queue, onward, &text)
+                effects.extend(match destination {
+                    Some(destination) if destination.key() != queue.key() => {
+                        state.move_element(queue, destination, &text)
                     }
                     Some(_) => Vec::new(),
                     None => {
                         let kept = to.clone().filter(|to| {
-                            let at = self.processed_at(to);
+                            let at = self.queues_processing_at(to);
                             at.iter().any(|one| one.key() == queue.key())
                         });
-                        state.popped(queue, &text, by, kept)
+                        state.pop(queue, &text, origin, kept)
                     }
                 });
                 continue;
             }
-            if self.processed_at(&key).is_empty() {
+            if self.queues_processing_at(&key).is_empty() {
                 continue;
             }
             let known = state.processing(&key, &text);
-            let Some(number) = known.or_else(|| self.handed_over(state, &key, &text)) else {
+            let Some(number) = known.or_else(|| self.infer_delivery(state, &key, &text)) else {
                 continue;
             };
-            match (onward, &to) {
+            match (destination, &to) {
                 // The element moves from a processing key back to a queue.
-                (Some(queue), _) => state.copies.change(number, |copy| {
-                    copy.at = ElementAt::Waiting;
-                    copy.queue = queue.name();
-                    copy.owner = None;
+                (Some(queue), _) => state.elements.update(number, |element| {
+                    element.location = Location::Waiting;
+                    element.queue = queue.name();
+                    element.owner = None;
                     if known.is_some() {
-                        effects.push(QueueEffect::Released(copy.receipt()));
+                        effects.push(QueueEffect::Released(element.receipt()));
                     }
                 }),
-                (None, Some(to)) if !self.processed_at(to).is_empty() => {
-                    let at = at_key(to, &text);
-                    effects.push(state.copies.change(number, |copy| copy.deliver(by.0, at)));
+                (None, Some(to)) if !self.queues_processing_at(to).is_empty() => {
+                    let at = processing_at(to, &text);
+                    effects.push(
+                        state
+                            .elements
+                            .update(number, |element| element.deliver(origin.0, at)),
+                    );
                 }
-                (None, _) => state.leaves(number, (&key, Some(&text)), effects),
+                (None, _) => state.leave_key(number, (&key, Some(&text)), effects),
             }
         }
     }
 
     /// Tracks a claim on a member of a sorted set.
-    fn claimed(
+    fn track_claims(
         &self,
         state: &mut ViewState,
-        (author, ..): By<'_>,
+        (caller, ..): CallOrigin<'_>,
         command: &Command,
         effects: &mut Vec<QueueEffect>,
     ) {
@@ -610,27 +642,34 @@ impl View {
             let Some((queue, id)) = self.claimed_by(key) else {
                 continue;
             };
-            let known = state.copies.meant(Mark::Of(queue.name()), id.as_bytes());
+            let known = state
+                .elements
+                .find_by_text(IndexKey::Queue(queue.name()), id.as_bytes());
             let number = known.unwrap_or_else(|| {
-                let copy = state.new_copy(queue, Bytes::from(id));
-                state.copies.add(copy)
+                let element = state.new_element(queue, Bytes::from(id));
+                state.elements.add(element)
             });
-            state.copies.change(number, |copy| {
-                let held = ElementAt::Claimed(key.clone());
-                if copy.at != held || copy.owner.as_ref() != Some(author) {
-                    effects.push(copy.deliver(author, held));
+            state.elements.update(number, |element| {
+                let held = Location::Claimed(key.clone());
+                if element.location != held || element.owner.as_ref() != Some(caller) {
+                    effects.push(element.deliver(caller, held));
                 }
             });
         }
     }
 
     /// Tracks the members that a command adds to a processing key.
-    fn placed(&self, state: &mut ViewState, (author, ..): By<'_>, command: &Command) {
+    fn track_processing(
+        &self,
+        state: &mut ViewState,
+        (caller, ..): CallOrigin<'_>,
+        command: &Command,
+    ) {
         let Some(key) = command.keys().first().map(|key| (*key).clone()) else {
             return;
         };
         let queues: Vec<String> = self
-            .processed_at(&key)
+            .queues_processing_at(&key)
             .iter()
             .map(|one| one.name())
             .collect();
@@ -643,7 +682,7 @@ impl View {
                 values.map(|value| (value.clone(), value.clone())).collect()
             }
             "ZADD" => {
-                let members = command.scored().into_iter();
+                let members = command.zadd_members().into_iter();
                 members
                     .map(|(member, _)| (member.clone(), member))
                     .collect()
@@ -670,34 +709,35 @@ impl View {
             let sought = queues
                 .iter()
                 .flat_map(|queue| [(queue, &handle), (queue, &content)]);
-            let meant = sought.filter_map(|(queue, other)| {
-                let held = Mark::Held(author.clone(), queue.clone());
-                state.copies.meant(held, other)
+            let matches = sought.filter_map(|(queue, other)| {
+                let held = IndexKey::InFlight(caller.clone(), queue.clone());
+                state.elements.find_by_text(held, other)
             });
-            let Some(number) = meant.min() else {
+            let Some(number) = matches.min() else {
                 continue;
             };
-            state.copies.change(number, |copy| {
-                let mut places = match std::mem::replace(&mut copy.at, ElementAt::Waiting) {
-                    ElementAt::Processing(places) => places,
-                    _ => BTreeSet::new(),
-                };
-                places.insert((key.clone(), handle));
-                copy.at = ElementAt::Processing(places);
+            state.elements.update(number, |element| {
+                let mut locations =
+                    match std::mem::replace(&mut element.location, Location::Waiting) {
+                        Location::Processing(locations) => locations,
+                        _ => BTreeSet::new(),
+                    };
+                locations.insert((key.clone(), handle));
+                element.location = Location::Processing(locations);
             });
         }
     }
 
     /// Tracks the removal of a member by name.
-    fn gone(
+    fn track_removal(
         &self,
         state: &mut ViewState,
-        by: By<'_>,
+        origin: CallOrigin<'_>,
         (key, handle): (&Bytes, &Bytes),
-        answer: &RespValue,
+        result: &RespValue,
         effects: &mut Vec<QueueEffect>,
     ) {
-        let times = match answer {
+        let times = match result {
             RespValue::Integer(times) => usize::try_from(*times).unwrap_or(0),
             _ => 1,
         };
@@ -705,98 +745,127 @@ impl View {
             let Some(number) = state.processing(key, handle) else {
                 break;
             };
-            state.leaves(number, (key, Some(handle)), effects);
+            state.leave_key(number, (key, Some(handle)), effects);
         }
         let Some(queue) = self.queue_at(key) else {
             return;
         };
         let name = queue.name();
-        let is_ours = |copy: &ElementCopy| copy.queue == name;
-        let claimed = state.copies.find(&Mark::ClaimedAs(handle.clone()), is_ours);
-        let waiting = state.copies.first([Mark::Waiting(name, handle.clone())]);
+        let is_ours = |element: &TrackedElement| element.queue == name;
+        let claimed = state
+            .elements
+            .find(&IndexKey::ClaimedWithText(handle.clone()), is_ours);
+        let waiting = state
+            .elements
+            .first([IndexKey::Waiting(name, handle.clone())]);
         let Some(number) = waiting.into_iter().chain(claimed).min() else {
             return;
         };
         // In a sorted set without claims, removing a member is how a worker receives it.
         if matches!(&queue.kind, KeyKind::Sorted { claim: None, .. }) {
-            effects.extend(state.popped(queue, handle, by, None));
+            effects.extend(state.pop(queue, handle, origin, None));
             return;
         }
-        state.done(number, effects);
+        state.finished(number, effects);
     }
 
     /// Tracks the deletion of a whole key.
-    fn key_gone(&self, state: &mut ViewState, key: &Bytes, effects: &mut Vec<QueueEffect>) {
-        for number in state.copies.with(&Mark::ClaimedAt(key.clone())).clone() {
-            state.copies.change(number, |copy| {
-                copy.at = ElementAt::Waiting;
-                copy.owner = None;
-                effects.push(QueueEffect::Released(copy.receipt()));
+    fn track_key_deletion(
+        &self,
+        state: &mut ViewState,
+        key: &Bytes,
+        effects: &mut Vec<QueueEffect>,
+    ) {
+        for number in state
+            .elements
+            .matching(&IndexKey::ClaimedAt(key.clone()))
+            .clone()
+        {
+            state.elements.update(number, |element| {
+                element.location = Location::Waiting;
+                element.owner = None;
+                effects.push(QueueEffect::Released(element.receipt()));
             });
         }
         for queue in self.queues_at(key) {
-            for number in state.copies.with(&Mark::Within(queue.name())).clone() {
-                state.done(number, effects);
+            for number in state
+                .elements
+                .matching(&IndexKey::InQueueKey(queue.name()))
+                .clone()
+            {
+                state.finished(number, effects);
             }
         }
-        while let Some(number) = state.copies.first([Mark::At(key.clone())]) {
-            state.leaves(number, (key, None), effects);
+        while let Some(number) = state.elements.first([IndexKey::Processing(key.clone())]) {
+            state.leave_key(number, (key, None), effects);
         }
     }
 
-    fn of_streams(
+    fn track_streams(
         &self,
         state: &mut ViewState,
-        (author, ..): By<'_>,
+        (caller, ..): CallOrigin<'_>,
         command: &Command,
-        answer: &RespValue,
+        result: &RespValue,
         effects: &mut Vec<QueueEffect>,
     ) {
         let key = command.keys().first().map(|key| (*key).clone());
         let named = command.group();
-        let is_meant = |queue: &&RedisQueue| {
+        let is_named_group = |queue: &&RedisQueue| {
             matches!(&queue.kind, KeyKind::Stream { group, .. }
                 if named.is_none_or(|named| group.as_bytes() == named))
         };
-        let of = |key: &Bytes| self.queues_at(key).filter(is_meant).collect::<Vec<_>>();
+        let groups_at = |key: &Bytes| {
+            self.queues_at(key)
+                .filter(is_named_group)
+                .collect::<Vec<_>>()
+        };
         match command.name.as_str() {
             "XADD" => {
                 let (Some(key), Some(entry), Some((_, fields))) =
-                    (key, answer.text(), command.added())
+                    (key, result.text(), command.xadd_entry())
                 else {
                     return;
                 };
-                for queue in of(&key) {
-                    effects.push(QueueEffect::Sent(state.added(queue, entry, fields.clone())));
+                for queue in groups_at(&key) {
+                    effects.push(QueueEffect::Sent(state.on_entry_added(
+                        queue,
+                        entry,
+                        fields.clone(),
+                    )));
                 }
             }
             "XREADGROUP" | "XCLAIM" | "XAUTOCLAIM" => {
                 let consumer = command
-                    .group_place()
+                    .group_position()
                     .and_then(|at| command.arguments.get(at + 1));
                 let consumer = consumer.cloned().unwrap_or_default();
-                let unacknowledged = command.option("NOACK").is_none();
-                for element in command.received(answer) {
+                let needs_ack = command.option("NOACK").is_none();
+                for element in command.received(result) {
                     let Some(entry) = &element.entry else {
                         continue;
                     };
-                    for queue in of(&element.key) {
+                    for queue in groups_at(&element.key) {
                         let number = state.entry(queue, entry, element.fields.clone());
-                        let at = ElementAt::Read {
+                        let at = Location::Read {
                             stream: element.key.clone(),
                             group: named.cloned().unwrap_or_default(),
                             consumer: consumer.clone(),
                         };
-                        effects.push(state.copies.change(number, |copy| copy.deliver(author, at)));
-                        if !unacknowledged {
-                            state.done(number, effects);
+                        effects.push(
+                            state
+                                .elements
+                                .update(number, |tracked| tracked.deliver(caller, at)),
+                        );
+                        if !needs_ack {
+                            state.finished(number, effects);
                         }
                     }
                 }
             }
             "XACK" | "XDEL" => {
                 let Some(key) = key else { return };
-                state.settle_entries(&of(&key), command, effects);
+                state.settle_entries(&groups_at(&key), command, effects);
             }
             _ => {}
         }
@@ -820,7 +889,7 @@ fn removals(command: &Command) -> Vec<(Bytes, Bytes)> {
 }
 
 /// Write commands that do not change queue elements.
-const HARMLESS: &[&str] = &[
+const IGNORED_COMMANDS: &[&str] = &[
     "EXPIRE",
     "PEXPIRE",
     "EXPIREAT",
@@ -832,7 +901,7 @@ const HARMLESS: &[&str] = &[
 ];
 
 /// Write commands whose effects are tracked.
-const FOLLOWED: &[&str] = &[
+const TRACKED_COMMANDS: &[&str] = &[
     "LPUSH",
     "RPUSH",
     "LPUSHX",
@@ -860,33 +929,33 @@ const FOLLOWED: &[&str] = &[
     "ZREMRANGEBYSCORE",
 ];
 
-pub(super) type By<'b> = (&'b Author, CallId, ConnectionId);
+pub(super) type CallOrigin<'b> = (&'b Caller, CallId, ConnectionId);
 
 #[derive(Debug, Default)]
 struct ViewState {
     /// All unfinished elements.
-    copies: Copies,
-    named: u64,
+    elements: ElementTable,
+    last_id: u64,
     /// The IDs of finished stream entries. The reply to their `XADD` may still arrive.
-    done: HashSet<String>,
+    finished: HashSet<String>,
     /// Moves that are waiting for their replies.
-    moving: Vec<Moving>,
+    pending_moves: Vec<PendingMove>,
     /// The effects of pending moves, as inferred from other calls.
-    outrun: Vec<Outrun>,
+    overtaken: Vec<OvertakenMove>,
     /// The scores of sorted set members, by key.
     scores: HashMap<Bytes, Scores>,
 }
 
 impl ViewState {
-    fn new_copy(&mut self, queue: &RedisQueue, text: Bytes) -> ElementCopy {
-        self.named += 1;
-        ElementCopy {
-            id: format!("{}-{}", queue.name(), self.named),
+    fn new_element(&mut self, queue: &RedisQueue, text: Bytes) -> TrackedElement {
+        self.last_id += 1;
+        TrackedElement {
+            id: format!("{}-{}", queue.name(), self.last_id),
             queue: queue.name(),
             text,
             fields: Vec::new(),
             entry: None,
-            at: ElementAt::Waiting,
+            location: Location::Waiting,
             pushing: None,
             deliveries: 0,
             owner: None,
@@ -901,47 +970,48 @@ impl ViewState {
         &mut self,
         queue: &RedisQueue,
         text: Bytes,
-        (author, call): (&Author, CallId),
+        (caller, call): (&Caller, CallId),
         removed: &mut Removed,
     ) {
         let name = queue.name();
         let is_set = matches!(queue.kind, KeyKind::Sorted { .. });
         let known = [
-            Mark::Waiting(name.clone(), text.clone()),
-            Mark::ClaimedAs(text.clone()),
+            IndexKey::Waiting(name.clone(), text.clone()),
+            IndexKey::ClaimedWithText(text.clone()),
         ];
-        if is_set && self.copies.first(known).is_some() {
+        if is_set && self.elements.first(known).is_some() {
             return;
         }
-        let held = [None, Some(author.clone())].map(|owner| Mark::HeldAs(owner, text.clone()));
-        let taken = removed.pushed(&self.copies, &name, &text);
-        if let Some(back) = self.copies.first(held).into_iter().chain(taken).min() {
-            self.copies.change(back, |copy| {
-                copy.pushing = Some((call, Some(copy.at.clone())));
-                copy.at = ElementAt::Waiting;
-                copy.text = text;
+        let held = [None, Some(caller.clone())]
+            .map(|owner| IndexKey::InFlightWithText(owner, text.clone()));
+        let taken = removed.match_push(&self.elements, &name, &text);
+        if let Some(back) = self.elements.first(held).into_iter().chain(taken).min() {
+            self.elements.update(back, |element| {
+                element.pushing = Some((call, Some(element.location.clone())));
+                element.location = Location::Waiting;
+                element.text = text;
             });
             return;
         }
-        let mut copy = self.new_copy(queue, text);
-        copy.pushing = Some((call, None));
-        self.copies.add(copy);
+        let mut element = self.new_element(queue, text);
+        element.pushing = Some((call, None));
+        self.elements.add(element);
     }
 
     /// Rolls back the pushes and moves of a call that were not confirmed.
     fn undo(&mut self, call: CallId) {
-        self.moves_no_more(call);
-        for number in self.copies.with(&Mark::PushedBy(call)).clone() {
-            let stays = self.copies.change(number, |copy| {
-                let Some((_, Some(before))) = copy.pushing.take() else {
+        self.clear_moves(call);
+        for number in self.elements.matching(&IndexKey::PushedBy(call)).clone() {
+            let stays = self.elements.update(number, |element| {
+                let Some((_, Some(before))) = element.pushing.take() else {
                     // If the element was already delivered, the push must have happened.
-                    return copy.deliveries > 0;
+                    return element.deliveries > 0;
                 };
-                copy.at = before;
+                element.location = before;
                 true
             });
             if !stays {
-                self.copies.remove(number);
+                self.elements.remove(number);
             }
         }
     }
@@ -949,50 +1019,52 @@ impl ViewState {
     /// Returns the element for a stream entry, and creates it if necessary.
     fn entry(&mut self, queue: &RedisQueue, entry: &Bytes, fields: Vec<(Bytes, Bytes)>) -> u64 {
         let Some(number) = self
-            .copies
-            .first([Mark::Entry(queue.name(), entry.clone())])
+            .elements
+            .first([IndexKey::Entry(queue.name(), entry.clone())])
         else {
-            let mut copy = self.new_copy(queue, Bytes::new());
-            copy.id = entry_id(&copy.queue, entry);
-            copy.entry = Some(entry.clone());
-            copy.fields = fields;
-            return self.copies.add(copy);
+            let mut element = self.new_element(queue, Bytes::new());
+            element.id = entry_id(&element.queue, entry);
+            element.entry = Some(entry.clone());
+            element.fields = fields;
+            return self.elements.add(element);
         };
-        if self.copies[number].fields.is_empty() {
-            self.copies.change(number, |copy| copy.fields = fields);
+        if self.elements[number].fields.is_empty() {
+            self.elements
+                .update(number, |element| element.fields = fields);
         }
         number
     }
 
-    fn orphan(&mut self, receipt: &str) -> Orphan {
-        let is = |copy: &ElementCopy| copy.deliveries > 0 && copy.receipt() == receipt;
+    fn orphan(&mut self, receipt: &str) -> OrphanAction {
+        let is_match =
+            |element: &TrackedElement| element.deliveries > 0 && element.receipt() == receipt;
         let id = receipt
             .rsplit_once('~')
-            .map(|(id, _)| Mark::Id(id.to_owned()));
-        let Some(number) = id.and_then(|id| self.copies.find(&id, is)) else {
-            return Orphan::Stays;
+            .map(|(id, _)| IndexKey::Id(id.to_owned()));
+        let Some(number) = id.and_then(|id| self.elements.find(&id, is_match)) else {
+            return OrphanAction::Stays;
         };
-        self.copies.change(number, |copy| copy.owner = None);
-        match self.copies[number].at.clone() {
-            ElementAt::Waiting | ElementAt::Processing(_) => Orphan::Stays,
-            ElementAt::Hand(call, _) => {
-                self.copies.remove(number);
-                Orphan::Lost(call)
+        self.elements.update(number, |element| element.owner = None);
+        match self.elements[number].location.clone() {
+            Location::Waiting | Location::Processing(_) => OrphanAction::Stays,
+            Location::Popped(call, _) => {
+                self.elements.remove(number);
+                OrphanAction::Lost(call)
             }
-            ElementAt::Claimed(key) => {
-                self.copies
-                    .change(number, |copy| copy.at = ElementAt::Waiting);
-                Orphan::Ask(vec![Bytes::from_static(b"DEL"), key])
+            Location::Claimed(key) => {
+                self.elements
+                    .update(number, |element| element.location = Location::Waiting);
+                OrphanAction::RunCommand(vec![Bytes::from_static(b"DEL"), key])
             }
-            ElementAt::Read {
+            Location::Read {
                 stream,
                 group,
                 consumer,
             } => {
-                let entry = self.copies[number].entry.clone().unwrap_or_default();
-                let words: [&'static [u8]; 5] = [b"XCLAIM", b"0", b"IDLE", LONG_IDLE, b"JUSTID"];
-                let [claim, none, idle, long, ids] = words.map(Bytes::from_static);
-                Orphan::Ask(vec![
+                let entry = self.elements[number].entry.clone().unwrap_or_default();
+                let args: [&'static [u8]; 5] = [b"XCLAIM", b"0", b"IDLE", LONG_IDLE_MS, b"JUSTID"];
+                let [claim, none, idle, long, ids] = args.map(Bytes::from_static);
+                OrphanAction::RunCommand(vec![
                     claim, stream, group, consumer, none, entry, idle, long, ids,
                 ])
             }
@@ -1000,95 +1072,107 @@ impl ViewState {
     }
 
     /// Records a move that is about to be forwarded.
-    fn moves(&mut self, call: CallId, command: &Command) {
-        if let Some((from, to)) = ends(command) {
-            self.moving.push(Moving { call, from, to });
+    fn record_move(&mut self, call: CallId, command: &Command) {
+        if let Some((from, to)) = move_endpoints(command) {
+            self.pending_moves.push(PendingMove { call, from, to });
         }
     }
 
     /// Forgets the moves of a call that has completed or never will.
-    fn moves_no_more(&mut self, call: CallId) {
-        self.moving.retain(|moving| moving.call != call);
-        self.outrun.retain(|outrun| outrun.call != call);
+    fn clear_moves(&mut self, call: CallId) {
+        self.pending_moves.retain(|pending| pending.call != call);
+        self.overtaken.retain(|overtaken| overtaken.call != call);
     }
 
     /// Infers the element that a pending move must have put in this queue, given that another call
     /// has taken it from there.
-    fn put_there(&mut self, queue: &RedisQueue, text: &Bytes) -> Option<u64> {
-        let (at, copy) = self.moving.iter().enumerate().find_map(|(at, moving)| {
-            if moving.to != queue.key().as_bytes() {
-                return None;
-            }
-            let kept = Mark::AtAs(moving.from.clone(), text.clone());
-            let from = str::from_utf8(&moving.from).ok();
-            let waits = from.map(|from| Mark::Waiting(from.to_owned(), text.clone()));
-            Some((at, self.copies.first(waits.into_iter().chain([kept]))?))
-        })?;
-        let moving = self.moving.remove(at);
-        let did = self.copies.change(copy, |moved| {
+    fn infer_move(&mut self, queue: &RedisQueue, text: &Bytes) -> Option<u64> {
+        let (at, number) = self
+            .pending_moves
+            .iter()
+            .enumerate()
+            .find_map(|(at, pending)| {
+                if pending.to != queue.key().as_bytes() {
+                    return None;
+                }
+                let kept = IndexKey::ProcessingWithName(pending.from.clone(), text.clone());
+                let from = str::from_utf8(&pending.from).ok();
+                let waiting_key = from.map(|from| IndexKey::Waiting(from.to_owned(), text.clone()));
+                Some((
+                    at,
+                    self.elements.first(waiting_key.into_iter().chain([kept]))?,
+                ))
+            })?;
+        let pending = self.pending_moves.remove(at);
+        let effect = self.elements.update(number, |moved| {
             moved.queue = queue.name();
-            let did = if moved.at == ElementAt::Waiting {
-                Did::PassedOn(moved.item())
+            let effect = if moved.location == Location::Waiting {
+                MoveEffect::Forwarded(moved.item())
             } else {
-                Did::Returned
+                MoveEffect::Returned
             };
-            moved.at = ElementAt::Waiting;
+            moved.location = Location::Waiting;
             moved.owner = None;
-            did
+            effect
         });
-        self.outrun(moving.call, text, did);
-        Some(copy)
+        self.overtaken(pending.call, text, effect);
+        Some(number)
     }
 
-    fn outrun(&mut self, call: CallId, text: &Bytes, did: Did) {
+    fn overtaken(&mut self, call: CallId, text: &Bytes, effect: MoveEffect) {
         let text = text.clone();
-        self.outrun.push(Outrun { call, text, did });
+        self.overtaken.push(OvertakenMove { call, text, effect });
     }
 
     /// Removes the members in the range of a `ZREMRANGEBYSCORE`, and returns each with its key.
-    fn in_range(&mut self, command: &Command) -> Vec<(Bytes, Bytes)> {
-        let [key, least, most] = command.arguments.as_slice() else {
+    fn remove_score_range(&mut self, command: &Command) -> Vec<(Bytes, Bytes)> {
+        let [key, min, max] = command.arguments.as_slice() else {
             return Vec::new();
         };
         if command.name != "ZREMRANGEBYSCORE" {
             return Vec::new();
         }
-        let (Some(least), Some(most)) = (bound(least), bound(most)) else {
+        let (Some(min), Some(max)) = (bound(min), bound(max)) else {
             return Vec::new();
         };
         let Some(scores) = self.scores.get_mut(key) else {
             return Vec::new();
         };
-        if least.0.is_nan() || most.0.is_nan() {
+        if min.0.is_nan() || max.0.is_nan() {
             return Vec::new();
         }
-        let from = (rank(least.0) + u64::from(least.1), Bytes::new());
-        let to = rank(most.0) - u64::from(most.1);
+        let from = (rank(min.0) + u64::from(min.1), Bytes::new());
+        let to = rank(max.0) - u64::from(max.1);
         let within = scores.ranked.range(from..).take_while(|(at, _)| *at <= to);
         let taken: Vec<(u64, Bytes)> = within.cloned().collect();
         for one in &taken {
             scores.ranked.remove(one);
-            scores.of.remove(&one.1);
+            scores.by_member.remove(&one.1);
         }
         let members = taken.into_iter();
         members.map(|(_, member)| (key.clone(), member)).collect()
     }
 
     /// Records the reply to an `XADD`. The group may have finished the entry already.
-    fn added(&mut self, queue: &RedisQueue, entry: &Bytes, fields: Vec<(Bytes, Bytes)>) -> Item {
+    fn on_entry_added(
+        &mut self,
+        queue: &RedisQueue,
+        entry: &Bytes,
+        fields: Vec<(Bytes, Bytes)>,
+    ) -> Item {
         let number = self.entry(queue, entry, fields);
-        let item = self.copies[number].item();
-        if self.done.contains(&item.copy) {
-            self.copies.remove(number);
+        let item = self.elements[number].item();
+        if self.finished.contains(&item.message_id) {
+            self.elements.remove(number);
         }
         item
     }
 
     /// Adds an entry to all groups if any group has seen it, even before the reply to its `XADD`.
-    fn share(&mut self, groups: &[&RedisQueue], entry: &Bytes) {
+    fn add_to_all_groups(&mut self, groups: &[&RedisQueue], entry: &Bytes) {
         let (known, unknown): (Vec<&RedisQueue>, Vec<_>) = groups.iter().partition(|group| {
             let id = entry_id(&group.name(), entry);
-            self.done.contains(&id) || self.copies.first([Mark::Id(id)]).is_some()
+            self.finished.contains(&id) || self.elements.first([IndexKey::Id(id)]).is_some()
         });
         if !known.is_empty() {
             for group in unknown {
@@ -1104,138 +1188,147 @@ impl ViewState {
         command: &Command,
         effects: &mut Vec<QueueEffect>,
     ) {
-        let settles = |copy: &ElementCopy| {
-            command.name == "XDEL" || matches!(copy.at, ElementAt::Read { .. })
+        let settles = |element: &TrackedElement| {
+            command.name == "XDEL" || matches!(element.location, Location::Read { .. })
         };
         for entry in command.parts().into_iter().filter_map(|part| part.entry) {
-            self.share(queues, &entry);
+            self.add_to_all_groups(queues, &entry);
             for queue in queues {
-                let mark = Mark::Entry(queue.name(), entry.clone());
-                if let Some(number) = self.copies.find(&mark, settles) {
-                    self.done(number, effects);
+                let index_key = IndexKey::Entry(queue.name(), entry.clone());
+                if let Some(number) = self.elements.find(&index_key, settles) {
+                    self.finished(number, effects);
                 }
             }
         }
     }
 
     /// Confirms a push after its reply.
-    fn arrived(
+    fn confirm_push(
         &mut self,
         queue: &RedisQueue,
         text: &Bytes,
-        (_, call, _): By<'_>,
+        (_, call, _): CallOrigin<'_>,
     ) -> Option<QueueEffect> {
-        let number = self.copies.first([Mark::PushedAs(call, text.clone())])?;
-        self.copies
-            .change(number, |copy| match copy.pushing.take()?.1 {
+        let number = self
+            .elements
+            .first([IndexKey::PushedWithText(call, text.clone())])?;
+        self.elements
+            .update(number, |element| match element.pushing.take()?.1 {
                 // The element moves from one queue to another.
-                Some(ElementAt::Waiting) => {
-                    copy.queue = queue.name();
-                    Some(QueueEffect::Sent(copy.item()))
+                Some(Location::Waiting) => {
+                    element.queue = queue.name();
+                    Some(QueueEffect::Sent(element.item()))
                 }
                 Some(_) => {
-                    let receipt = copy.receipt();
-                    if copy.at == ElementAt::Waiting {
-                        copy.owner = None;
-                        copy.queue = queue.name();
+                    let receipt = element.receipt();
+                    if element.location == Location::Waiting {
+                        element.owner = None;
+                        element.queue = queue.name();
                         return Some(QueueEffect::Released(receipt));
                     }
                     // The element was delivered again, which already ended the previous delivery.
                     None
                 }
-                None => Some(QueueEffect::Sent(copy.item())),
+                None => Some(QueueEffect::Sent(element.item())),
             })
     }
 
     /// Returns the earliest waiting element with this text, and creates one if there is none.
     fn waiting(&mut self, queue: &RedisQueue, text: &Bytes) -> u64 {
         let found = self
-            .copies
-            .first([Mark::ReadyAs(queue.name(), text.clone())]);
+            .elements
+            .first([IndexKey::ReadyWithText(queue.name(), text.clone())]);
         // An element that is being pushed here may still be indexed under its previous queue.
-        let pushed = || [None, Some(queue.name())].map(|to| Mark::Coming(to, text.clone()));
-        let found = found.or_else(|| self.copies.first(pushed()));
-        let found = found.or_else(|| self.put_there(queue, text));
+        let pushed = || [None, Some(queue.name())].map(|to| IndexKey::Arriving(to, text.clone()));
+        let found = found.or_else(|| self.elements.first(pushed()));
+        let found = found.or_else(|| self.infer_move(queue, text));
         found.unwrap_or_else(|| {
-            let copy = self.new_copy(queue, text.clone());
-            self.copies.add(copy)
+            let element = self.new_element(queue, text.clone());
+            self.elements.add(element)
         })
     }
 
-    fn popped(
+    fn pop(
         &mut self,
         queue: &RedisQueue,
         text: &Bytes,
-        (author, call, connection): By<'_>,
+        (caller, call, connection): CallOrigin<'_>,
         kept: Option<Bytes>,
     ) -> Vec<QueueEffect> {
         let number = self.waiting(queue, text);
         let at = match kept {
-            Some(key) => at_key(&key, text),
-            None => ElementAt::Hand(call, connection),
+            Some(key) => processing_at(&key, text),
+            None => Location::Popped(call, connection),
         };
-        let done = matches!(at, ElementAt::Hand(..)) && queue.processing.is_empty();
-        let mut effects = vec![self.copies.change(number, |copy| {
-            copy.queue = queue.name();
-            copy.deliver(author, at)
+        let done = matches!(at, Location::Popped(..)) && queue.processing.is_empty();
+        let mut effects = vec![self.elements.update(number, |element| {
+            element.queue = queue.name();
+            element.deliver(caller, at)
         })];
         if done {
-            self.done(number, &mut effects);
+            self.finished(number, &mut effects);
         }
         effects
     }
 
-    fn moved(&mut self, from: &RedisQueue, to: &RedisQueue, text: &Bytes) -> Vec<QueueEffect> {
+    fn move_element(
+        &mut self,
+        from: &RedisQueue,
+        to: &RedisQueue,
+        text: &Bytes,
+    ) -> Vec<QueueEffect> {
         let number = self.waiting(from, text);
-        self.copies.change(number, |copy| copy.queue = to.name());
-        vec![QueueEffect::Sent(self.copies[number].item())]
+        self.elements
+            .update(number, |element| element.queue = to.name());
+        vec![QueueEffect::Sent(self.elements[number].item())]
     }
 
     /// Returns the element that a processing key holds under this name.
     fn processing(&self, key: &Bytes, handle: &Bytes) -> Option<u64> {
-        self.copies.first([Mark::AtAs(key.clone(), handle.clone())])
+        self.elements
+            .first([IndexKey::ProcessingWithName(key.clone(), handle.clone())])
     }
 
     /// Removes an element from a processing key, under one name or under all of them. The element
     /// is finished once it is in no key.
-    fn leaves(
+    fn leave_key(
         &mut self,
         number: u64,
         (key, handle): (&Bytes, Option<&Bytes>),
         effects: &mut Vec<QueueEffect>,
     ) {
-        let is_nowhere = self.copies.change(number, |copy| {
-            let ElementAt::Processing(places) = &mut copy.at else {
+        let is_nowhere = self.elements.update(number, |element| {
+            let Location::Processing(locations) = &mut element.location else {
                 return false;
             };
-            places.retain(|(at, name)| at != key || handle.is_some_and(|handle| handle != name));
-            places.is_empty()
+            locations.retain(|(at, name)| at != key || handle.is_some_and(|handle| handle != name));
+            locations.is_empty()
         });
         if is_nowhere {
-            self.done(number, effects);
+            self.finished(number, effects);
         }
     }
 
     /// Finishes an element that has left all keys.
-    fn done(&mut self, number: u64, effects: &mut Vec<QueueEffect>) {
-        let copy = self.copies.remove(number);
-        if copy.entry.is_some() {
-            self.done.insert(copy.id.clone());
+    fn finished(&mut self, number: u64, effects: &mut Vec<QueueEffect>) {
+        let element = self.elements.remove(number);
+        if element.entry.is_some() {
+            self.finished.insert(element.id.clone());
         }
-        effects.push(QueueEffect::Deleted(copy.item(), copy.receipt()));
+        effects.push(QueueEffect::Deleted(element.item(), element.receipt()));
     }
 }
 
-fn at_key(key: &Bytes, handle: &Bytes) -> ElementAt {
-    ElementAt::Processing(BTreeSet::from([(key.clone(), handle.clone())]))
+fn processing_at(key: &Bytes, handle: &Bytes) -> Location {
+    Location::Processing(BTreeSet::from([(key.clone(), handle.clone())]))
 }
 
 /// The idle time in milliseconds that makes an entry look long abandoned.
-const LONG_IDLE: &[u8] = b"10000000000";
+const LONG_IDLE_MS: &[u8] = b"10000000000";
 
 /// A move that is waiting for its reply, which identifies the element.
 #[derive(Debug)]
-struct Moving {
+struct PendingMove {
     call: CallId,
     from: Bytes,
     to: Bytes,
@@ -1243,30 +1336,30 @@ struct Moving {
 
 /// The effect of a pending move, inferred because another call has already taken the element.
 #[derive(Debug)]
-struct Outrun {
+struct OvertakenMove {
     call: CallId,
     text: Bytes,
-    did: Did,
+    effect: MoveEffect,
 }
 
 #[derive(Debug)]
-enum Did {
+enum MoveEffect {
     /// The move returned an element to its queue.
     Returned,
     /// The move sent an element to another queue.
-    PassedOn(Item),
+    Forwarded(Item),
     /// The move delivered an element with this receipt, and another call then took it away.
-    HandedOver(Item, String),
+    Delivered(Item, String),
 }
 
 /// Returns the source and destination keys of a move command.
-fn ends(command: &Command) -> Option<(Bytes, Bytes)> {
-    let moves = matches!(
+fn move_endpoints(command: &Command) -> Option<(Bytes, Bytes)> {
+    let is_move = matches!(
         command.name.as_str(),
         "LMOVE" | "BLMOVE" | "RPOPLPUSH" | "BRPOPLPUSH"
     );
     match command.keys().as_slice() {
-        [from, to, ..] if moves => Some(((*from).clone(), (*to).clone())),
+        [from, to, ..] if is_move => Some(((*from).clone(), (*to).clone())),
         _ => None,
     }
 }
@@ -1274,13 +1367,13 @@ fn ends(command: &Command) -> Option<(Bytes, Bytes)> {
 /// The latest score of each member of one sorted set.
 #[derive(Debug, Default)]
 struct Scores {
-    of: HashMap<Bytes, f64>,
+    by_member: HashMap<Bytes, f64>,
     ranked: BTreeSet<(u64, Bytes)>,
 }
 
 impl Scores {
     fn insert(&mut self, member: Bytes, score: f64) {
-        if let Some(before) = self.of.insert(member.clone(), score) {
+        if let Some(before) = self.by_member.insert(member.clone(), score) {
             self.ranked.remove(&(rank(before), member.clone()));
         }
         self.ranked.insert((rank(score), member));

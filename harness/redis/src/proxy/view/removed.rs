@@ -8,9 +8,9 @@ use rehearsal_manifest::protocol::redis::RedisQueue;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::super::call::RedisRequest;
-use super::copies::{Copies, Mark};
 use super::removals;
-use super::texts::{Texts, stands_in};
+use super::table::{ElementTable, IndexKey};
+use super::text_index::{TextIndex, appears_in};
 
 /// The members that a request removes. It is valid only while the request's pushes are recorded,
 /// when nothing else changes the elements.
@@ -23,29 +23,31 @@ pub(super) struct Removed {
     by_text: FxHashMap<Bytes, VecDeque<u64>>,
     /// The member names of elements that are stored under a name other than their text. `aliased`
     /// maps each name to its element.
-    aliases: Texts,
+    aliases: TextIndex,
     aliased: FxHashMap<u64, u64>,
 }
 
 impl Removed {
-    pub(super) fn by<'q>(
+    pub(super) fn from_request<'q>(
         request: &RedisRequest,
         queues: impl Iterator<Item = &'q RedisQueue>,
-        copies: &Copies,
+        elements: &ElementTable,
     ) -> Self {
-        let places: FxHashSet<_> = request.commands.iter().flat_map(removals).collect();
+        let members: FxHashSet<_> = request.commands.iter().flat_map(removals).collect();
         let mut removed = Self::default();
-        if !places.is_empty() {
+        if !members.is_empty() {
             removed.queues = queues.map(RedisQueue::name).collect();
         }
-        let mut there = BTreeSet::new();
-        for (key, name) in places {
-            let numbers = copies.with(&Mark::AtAs(key, name.clone())).iter();
-            there.extend(numbers.map(|number| (*number, name.clone())));
+        let mut found = BTreeSet::new();
+        for (key, name) in members {
+            let numbers = elements
+                .matching(&IndexKey::ProcessingWithName(key, name.clone()))
+                .iter();
+            found.extend(numbers.map(|number| (*number, name.clone())));
             removed.names.insert(name);
         }
-        for (alias, (number, name)) in (0..).zip(there) {
-            let text = &copies[number].text;
+        for (alias, (number, name)) in (0..).zip(found) {
+            let text = &elements[number].text;
             let equal = removed.by_text.entry(text.clone()).or_default();
             equal.push_back(number);
             if name != *text {
@@ -57,10 +59,15 @@ impl Removed {
     }
 
     /// Returns the earliest removed element that matches a push of `text` to `queue`.
-    pub(super) fn pushed(&mut self, copies: &Copies, queue: &str, text: &Bytes) -> Option<u64> {
-        let free = |number: &u64| copies[*number].pushing.is_none();
+    pub(super) fn match_push(
+        &mut self,
+        elements: &ElementTable,
+        queue: &str,
+        text: &Bytes,
+    ) -> Option<u64> {
+        let is_unpushed = |number: &u64| elements[*number].pushing.is_none();
         let equal = self.by_text.get_mut(text).and_then(|equal| {
-            while equal.front().is_some_and(|number| !free(number)) {
+            while equal.front().is_some_and(|number| !is_unpushed(number)) {
                 equal.pop_front();
             }
             equal.front().copied()
@@ -69,12 +76,12 @@ impl Removed {
         // stored under.
         let named = self.aliases.all(text);
         let rewritten = named
-            .filter(|(_, name)| stands_in(name, text))
+            .filter(|(_, name)| appears_in(name, text))
             .map(|(alias, _)| self.aliased[&alias])
-            .find(|number| free(number) && copies[*number].queue == queue);
+            .find(|number| is_unpushed(number) && elements[*number].queue == queue);
         let others = self.queues.iter().filter(|other| *other != queue);
-        let waiting = others.map(|other| Mark::ReadyAs(other.clone(), text.clone()));
-        let moved = self.names.contains(text).then(|| copies.first(waiting));
+        let waiting = others.map(|other| IndexKey::ReadyWithText(other.clone(), text.clone()));
+        let moved = self.names.contains(text).then(|| elements.first(waiting));
         [equal, rewritten, moved.flatten()]
             .into_iter()
             .flatten()

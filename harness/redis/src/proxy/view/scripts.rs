@@ -11,7 +11,7 @@ use crate::proxy::script::Member;
 use crate::proxy::value::RespValue;
 
 /// Commands with their results.
-pub(super) type Steps = Vec<(Command, RespValue)>;
+pub(super) type Executions = Vec<(Command, RespValue)>;
 
 /// Returns `true` if workers remove elements from the queue to process them, instead of claiming
 /// them.
@@ -20,7 +20,7 @@ pub(super) fn is_popped(queue: &RedisQueue) -> bool {
 }
 
 /// Returns the members of `these` that are not in `others`. Duplicates are counted separately.
-pub(super) fn lacking<'m, K: Eq + Hash>(
+pub(super) fn difference<'m, K: Eq + Hash>(
     these: &'m [Member],
     others: &[Member],
     by: impl Fn(&Member) -> K,
@@ -29,12 +29,12 @@ pub(super) fn lacking<'m, K: Eq + Hash>(
     for other in others {
         *counts.entry(by(other)).or_default() += 1;
     }
-    let lacks = |member: &&Member| {
+    let is_extra = |member: &&Member| {
         let count = counts.entry(by(member)).or_default();
         *count -= 1;
         *count < 0
     };
-    these.iter().filter(lacks).collect()
+    these.iter().filter(is_extra).collect()
 }
 
 pub(super) fn addition(member: &Member) -> Command {
@@ -67,10 +67,10 @@ mod tests {
     use rehearsal_core::ids::{CallId, ConnectionId};
     use rehearsal_manifest::protocol::redis::KeyPattern;
 
-    use super::super::View;
-    use super::super::tests::{list, queue, shown, worker};
+    use super::super::QueueView;
+    use super::super::tests::{format_effect, list, queue, worker};
     use super::*;
-    use crate::proxy::script::Readings;
+    use crate::proxy::script::Snapshots;
 
     /// Runs one script per state, each by a different worker, and returns their effects. A state
     /// has the form `type key member, …`.
@@ -90,7 +90,7 @@ mod tests {
             sorted("later", None),
             sorted("due", Some("lock:{job}")),
         ];
-        let view = View::new(queues.map(|queue| (queue.name(), queue)).into());
+        let view = QueueView::new(queues.map(|queue| (queue.name(), queue)).into());
         let member = |line: &'static str| {
             let word = |at| Bytes::from(line.split(' ').nth(at).unwrap_or_default());
             Member {
@@ -104,22 +104,27 @@ mod tests {
         let (mut before, mut all) = (Vec::new(), Vec::new());
         for (call, state) in (1_u32..).zip(states) {
             let after = state.split_terminator(", ").map(member).collect();
-            let readings = Readings { before, after };
+            let snapshots = Snapshots { before, after };
             let at = (CallId(call.into()), ConnectionId(1));
-            let done = view.scripted(
+            let done = view.on_script_reply(
                 &worker(call),
                 at,
                 (&script, &RespValue::Null),
-                Some(&readings),
+                Some(&snapshots),
             );
-            all.push(done.iter().map(shown).collect::<Vec<_>>().join(", "));
-            before = readings.after;
+            all.push(
+                done.iter()
+                    .map(format_effect)
+                    .collect::<Vec<_>>()
+                    .join(", "),
+            );
+            before = snapshots.after;
         }
         all
     }
 
     #[test]
-    fn an_element_is_followed_from_its_delay_to_its_end() {
+    fn tracks_element_from_delay_to_completion() {
         assert_eq!(
             effects(&[
                 "zset later a",
@@ -141,15 +146,19 @@ mod tests {
     }
 
     #[test]
-    fn equal_elements_are_counted_and_one_that_is_thrown_away_was_not_received() {
+    fn counts_duplicates_and_does_not_deliver_discarded() {
         assert_eq!(
             effects(&["list jobs a, list jobs a", "list jobs a", "list jobs a"]),
-            ["jobs enqueued jobs-1, jobs enqueued jobs-2", "jobs-1~0 deleted", ""]
+            [
+                "jobs enqueued jobs-1, jobs enqueued jobs-2",
+                "jobs-1~0 deleted",
+                ""
+            ]
         );
     }
 
     #[test]
-    fn one_script_may_promote_and_take_or_restore_and_take() {
+    fn tracks_move_and_receive_in_one_script() {
         assert_eq!(
             effects(&[
                 "zset later job1",
@@ -168,15 +177,19 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_is_a_delivery() {
+    fn claim_counts_as_delivery() {
         assert_eq!(
             effects(&["zset due a", "zset due a, string lock:a", ""]),
-            ["due enqueued due-1", "due delivered due-1~1", "due-1~1 deleted"]
+            [
+                "due enqueued due-1",
+                "due delivered due-1~1",
+                "due-1~1 deleted"
+            ]
         );
     }
 
     #[test]
-    fn an_element_that_is_kept_altered_is_not_guessed() {
+    fn altered_element_is_ambiguous() {
         let seen = effects(&["list jobs a", "set kept b"]);
         insta::assert_snapshot!(seen[1]);
     }

@@ -3,27 +3,31 @@
 use std::collections::BTreeMap;
 
 use rehearsal_core::ids::MessageName;
-use rehearsal_gherkin::{Arguments, Complaint, Scenario, Table, Value};
+use rehearsal_gherkin::{Arguments, Scenario, ScenarioIssue, Table, Value};
 
-use crate::steps::{DECLARES, PUTS, ScenarioWorld, StepResult};
+use crate::steps::{DECLARE_MESSAGES, ENQUEUE_PREFIX, ScenarioWorld, StepResult};
 
-pub(in crate::steps) fn check(scenario: &Scenario, steps: &[(&str, &Arguments)]) -> Vec<Complaint> {
-    let mut known = Known::default();
-    let mut complaints = Vec::new();
-    for (step, (phrase, arguments)) in steps.iter().enumerate() {
+pub(in crate::steps) fn check(
+    scenario: &Scenario,
+    steps: &[(&str, &Arguments)],
+) -> Vec<ScenarioIssue> {
+    let mut known = Declared::default();
+    let mut errors = Vec::new();
+    for (step, (expression, arguments)) in steps.iter().enumerate() {
         // A custom step may declare messages. Later steps are checked at run time.
         if arguments.is_custom() {
             break;
         }
-        if *phrase == DECLARES {
-            known.extend(named(arguments));
+        if *expression == DECLARE_MESSAGES {
+            known.extend(messages_in_arguments(arguments));
             continue;
         }
-        if phrase.starts_with(PUTS) {
-            known.extend(named(arguments));
+        if expression.starts_with(ENQUEUE_PREFIX) {
+            known.extend(messages_in_arguments(arguments));
         }
-        let strangers = named(arguments).filter(|message| !known.contains(message));
-        complaints.extend(strangers.map(|message| complaint(step, None, message, &known)));
+        let undeclared =
+            messages_in_arguments(arguments).filter(|message| !known.contains(message));
+        errors.extend(undeclared.map(|message| undeclared_error(step, None, message, &known)));
         let Some(table) = scenario
             .steps
             .get(step)
@@ -31,35 +35,35 @@ pub(in crate::steps) fn check(scenario: &Scenario, steps: &[(&str, &Arguments)])
         else {
             continue;
         };
-        for (row, message) in in_rows(table) {
+        for (row, message) in messages_in_table(table) {
             if !known.contains(&message) {
-                complaints.push(complaint(step, Some(row), &message, &known));
+                errors.push(undeclared_error(step, Some(row), &message, &known));
             }
         }
     }
-    complaints
+    errors
 }
 
 /// Checks one step just before it runs.
 pub(in crate::steps) fn check_now(
     world: &ScenarioWorld,
-    phrase: &str,
+    expression: &str,
     arguments: &Arguments,
     table: Option<&Table>,
 ) -> StepResult {
-    if phrase == DECLARES || phrase.starts_with(PUTS) {
+    if expression == DECLARE_MESSAGES || expression.starts_with(ENQUEUE_PREFIX) {
         return Ok(());
     }
-    world.check_declared(named(arguments))?;
-    let mut rows = table.into_iter().flat_map(in_rows);
+    world.check_declared(messages_in_arguments(arguments))?;
+    let mut rows = table.into_iter().flat_map(messages_in_table);
     rows.try_for_each(|(_, message)| world.check_declared([&message]))
 }
 
 /// The declared messages, keyed by number.
 #[derive(Default)]
-struct Known<'a>(BTreeMap<Option<u32>, &'a MessageName>);
+struct Declared<'a>(BTreeMap<Option<u32>, &'a MessageName>);
 
-impl<'a> Known<'a> {
+impl<'a> Declared<'a> {
     fn extend(&mut self, messages: impl Iterator<Item = &'a MessageName>) {
         self.0
             .extend(messages.map(|message| (number(message), message)));
@@ -69,16 +73,16 @@ impl<'a> Known<'a> {
         self.0.get(&number(message)) == Some(&message)
     }
 
-    fn nearest(&self, wanted: u32) -> Option<&'a MessageName> {
-        let below = self.0.range(..Some(wanted)).next_back();
-        let around = below.into_iter().chain(self.0.range(Some(wanted)..).next());
+    fn nearest(&self, target: u32) -> Option<&'a MessageName> {
+        let below = self.0.range(..Some(target)).next_back();
+        let around = below.into_iter().chain(self.0.range(Some(target)..).next());
         let distances =
-            around.filter_map(|(known, name)| Some(((*known)?.abs_diff(wanted), *name)));
+            around.filter_map(|(known, name)| Some(((*known)?.abs_diff(target), *name)));
         distances.min().map(|(_, name)| name)
     }
 }
 
-fn named(arguments: &Arguments) -> impl Iterator<Item = &MessageName> {
+fn messages_in_arguments(arguments: &Arguments) -> impl Iterator<Item = &MessageName> {
     arguments.values().iter().flat_map(|value| match value {
         Value::Messages(messages) => messages.as_slice(),
         _ => &[],
@@ -87,7 +91,7 @@ fn named(arguments: &Arguments) -> impl Iterator<Item = &MessageName> {
 
 /// Returns the messages in a step's table, such as `| from | processing of M1 |`, with their row
 /// indexes. The first cell of each row is a key and is skipped.
-fn in_rows(table: &Table) -> impl Iterator<Item = (usize, MessageName)> {
+fn messages_in_table(table: &Table) -> impl Iterator<Item = (usize, MessageName)> {
     table.rows.iter().enumerate().flat_map(|(number, row)| {
         let words = row.iter().skip(1).flat_map(|cell| cell.split([' ', ',']));
         let messages = words.filter(|word| {
@@ -98,20 +102,20 @@ fn in_rows(table: &Table) -> impl Iterator<Item = (usize, MessageName)> {
     })
 }
 
-fn complaint(
+fn undeclared_error(
     step: usize,
     row: Option<usize>,
     message: &MessageName,
-    known: &Known<'_>,
-) -> Complaint {
-    let nearest = number(message).and_then(|wanted| known.nearest(wanted));
+    known: &Declared<'_>,
+) -> ScenarioIssue {
+    let nearest = number(message).and_then(|target| known.nearest(target));
     let help = match nearest {
         Some(nearest) => format!(
             "did you mean `{nearest}`? Otherwise, declare it first: `Given the message {message}`"
         ),
         None => format!("declare it first: `Given the message {message}`"),
     };
-    Complaint {
+    ScenarioIssue {
         step: Some(step),
         row,
         line: None,

@@ -3,26 +3,26 @@
 use std::collections::BTreeMap;
 
 use rehearsal_core::ids::RoleName;
-use rehearsal_gherkin::{Arguments, Complaint, Scenario, Table, Value};
+use rehearsal_gherkin::{Arguments, Scenario, ScenarioIssue, Table, Value};
 use rehearsal_manifest::Manifest;
 
 use crate::steps::{ScenarioWorld, StepResult};
 
-pub(in crate::steps) const RUN: &str = "{int} instances of the {process} run";
+pub(in crate::steps) const SET_INSTANCES: &str = "{int} instances of the {process} run";
 
 pub(in crate::steps) fn check(
     manifest: &Manifest,
     scenario: &Scenario,
     steps: &[(&str, &Arguments)],
-) -> Vec<Complaint> {
+) -> Vec<ScenarioIssue> {
     let mut running: BTreeMap<RoleName, i64> = BTreeMap::new();
-    let mut complaints = Vec::new();
-    for (step, (phrase, arguments)) in steps.iter().enumerate() {
+    let mut errors = Vec::new();
+    for (step, (expression, arguments)) in steps.iter().enumerate() {
         // A custom step may add instances. Later steps are checked at run time.
         if arguments.is_custom() {
             break;
         }
-        if *phrase == RUN {
+        if *expression == SET_INSTANCES {
             running.insert(arguments.get(1), arguments.get(0));
             continue;
         }
@@ -30,18 +30,18 @@ pub(in crate::steps) fn check(
             .steps
             .get(step)
             .and_then(|step| step.table.as_ref());
-        for (row, role, instance) in named(arguments, table) {
-            let usual = || {
+        for (row, role, instance) in referenced_instances(arguments, table) {
+            let default_count = || {
                 let known = manifest.processes.get(&role);
                 known.map(|process| i64::from(process.instances))
             };
-            let Some(count) = running.get(&role).copied().or_else(usual) else {
+            let Some(count) = running.get(&role).copied().or_else(default_count) else {
                 continue;
             };
             if i64::from(instance) <= count {
                 continue;
             }
-            complaints.push(Complaint {
+            errors.push(ScenarioIssue {
                 step: Some(step),
                 row,
                 line: None,
@@ -54,7 +54,7 @@ pub(in crate::steps) fn check(
             });
         }
     }
-    complaints
+    errors
 }
 
 /// Checks one step just before it runs.
@@ -63,12 +63,12 @@ pub(in crate::steps) fn check_now(
     arguments: &Arguments,
     table: Option<&Table>,
 ) -> StepResult {
-    named(arguments, table)
+    referenced_instances(arguments, table)
         .try_for_each(|(_, role, instance)| world.check_instance(&role, instance))
 }
 
 /// Returns the instances that a step refers to, each with its table row if it has one.
-fn named(
+fn referenced_instances(
     arguments: &Arguments,
     table: Option<&Table>,
 ) -> impl Iterator<Item = (Option<usize>, RoleName, u32)> {
@@ -76,11 +76,11 @@ fn named(
         Value::Process(process) => Some((None, process.role.clone(), process.instance?)),
         _ => None,
     });
-    values.chain(table.into_iter().flat_map(in_rows))
+    values.chain(table.into_iter().flat_map(instances_in_table))
 }
 
 /// Returns the instances in a step's table, such as `| of | worker-2 |`.
-fn in_rows(table: &Table) -> impl Iterator<Item = (Option<usize>, RoleName, u32)> {
+fn instances_in_table(table: &Table) -> impl Iterator<Item = (Option<usize>, RoleName, u32)> {
     let rows = table.rows.iter().enumerate();
     let values = rows.filter_map(|(number, row)| match row.as_slice() {
         [key, value] if key == "of" => Some((number, value)),

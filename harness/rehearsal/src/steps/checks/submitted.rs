@@ -1,26 +1,26 @@
 //! Checks that a scenario submits a message or puts one on a queue.
 
-use rehearsal_gherkin::{Arguments, Complaint, Value};
+use rehearsal_gherkin::{Arguments, ScenarioIssue, Value};
 
-use crate::steps::DECLARES;
+use crate::steps::DECLARE_MESSAGES;
 
 /// Checks a scenario. `submissions` lists the expressions of the steps that submit messages.
 pub(in crate::steps) fn check(
     submissions: &[String],
     steps: &[(&str, &Arguments)],
-) -> Vec<Complaint> {
-    let submits = |phrase: &str| submissions.iter().any(|it| it == phrase);
+) -> Vec<ScenarioIssue> {
+    let submits = |expression: &str| submissions.iter().any(|it| it == expression);
     let mut declared = false;
-    for (step, (phrase, arguments)) in steps.iter().enumerate() {
+    for (step, (expression, arguments)) in steps.iter().enumerate() {
         // A custom step may submit messages. The world verifies that at the end of the scenario.
         if arguments.is_custom() {
             return Vec::new();
         }
-        declared |= *phrase == DECLARES;
+        declared |= *expression == DECLARE_MESSAGES;
         let mut values = arguments.values().iter();
         let names_messages = values.any(|value| matches!(value, Value::Messages(_)));
-        if submits(phrase) && !names_messages && !declared {
-            return vec![Complaint {
+        if submits(expression) && !names_messages && !declared {
+            return vec![ScenarioIssue {
                 step: Some(step),
                 row: None,
                 line: None,
@@ -29,10 +29,10 @@ pub(in crate::steps) fn check(
             }];
         }
     }
-    if steps.iter().any(|(phrase, _)| submits(phrase)) {
+    if steps.iter().any(|(expression, _)| submits(expression)) {
         return Vec::new();
     }
-    vec![Complaint {
+    vec![ScenarioIssue {
         step: None,
         row: None,
         line: None,

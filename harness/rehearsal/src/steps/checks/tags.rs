@@ -1,26 +1,26 @@
 //! Rejects tags that look like a misspelled driver tag, which would run the scenario with the wrong
 //! driver.
 
-use rehearsal_gherkin::{Complaint, Scenario};
+use rehearsal_gherkin::{Scenario, ScenarioIssue};
 use rehearsal_manifest::nearest;
 use rehearsal_process::DriverKind;
 
-pub(in crate::steps) fn check(scenario: &Scenario) -> Vec<Complaint> {
-    let special = DriverKind::ALL;
-    let stray = scenario
+pub(in crate::steps) fn check(scenario: &Scenario) -> Vec<ScenarioIssue> {
+    let driver_tags = DriverKind::ALL;
+    let other_tags = scenario
         .tags
         .iter()
-        .filter(|tag| !special.contains(&tag.as_str()));
-    stray
+        .filter(|tag| !driver_tags.contains(&tag.as_str()));
+    other_tags
         .filter_map(|tag| {
-            let meant = nearest(tag, special.iter().copied())?;
-            Some(Complaint {
+            let suggestion = nearest(tag, driver_tags.iter().copied())?;
+            Some(ScenarioIssue {
                 step: None,
                 row: None,
                 line: line_of(scenario, tag),
                 message: format!("unknown tag `@{tag}`"),
                 help: Some(format!(
-                    "did you mean `@{meant}`, which selects a driver? If not, use a less similar tag"
+                    "did you mean `@{suggestion}`, which selects a driver? If not, use a less similar tag"
                 )),
             })
         })

@@ -3,75 +3,85 @@
 use super::*;
 
 #[tokio::test]
-async fn a_call_without_any_id_is_about_the_one_message_in_hand() {
-    let bench = Bench::new().with(&["M1", "M2"]);
-    let _ = bench.receives(&bench.packer, &["M2"]).await;
-    let call = bench.announcement("weighing");
-    let _ = bench.before(&call).await;
+async fn call_without_id_uses_sole_delivery() {
+    let fixture = Fixture::new().with_messages(&["M1", "M2"]);
+    let _ = fixture.receive_messages(&fixture.packer, &["M2"]).await;
+    let call = fixture.checkpoint_call("weighing");
+    let _ = fixture.before(&call).await;
     assert_eq!(
-        bench.passages(),
-        [passed("opened", Some("M2")), passed("weighing", Some("M2"))]
+        fixture.stage_hits(),
+        [hit("opened", Some("M2")), hit("weighing", Some("M2"))]
     );
 }
 
 #[tokio::test]
-async fn a_trigger_s_call_that_cannot_be_attributed_is_a_doubt_and_no_guess() {
-    let bench = Bench::new().with(&["M1", "M2"]);
-    bench
+async fn uncorrelated_trigger_is_ambiguous() {
+    let fixture = Fixture::new().with_messages(&["M1", "M2"]);
+    fixture
         .coordinator
         .faults()
         .arm(fault(Signal::SIGKILL, "weighing", Some("M1"), Times::Every));
-    let _ = bench.receives(&bench.packer, &["M1", "M2"]).await;
-    let call = bench.announcement("weighing");
-    assert!(matches!(bench.before(&call).await, Before::Forward));
-    assert_eq!(bench.asked(), []);
-    let judgement = bench.coordinator.history().read(|entries| {
-        rehearsal_checker::judge::judge(rehearsal_checker::judge::Evidence {
-            manifest: bench.coordinator.manifest(),
+    let _ = fixture
+        .receive_messages(&fixture.packer, &["M1", "M2"])
+        .await;
+    let call = fixture.checkpoint_call("weighing");
+    assert!(matches!(
+        fixture.before(&call).await,
+        RequestAction::Forward
+    ));
+    assert_eq!(fixture.signals(), []);
+    let result = fixture.coordinator.history().read(|entries| {
+        rehearsal_checker::check::check_history(rehearsal_checker::check::Evidence {
+            manifest: fixture.coordinator.manifest(),
             entries,
         })
     });
-    assert_eq!(judgement.verdict, rehearsal_checker::judge::Verdict::Error);
+    assert_eq!(result.verdict, rehearsal_checker::check::Verdict::Error);
     assert!(
-        judgement.errors[0].text.contains("messages.correlate"),
+        result.errors[0].text.contains("messages.correlate"),
         "{:?}",
-        judgement.errors
+        result.errors
     );
 }
 
 #[tokio::test]
-async fn a_message_that_is_not_among_those_in_hand_is_ruled_out_without_doubt() {
-    let bench = Bench::new().with(&["M1", "M2", "M3"]);
-    bench
+async fn target_not_in_flight_is_ruled_out() {
+    let fixture = Fixture::new().with_messages(&["M1", "M2", "M3"]);
+    fixture
         .coordinator
         .faults()
         .arm(fault(Signal::SIGKILL, "weighing", Some("M1"), Times::Every));
-    let _ = bench.receives(&bench.packer, &["M2", "M3"]).await;
-    let call = bench.announcement("weighing");
-    let _ = bench.before(&call).await;
-    assert!(!bench.fault_entries().contains(&"ambiguous"));
+    let _ = fixture
+        .receive_messages(&fixture.packer, &["M2", "M3"])
+        .await;
+    let call = fixture.checkpoint_call("weighing");
+    let _ = fixture.before(&call).await;
+    assert!(!fixture.fault_entries().contains(&"ambiguous"));
 }
 
 #[tokio::test]
-async fn a_call_of_an_author_that_never_started_is_not_acted_on() {
-    let bench = Bench::new().with(&["M1"]);
-    bench
+async fn drops_call_from_unregistered_process() {
+    let fixture = Fixture::new().with_messages(&["M1"]);
+    fixture
         .coordinator
         .faults()
         .arm(fault(Signal::SIGKILL, "tried", None, Times::Every));
-    let stranger = packer(9);
-    let call = bench.call(
-        &stranger,
+    let unregistered = packer(9);
+    let call = fixture.call(
+        &unregistered,
         "database",
-        bench.insert("tries", "job-M1").request.clone(),
+        fixture.insert("tries", "job-M1").request.clone(),
     );
-    assert!(matches!(bench.before(&call).await, Before::Discard(_)));
-    assert_eq!(bench.asked(), []);
+    assert!(matches!(
+        fixture.before(&call).await,
+        RequestAction::Disconnect(_)
+    ));
+    assert_eq!(fixture.signals(), []);
 }
 
 #[tokio::test]
-async fn a_transaction_inherits_the_message_of_its_other_statements() {
-    let bench = Bench::new().with(&["M1"]);
+async fn statement_inherits_message_from_transaction() {
+    let fixture = Fixture::new().with_messages(&["M1"]);
     let durable = vec![
         statement(
             "update orders set state = 'tried' where id = $1",
@@ -79,8 +89,8 @@ async fn a_transaction_inherits_the_message_of_its_other_statements() {
         ),
         statement("insert into tries values ($1)", &["unrelated-id"]),
     ];
-    let call = bench.insert("tries", "unrelated-id");
-    let _ = bench.before(&call).await;
+    let call = fixture.insert("tries", "unrelated-id");
+    let _ = fixture.before(&call).await;
     let reply = Arc::new(Reply::new(PgReply {
         tags: vec!["COMMIT".to_owned()],
         error: None,
@@ -88,17 +98,20 @@ async fn a_transaction_inherits_the_message_of_its_other_statements() {
         durable,
         effects: Vec::new(),
     }));
-    let _ = bench.coordinator.after(call, reply, true).await;
-    assert_eq!(bench.passages(), [passed("tried", Some("M1"))]);
+    let _ = fixture.coordinator.after(call, reply, true).await;
+    assert_eq!(fixture.stage_hits(), [hit("tried", Some("M1"))]);
 }
 
 #[tokio::test]
-async fn the_client_of_the_harness_passes_no_stage() {
-    let bench = Bench::new().with(&["M1"]);
+async fn client_calls_reach_no_stage() {
+    let fixture = Fixture::new().with_messages(&["M1"]);
     let own = Arc::new(Call {
-        author: Author::Client,
-        ..(*bench.insert("tries", "job-M1")).clone()
+        caller: Caller::Client,
+        ..(*fixture.insert("tries", "job-M1")).clone()
     });
-    assert!(matches!(bench.whole(&own).await, After::Deliver));
-    assert_eq!(bench.passages(), []);
+    assert!(matches!(
+        fixture.complete_call(&own).await,
+        ReplyAction::Deliver
+    ));
+    assert_eq!(fixture.stage_hits(), []);
 }

@@ -7,23 +7,25 @@ use rehearsal_core::ids::MessageName;
 
 use super::*;
 
-impl Bench {
+impl Fixture {
     /// Declares messages whose submissions have no reply yet.
-    fn submitting(self, messages: &[&str]) -> Self {
+    fn with_pending(self, messages: &[&str]) -> Self {
         for message in messages {
             let name: MessageName = (*message).into();
             self.coordinator.messages().declare(&name, &[message]);
-            self.coordinator.messages().submitting(&name);
+            self.coordinator.messages().record_submitting(&name);
         }
         self
     }
 
-    fn accepted(&self, message: &str) {
+    fn accept(&self, message: &str) {
         let job = format!("job-{message}");
-        self.coordinator.messages().accepted(&message.into(), &job);
+        self.coordinator
+            .messages()
+            .record_accepted(&message.into(), &job);
     }
 
-    fn kills(&self, stage: &str, message: &str) {
+    fn arm_kill(&self, stage: &str, message: &str) {
         let times = Times::First(1);
         self.coordinator
             .faults()
@@ -31,73 +33,76 @@ impl Bench {
     }
 
     /// Inserts a row that has the job ID next to the message name.
-    async fn writes_down(&self, message: &str) {
+    async fn store_job(&self, message: &str) {
         let job = format!("job-{message}");
         let sql = "insert into orders values ($1, $2, $3)";
         let call = self.statement(sql, &[&job, message, "pending"]);
-        let _ = self.whole(&call).await;
+        let _ = self.complete_call(&call).await;
     }
 
-    async fn tries(&self, id: &str) -> After {
+    async fn insert_try(&self, id: &str) -> ReplyAction {
         let call = self.insert("tries", id);
         let _ = self.before(&call).await;
         self.coordinator
-            .after(Arc::clone(&call), success(&call), true)
+            .after(Arc::clone(&call), success_reply(&call), true)
             .await
     }
 
-    fn unclear_doubts(&self) -> Vec<String> {
-        self.coordinator.messages().doubt_deferred();
-        let doubt = |entry: Entry| match entry.event {
-            Event::Doubt { reason } => Some(reason),
+    fn deferred_ambiguities(&self) -> Vec<String> {
+        self.coordinator.messages().report_unresolved_faults();
+        let ambiguity = |entry: Entry| match entry.event {
+            Event::Ambiguous { reason } => Some(reason),
             _ => None,
         };
-        self.entries().into_iter().filter_map(doubt).collect()
+        self.entries().into_iter().filter_map(ambiguity).collect()
     }
 
     /// Returns the message of each delivery and deletion.
-    fn at_the_queue(&self) -> Vec<Option<String>> {
-        let of = |entry: Entry| match entry.event {
+    fn queue_event_messages(&self) -> Vec<Option<String>> {
+        let message_of = |entry: Entry| match entry.event {
             Event::Delivered { message, .. } | Event::Deleted { message, .. } => Some(message),
             _ => None,
         };
-        let all = self.entries().into_iter().filter_map(of);
+        let all = self.entries().into_iter().filter_map(message_of);
         all.map(|message| message.map(|message| message.to_string()))
             .collect()
     }
 }
 
 #[tokio::test]
-async fn a_passage_is_recorded_at_once_and_named_when_the_client_is_told() {
-    let bench = Bench::new().submitting(&["M1", "M2"]);
-    assert!(matches!(bench.tries("job-M2").await, After::Deliver));
-    assert_eq!(bench.passages(), [passed("tried", None)]);
-    bench.accepted("M2");
-    assert_eq!(bench.passages(), [passed("tried", Some("M2"))]);
-    let read = rehearsal_checker::history::read(bench.coordinator.history().path());
+async fn hit_is_correlated_on_acceptance() {
+    let fixture = Fixture::new().with_pending(&["M1", "M2"]);
+    assert!(matches!(
+        fixture.insert_try("job-M2").await,
+        ReplyAction::Deliver
+    ));
+    assert_eq!(fixture.stage_hits(), [hit("tried", None)]);
+    fixture.accept("M2");
+    assert_eq!(fixture.stage_hits(), [hit("tried", Some("M2"))]);
+    let read = rehearsal_checker::history::read(fixture.coordinator.history().path());
     // Reading fails because the fixture's history has no header entry.
     assert!(read.is_err());
-    bench.accepted("M1");
-    assert_eq!(bench.passages(), [passed("tried", Some("M2"))]);
-    assert_eq!(bench.unclear_doubts(), [""; 0]);
+    fixture.accept("M1");
+    assert_eq!(fixture.stage_hits(), [hit("tried", Some("M2"))]);
+    assert_eq!(fixture.deferred_ambiguities(), [""; 0]);
 }
 
 #[tokio::test]
-async fn what_a_queue_tells_is_named_later() {
-    let bench = Bench::new().submitting(&["M1", "M2"]);
-    let _ = bench.receives(&bench.packer, &["M1"]).await;
-    let delete = bench.action(
-        &bench.packer,
+async fn queue_events_are_correlated_on_acceptance() {
+    let fixture = Fixture::new().with_pending(&["M1", "M2"]);
+    let _ = fixture.receive_messages(&fixture.packer, &["M1"]).await;
+    let delete = fixture.action(
+        &fixture.packer,
         "DeleteMessage",
         json!({"ReceiptHandle": "receipt-M1"}),
     );
-    let _ = bench.whole(&delete).await;
-    assert_eq!(bench.at_the_queue(), [None, None]);
-    bench.accepted("M1");
+    let _ = fixture.complete_call(&delete).await;
+    assert_eq!(fixture.queue_event_messages(), [None, None]);
+    fixture.accept("M1");
     let m1 = Some("M1".to_owned());
-    assert_eq!(bench.at_the_queue(), [m1.clone(), m1]);
+    assert_eq!(fixture.queue_event_messages(), [m1.clone(), m1]);
     assert_eq!(
-        bench
+        fixture
             .coordinator
             .messages()
             .delivered_body(&"M1".into())
@@ -107,153 +112,198 @@ async fn what_a_queue_tells_is_named_later() {
 }
 
 #[tokio::test]
-async fn a_fault_strikes_whom_the_company_of_an_id_tells() {
-    let bench = Bench::new().submitting(&["M1", "M2"]);
-    bench.kills("tried", "M2");
-    bench.writes_down("M1").await;
-    bench.writes_down("M2").await;
-    assert!(matches!(bench.tries("job-M1").await, After::Deliver));
-    assert!(matches!(bench.tries("job-M2").await, After::Discard(_)));
-    bench.accepted("M1");
-    bench.accepted("M2");
-    assert_eq!(bench.unclear_doubts(), [""; 0]);
-    assert_eq!(bench.asked(), [Signal::SIGKILL]);
+async fn fault_uses_co_occurrence() {
+    let fixture = Fixture::new().with_pending(&["M1", "M2"]);
+    fixture.arm_kill("tried", "M2");
+    fixture.store_job("M1").await;
+    fixture.store_job("M2").await;
+    assert!(matches!(
+        fixture.insert_try("job-M1").await,
+        ReplyAction::Deliver
+    ));
+    assert!(matches!(
+        fixture.insert_try("job-M2").await,
+        ReplyAction::Disconnect(_)
+    ));
+    fixture.accept("M1");
+    fixture.accept("M2");
+    assert_eq!(fixture.deferred_ambiguities(), [""; 0]);
+    assert_eq!(fixture.signals(), [Signal::SIGKILL]);
 }
 
 #[tokio::test]
-async fn a_fault_strikes_the_only_one_that_is_not_told() {
-    let bench = Bench::new().with(&["M2"]).submitting(&["M1"]);
-    bench.kills("tried", "M1");
-    assert!(matches!(bench.tries("job-M2").await, After::Deliver));
-    assert!(matches!(bench.tries("job-M1").await, After::Discard(_)));
-    bench.accepted("M1");
-    assert_eq!(bench.unclear_doubts(), [""; 0]);
+async fn fault_uses_elimination() {
+    let fixture = Fixture::new().with_messages(&["M2"]).with_pending(&["M1"]);
+    fixture.arm_kill("tried", "M1");
+    assert!(matches!(
+        fixture.insert_try("job-M2").await,
+        ReplyAction::Deliver
+    ));
+    assert!(matches!(
+        fixture.insert_try("job-M1").await,
+        ReplyAction::Disconnect(_)
+    ));
+    fixture.accept("M1");
+    assert_eq!(fixture.deferred_ambiguities(), [""; 0]);
 }
 
 #[tokio::test]
-async fn whoever_was_struck_in_another_s_stead_is_a_doubt() {
-    let bench = Bench::new().submitting(&["M1"]);
-    bench.kills("tried", "M1");
-    assert!(matches!(bench.tries("job-M2").await, After::Discard(_)));
-    bench.accepted("M1");
-    let bench = bench.submitting(&["M2"]);
-    bench.accepted("M2");
-    let doubts = bench.unclear_doubts();
-    insta::assert_snapshot!(doubts[0]);
+async fn wrong_presumption_is_ambiguous() {
+    let fixture = Fixture::new().with_pending(&["M1"]);
+    fixture.arm_kill("tried", "M1");
+    assert!(matches!(
+        fixture.insert_try("job-M2").await,
+        ReplyAction::Disconnect(_)
+    ));
+    fixture.accept("M1");
+    let fixture = fixture.with_pending(&["M2"]);
+    fixture.accept("M2");
+    let ambiguities = fixture.deferred_ambiguities();
+    insta::assert_snapshot!(ambiguities[0]);
 }
 
 #[tokio::test]
-async fn whoever_was_struck_and_is_never_told_is_a_doubt() {
-    let bench = Bench::new().submitting(&["M1"]);
-    bench.kills("tried", "M1");
-    let _ = bench.tries("unknown-job").await;
-    bench.coordinator.messages().refused(&"M1".into(), "503");
-    let doubts = bench.unclear_doubts();
-    insta::assert_snapshot!(doubts[0]);
+async fn unverified_presumption_is_ambiguous() {
+    let fixture = Fixture::new().with_pending(&["M1"]);
+    fixture.arm_kill("tried", "M1");
+    let _ = fixture.insert_try("unknown-job").await;
+    fixture
+        .coordinator
+        .messages()
+        .record_rejected(&"M1".into(), "503");
+    let ambiguities = fixture.deferred_ambiguities();
+    insta::assert_snapshot!(ambiguities[0]);
 }
 
 #[tokio::test]
-async fn a_fault_that_could_not_tell_in_time_has_missed() {
-    let bench = Bench::new().submitting(&["M1", "M2"]);
-    bench.kills("tried", "M2");
-    assert!(matches!(bench.tries("job-M2").await, After::Deliver));
-    assert_eq!(bench.unclear_doubts().len(), 1, "the hit is ambiguous until the job ID is known");
-    let bench = Bench::new().submitting(&["M1", "M2"]);
-    bench.kills("tried", "M2");
-    let _ = bench.tries("job-M1").await;
-    let _ = bench.tries("job-M2").await;
-    bench.accepted("M1");
-    assert_eq!(bench.fault_entries(), ["stage", "stage"]);
-    bench.accepted("M2");
-    assert_eq!(bench.fault_entries(), ["stage", "stage", "unconfirmed"]);
-    assert_eq!(bench.unclear_doubts(), [""; 0]);
+async fn late_correlation_leaves_fault_unconfirmed() {
+    let fixture = Fixture::new().with_pending(&["M1", "M2"]);
+    fixture.arm_kill("tried", "M2");
+    assert!(matches!(
+        fixture.insert_try("job-M2").await,
+        ReplyAction::Deliver
+    ));
+    assert_eq!(
+        fixture.deferred_ambiguities().len(),
+        1,
+        "the hit is ambiguous until the job ID is known"
+    );
+    let fixture = Fixture::new().with_pending(&["M1", "M2"]);
+    fixture.arm_kill("tried", "M2");
+    let _ = fixture.insert_try("job-M1").await;
+    let _ = fixture.insert_try("job-M2").await;
+    fixture.accept("M1");
+    assert_eq!(fixture.fault_entries(), ["stage", "stage"]);
+    fixture.accept("M2");
+    assert_eq!(fixture.fault_entries(), ["stage", "stage", "unconfirmed"]);
+    assert_eq!(fixture.deferred_ambiguities(), [""; 0]);
 }
 
 #[tokio::test]
-async fn a_statement_of_several_rows_is_named_row_by_row() {
-    let bench = Bench::new().with(&["M1"]).submitting(&["M2", "M3"]);
-    let call = bench.statement("insert into tries values ($1), ($2)", &["job-M1", "job-M3"]);
-    let _ = bench.before(&call).await;
+async fn correlates_each_row_separately() {
+    let fixture = Fixture::new()
+        .with_messages(&["M1"])
+        .with_pending(&["M2", "M3"]);
+    let call = fixture.statement("insert into tries values ($1), ($2)", &["job-M1", "job-M3"]);
+    let _ = fixture.before(&call).await;
     let mut durable = call.request.get::<PgRequest>().unwrap().clone();
-    durable.statements[0].wrote = Some(2);
-    let call = bench.call(&bench.packer, "database", Request::new(durable));
-    let _ = bench.whole(&call).await;
-    assert_eq!(bench.passages(), [passed("tried", Some("M1"))]);
-    bench.accepted("M2");
-    assert_eq!(bench.passages(), [passed("tried", Some("M1"))]);
-    bench.accepted("M3");
-    let both = [passed("tried", Some("M1")), passed("tried", Some("M3"))];
-    assert_eq!(bench.passages(), both);
+    durable.statements[0].row_count = Some(2);
+    let call = fixture.call(&fixture.packer, "database", Request::new(durable));
+    let _ = fixture.complete_call(&call).await;
+    assert_eq!(fixture.stage_hits(), [hit("tried", Some("M1"))]);
+    fixture.accept("M2");
+    assert_eq!(fixture.stage_hits(), [hit("tried", Some("M1"))]);
+    fixture.accept("M3");
+    let both = [hit("tried", Some("M1")), hit("tried", Some("M3"))];
+    assert_eq!(fixture.stage_hits(), both);
 }
 
 #[tokio::test]
-async fn a_guess_by_what_is_in_hand_is_put_right() {
-    let bench = Bench::new().with(&["M1"]).submitting(&["M2"]);
-    let _ = bench.receives(&bench.packer, &["M1"]).await;
-    let _ = bench.tries("job-M2").await;
-    let tried = |bench: &Bench| bench.passages().last().cloned().unwrap();
-    assert_eq!(tried(&bench), passed("tried", Some("M1")));
-    bench.accepted("M2");
-    assert_eq!(tried(&bench), passed("tried", Some("M2")));
+async fn corrects_guess_from_in_flight_delivery() {
+    let fixture = Fixture::new().with_messages(&["M1"]).with_pending(&["M2"]);
+    let _ = fixture.receive_messages(&fixture.packer, &["M1"]).await;
+    let _ = fixture.insert_try("job-M2").await;
+    let tried = |fixture: &Fixture| fixture.stage_hits().last().cloned().unwrap();
+    assert_eq!(tried(&fixture), hit("tried", Some("M1")));
+    fixture.accept("M2");
+    assert_eq!(tried(&fixture), hit("tried", Some("M2")));
 }
 
 #[tokio::test]
-async fn a_death_with_what_is_named_later_was_announced() {
-    let bench = Bench::new();
-    bench.coordinator.history().append(Event::Declared {
+async fn late_correlation_makes_crash_expected() {
+    let fixture = Fixture::new();
+    fixture.coordinator.history().append(Event::Declared {
         message: "M1".into(),
         kind: "poison".to_owned(),
         kills: Some("packer".to_owned()),
-        content: rehearsal_checker::history::Blob::of(b"plain").into(),
+        content: rehearsal_checker::history::Blob::new(b"plain").into(),
     });
-    bench.coordinator.messages().submitting(&"M1".into());
-    let _ = bench.receives(&bench.packer, &["M1"]).await;
-    bench
+    fixture
+        .coordinator
+        .messages()
+        .record_submitting(&"M1".into());
+    let _ = fixture.receive_messages(&fixture.packer, &["M1"]).await;
+    fixture
         .coordinator
         .processes()
-        .exited(&bench.packer, Some(1), None, None);
-    bench.accepted("M1");
-    let entries = bench.entries();
+        .record_exited(&fixture.packer, Some(1), None, None);
+    fixture.accept("M1");
+    let entries = fixture.entries();
     let exited = entries.iter().find_map(|entry| match &entry.event {
-        Event::Exited { cause, in_hand, .. } => Some((*cause, in_hand.clone())),
+        Event::Exited {
+            cause, in_flight, ..
+        } => Some((*cause, in_flight.clone())),
         _ => None,
     });
-    assert_eq!(exited, Some((DeathCause::Announced, vec!["M1".into()])));
+    assert_eq!(exited, Some((ExitCause::Expected, vec!["M1".into()])));
 }
 
 #[tokio::test]
-async fn a_client_that_got_no_answer_has_the_job_that_stood_beside_its_message() {
-    let bench = Bench::new().submitting(&["M1", "M2"]);
-    bench.writes_down("M1").await;
-    bench.coordinator.messages().refused(&"M1".into(), "503");
-    let _ = bench.receives(&bench.packer, &["M1"]).await;
-    assert_eq!(bench.at_the_queue(), [Some("M1".to_owned())]);
+async fn unanswered_submission_uses_co_occurrence() {
+    let fixture = Fixture::new().with_pending(&["M1", "M2"]);
+    fixture.store_job("M1").await;
+    fixture
+        .coordinator
+        .messages()
+        .record_rejected(&"M1".into(), "503");
+    let _ = fixture.receive_messages(&fixture.packer, &["M1"]).await;
+    assert_eq!(fixture.queue_event_messages(), [Some("M1".to_owned())]);
 }
 
 #[tokio::test]
-async fn another_id_of_whom_a_passage_named_already_tells_of_no_other_passage() {
-    let bench = Bench::new().with(&["M1"]);
-    bench.coordinator.messages().declare(&"M2".into(), &["M2"]);
-    bench.coordinator.messages().submitting(&"M2".into());
+async fn second_id_of_same_message_is_not_a_new_hit() {
+    let fixture = Fixture::new().with_messages(&["M1"]);
+    fixture
+        .coordinator
+        .messages()
+        .declare(&"M2".into(), &["M2"]);
+    fixture
+        .coordinator
+        .messages()
+        .record_submitting(&"M2".into());
     let mut one = statement(
         "insert into tries values ($1, $2)",
         &["job-M1", "another-of-M1"],
     );
-    one.wrote = Some(2);
+    one.row_count = Some(2);
     let request = Request::new(PgRequest {
         statements: vec![one],
         transaction: rehearsal_postgres::proxy::Statements::default(),
         commits: true,
-        elsewhere: None,
+        other_database: None,
     });
-    let call = bench.call(&bench.packer, "database", request);
-    let _ = bench.whole(&call).await;
-    bench
+    let call = fixture.call(&fixture.packer, "database", request);
+    let _ = fixture.complete_call(&call).await;
+    fixture
         .coordinator
         .messages()
         .learn_alias("another-of-M1", &"M1".into());
-    let entries = bench.entries();
-    let is = |wanted: fn(&Event) -> bool| entries.iter().filter(|one| wanted(&one.event)).count();
-    assert_eq!(is(|event| matches!(event, Event::Unclear { .. })), 1);
-    assert_eq!(is(|event| matches!(event, Event::Named { .. })), 0);
+    let entries = fixture.entries();
+    let count =
+        |predicate: fn(&Event) -> bool| entries.iter().filter(|one| predicate(&one.event)).count();
+    assert_eq!(
+        count(|event| matches!(event, Event::UnattributedStage { .. })),
+        1
+    );
+    assert_eq!(count(|event| matches!(event, Event::Attributed { .. })), 0);
 }

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use rehearsal_core::boundary::Extent;
-use rehearsal_proxy::tap::Gate;
+use rehearsal_core::call::Extent;
+use rehearsal_proxy::intercept::Gate;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixStream;
 use tokio::task::JoinSet;
@@ -13,44 +13,54 @@ use super::*;
 const CONNECTIONS: usize = 6;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn no_byte_of_a_flood_reaches_the_server_once_a_kill_is_triggered() {
+async fn no_bytes_pass_after_kill_triggers() {
     let kills = std::env::var("REHEARSE_KILLS").map_or(20, |count| count.parse().unwrap());
     for kill in 1..=kills {
-        let (before_the_trigger, received) = kill_in_a_flood().await;
-        assert_eq!(received, before_the_trigger, "kill {kill} of {kills}");
+        let (sent_before_trigger, received) = kill_under_load().await;
+        assert_eq!(received, sent_before_trigger, "kill {kill} of {kills}");
     }
 }
 
 /// Returns the number of bytes written before the trigger and the number that the server received.
-async fn kill_in_a_flood() -> (usize, usize) {
-    let bench = Bench::new().with(&["M1"]);
+async fn kill_under_load() -> (usize, usize) {
+    let fixture = Fixture::new().with_messages(&["M1"]);
     let gate = Arc::new(Gate::new());
-    bench.coordinator.processes().register(&bench.packer, &gate);
+    fixture
+        .coordinator
+        .processes()
+        .register(&fixture.packer, &gate);
     let kill = fault(Signal::SIGKILL, "tried", None, Times::Every);
-    bench.coordinator.faults().arm(kill);
-    let in_time = Arc::new(AtomicUsize::new(0));
+    fixture.coordinator.faults().arm(kill);
+    let bytes_before_trigger = Arc::new(AtomicUsize::new(0));
     let (mut servers, mut clients) = (JoinSet::new(), JoinSet::new());
     for _ in 0..CONNECTIONS {
         let (client, mut server) = UnixStream::pair().unwrap();
         servers.spawn(async move { server.read_to_end(&mut Vec::new()).await.unwrap() });
-        let (history, gate) = (Arc::clone(bench.coordinator.history()), Arc::clone(&gate));
-        clients.spawn(flood(client, gate, history, Arc::clone(&in_time)));
+        let (history, gate) = (Arc::clone(fixture.coordinator.history()), Arc::clone(&gate));
+        clients.spawn(flood(
+            client,
+            gate,
+            history,
+            Arc::clone(&bytes_before_trigger),
+        ));
     }
-    while in_time.load(Ordering::SeqCst) < 10_000 {
+    while bytes_before_trigger.load(Ordering::SeqCst) < 10_000 {
         tokio::task::yield_now().await;
     }
-    let _ = bench.whole(&bench.insert("tries", "job-M1")).await;
+    let _ = fixture
+        .complete_call(&fixture.insert("tries", "job-M1"))
+        .await;
     assert!(gate.is_closed());
     clients.join_all().await;
     let received = servers.join_all().await.into_iter().sum();
-    (in_time.load(Ordering::SeqCst), received)
+    (bytes_before_trigger.load(Ordering::SeqCst), received)
 }
 
 async fn flood(
     client: UnixStream,
     gate: Arc<Gate>,
     history: Arc<History>,
-    in_time: Arc<AtomicUsize>,
+    bytes_before_trigger: Arc<AtomicUsize>,
 ) {
     let is_trigger = |entry: &Entry| matches!(entry.event, Event::Triggered { .. });
     let write = || async {
@@ -58,11 +68,11 @@ async fn flood(
         let written = client.try_write(&[7; 100]).unwrap_or(0);
         // Check after the write, so that a write that overlaps the trigger counts as late.
         if !history.read(|entries| entries.iter().any(is_trigger)) {
-            in_time.fetch_add(written, Ordering::SeqCst);
+            bytes_before_trigger.fetch_add(written, Ordering::SeqCst);
         }
         Ok(())
     };
-    while gate.forward(write()).await.unwrap() == Extent::Whole {
+    while gate.forward(write()).await.unwrap() == Extent::Full {
         tokio::task::yield_now().await;
     }
 }

@@ -1,19 +1,19 @@
 //! Tests the coordinator with synthetic calls and a fake injector.
 
-mod announcing;
 mod attribution;
 mod calls;
-mod death;
-mod decision;
+mod checkpoints;
 mod deferred;
-mod ends;
 mod flood;
-mod hands;
+mod idle;
 mod injection;
+mod lifecycle;
+mod ordering;
+mod orphans;
 mod outages;
-mod quiet;
 mod replay;
-mod standing;
+mod signals;
+mod terminal_stages;
 mod unattributed;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,72 +23,74 @@ use std::sync::{Arc, Mutex, Weak};
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _};
 use nix::sys::signal::Signal;
-use rehearsal_checker::history::{DeathCause, Entry, Event, History};
+use rehearsal_checker::history::{Entry, Event, ExitCause, History};
 use rehearsal_checker::model::Delivery;
-use rehearsal_core::ids::{Author, ConnectionId, FaultId, Incarnation};
-use rehearsal_core::whose::Whose;
+use rehearsal_core::ids::{Caller, ConnectionId, FaultId, Incarnation};
+use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_manifest::Manifest;
 use rehearsal_postgres::proxy::{Bind, PgReply, PgRequest, Statement, TransactionStatus};
 use rehearsal_proxy::checkpoint;
 use rehearsal_proxy::http::{HttpReply, HttpRequest};
-use rehearsal_proxy::tap::{After, Before, Call, Director as _, Reply, Request};
+use rehearsal_proxy::intercept::{
+    Call, Interceptor as _, Reply, ReplyAction, Request, RequestAction,
+};
 use rehearsal_sqs::proxy::{SqsReply, SqsRequest};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use super::{Coordinator, Injector, Inner};
+use super::{Coordinator, CoordinatorInner, Injector};
 use crate::fault::{Effect, Fault, Point, Times};
 use crate::rehearsal::Reason;
 use crate::rehearsal::tracking::lifecycles::Lifecycle;
 
 /// A coordinator with one running process, the packer.
-struct Bench {
+struct Fixture {
     coordinator: Coordinator,
-    hands: Arc<Hands>,
+    injector: Arc<FakeInjector>,
     packer: Incarnation,
     _directory: tempfile::TempDir,
 }
 
 /// An injector that records its requests. Signals complete only while it is unblocked.
-struct Hands {
-    coordinator: Weak<Inner>,
-    asked: Mutex<Vec<(Incarnation, Signal)>>,
+struct FakeInjector {
+    coordinator: Weak<CoordinatorInner>,
+    signals: Mutex<Vec<(Incarnation, Signal)>>,
     expired: Mutex<Vec<String>>,
-    let_go: watch::Sender<bool>,
-    fails: Mutex<Option<String>>,
+    unblocked: watch::Sender<bool>,
+    error: Mutex<Option<String>>,
 }
 
-impl Injector for Hands {
+impl Injector for FakeInjector {
     fn signal(
         &self,
         incarnation: Incarnation,
         signal: Signal,
         _: Option<FaultId>,
     ) -> BoxFuture<'static, Result<String, String>> {
-        self.asked
+        self.signals
             .lock()
             .unwrap()
             .push((incarnation.clone(), signal));
         let coordinator = Coordinator(self.coordinator.upgrade().unwrap());
-        let mut let_go = self.let_go.subscribe();
-        let fails = self.fails.lock().unwrap().clone();
+        let mut unblocked = self.unblocked.subscribe();
+        let error = self.error.lock().unwrap().clone();
         async move {
             match signal {
                 Signal::SIGKILL => coordinator
                     .processes()
-                    .set_lifecycle(&incarnation, Lifecycle::Ending),
+                    .set_lifecycle(&incarnation, Lifecycle::Exiting),
                 Signal::SIGSTOP => coordinator
                     .processes()
-                    .set_lifecycle(&incarnation, Lifecycle::Stopped),
+                    .set_lifecycle(&incarnation, Lifecycle::Suspended),
                 _ => {}
             }
-            let _ = let_go.wait_for(|let_go| *let_go).await;
-            if let Some(reason) = fails {
+            let _ = unblocked.wait_for(|unblocked| *unblocked).await;
+            if let Some(reason) = error {
                 return Err(reason);
             }
             if signal == Signal::SIGKILL {
-                let cause = Some(DeathCause::Ordered);
-                coordinator.processes().exited(
+                let cause = Some(ExitCause::Requested);
+                coordinator.processes().record_exited(
                     &incarnation,
                     None,
                     Some("SIGKILL".to_owned()),
@@ -100,9 +102,9 @@ impl Injector for Hands {
         .boxed()
     }
 
-    fn make_again(&self, call: Arc<Call>, _: std::time::Duration) -> BoxFuture<'static, ()> {
-        let asked = format!("again {}", call.id);
-        self.expired.lock().unwrap().push(asked);
+    fn replay(&self, call: Arc<Call>, _: std::time::Duration) -> BoxFuture<'static, ()> {
+        let replayed = format!("again {}", call.id);
+        self.expired.lock().unwrap().push(replayed);
         Box::pin(async {})
     }
 
@@ -110,7 +112,7 @@ impl Injector for Hands {
         Box::pin(async { None })
     }
 
-    fn reveal(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize> {
+    fn force_visible(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize> {
         let count = deliveries.len();
         self.expire(deliveries).map(move |()| count).boxed()
     }
@@ -135,12 +137,14 @@ fn fault(signal: Signal, stage: &str, message: Option<&str>, times: Times) -> Fa
     Fault::new(
         Effect::Signal(signal),
         Point::stage(stage),
-        message.map_or(Whose::Any, |message| Whose::These(vec![message.into()])),
+        message.map_or(MessageFilter::Any, |message| {
+            MessageFilter::Only(vec![message.into()])
+        }),
         times,
     )
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Self {
         Self::with_manifest(|_| {})
     }
@@ -152,55 +156,57 @@ impl Bench {
         change(&mut manifest);
         let manifest = Arc::new(manifest);
         let directory = tempfile::tempdir().unwrap();
-        let history = Arc::new(History::begin(directory.path()).unwrap());
+        let history = Arc::new(History::create(directory.path()).unwrap());
         let queues =
             BTreeMap::from([(("queue".into(), "orders".to_owned()), "orders-7".to_owned())]);
         let coordinator = Coordinator::new(manifest, history, queues);
-        let hands = Arc::new(Hands {
+        let injector = Arc::new(FakeInjector {
             coordinator: Arc::downgrade(&coordinator.0),
-            asked: Mutex::default(),
+            signals: Mutex::default(),
             expired: Mutex::default(),
-            let_go: watch::Sender::new(true),
-            fails: Mutex::default(),
+            unblocked: watch::Sender::new(true),
+            error: Mutex::default(),
         });
-        coordinator.set_injector(&(Arc::clone(&hands) as Arc<dyn Injector>));
+        coordinator.set_injector(&(Arc::clone(&injector) as Arc<dyn Injector>));
         let packer = packer(1);
         coordinator.processes().register(&packer, &Arc::default());
         Self {
             coordinator,
-            hands,
+            injector,
             packer,
             _directory: directory,
         }
     }
 
     /// Declares and accepts messages. The job ID of M1 is `job-M1`.
-    fn with(self, messages: &[&str]) -> Self {
+    fn with_messages(self, messages: &[&str]) -> Self {
         for message in messages {
             self.coordinator
                 .messages()
                 .declare(&(*message).into(), &[message]);
-            self.coordinator.messages().submitting(&(*message).into());
             self.coordinator
                 .messages()
-                .accepted(&(*message).into(), &format!("job-{message}"));
+                .record_submitting(&(*message).into());
+            self.coordinator
+                .messages()
+                .record_accepted(&(*message).into(), &format!("job-{message}"));
         }
         self
     }
 
-    fn hold_the_injector(&self) {
-        self.hands.let_go.send_replace(false);
+    fn block_injector(&self) {
+        self.injector.unblocked.send_replace(false);
     }
 
-    fn let_the_injector_go(&self) {
-        self.hands.let_go.send_replace(true);
+    fn unblock_injector(&self) {
+        self.injector.unblocked.send_replace(true);
     }
 
-    fn call(&self, by: &Incarnation, dependency: &str, request: Request) -> Arc<Call> {
-        let author = Author::Process(by.clone());
+    fn call(&self, process: &Incarnation, dependency: &str, request: Request) -> Arc<Call> {
+        let caller = Caller::Process(process.clone());
         Arc::new(Call {
-            id: self.coordinator.next_call(),
-            author,
+            id: self.coordinator.next_call_id(),
+            caller,
             dependency: dependency.into(),
             connection: ConnectionId(1),
             request,
@@ -214,7 +220,7 @@ impl Bench {
             statements: vec![statement],
             transaction: rehearsal_postgres::proxy::Statements::default(),
             commits: true,
-            elsewhere: None,
+            other_database: None,
         });
         self.call(&self.packer, "database", request)
     }
@@ -230,28 +236,28 @@ impl Bench {
             query: None,
             headers: Vec::new().into(),
             body: Bytes::from(body.to_string()),
-            is_cut: false,
+            is_truncated: false,
         };
         self.call(&self.packer, "carrier", Request::new(request))
     }
 
-    fn announcement(&self, stage: &str) -> Arc<Call> {
+    fn checkpoint_call(&self, stage: &str) -> Arc<Call> {
         let request = HttpRequest {
             method: "POST".to_owned(),
             path: format!("/{stage}"),
             query: None,
             headers: Vec::new().into(),
             body: Bytes::new(),
-            is_cut: false,
+            is_truncated: false,
         };
         self.call(&self.packer, checkpoint::DEPENDENCY, Request::new(request))
     }
 
-    fn action(&self, by: &Incarnation, action: &str, body: Value) -> Arc<Call> {
-        self.action_on(by, "orders-7", action, body)
+    fn action(&self, caller: &Incarnation, action: &str, body: Value) -> Arc<Call> {
+        self.action_on(caller, "orders-7", action, body)
     }
 
-    fn action_on(&self, by: &Incarnation, queue: &str, action: &str, body: Value) -> Arc<Call> {
+    fn action_on(&self, caller: &Incarnation, queue: &str, action: &str, body: Value) -> Arc<Call> {
         let request = SqsRequest {
             action: action.to_owned(),
             queue: Some(queue.to_owned()),
@@ -259,32 +265,32 @@ impl Bench {
             invocation: None,
             attempt: 1,
         };
-        self.call(by, "queue", Request::new(request))
+        self.call(caller, "queue", Request::new(request))
     }
 
-    fn receive(&self, by: &Incarnation) -> Arc<Call> {
-        self.action(by, "ReceiveMessage", json!({}))
+    fn receive(&self, caller: &Incarnation) -> Arc<Call> {
+        self.action(caller, "ReceiveMessage", json!({}))
     }
 
     /// Receives messages with the queue message ID `copy-<message>` and receipt
     /// `receipt-<message>`.
-    async fn receives(&self, by: &Incarnation, messages: &[&str]) -> After {
-        let call = self.receive(by);
+    async fn receive_messages(&self, caller: &Incarnation, messages: &[&str]) -> ReplyAction {
+        let call = self.receive(caller);
         let _ = self.coordinator.before(Arc::clone(&call)).await;
         self.coordinator
-            .after(call, delivering(messages), true)
+            .after(call, receive_reply(messages), true)
             .await
     }
 
-    async fn before(&self, call: &Arc<Call>) -> Before {
+    async fn before(&self, call: &Arc<Call>) -> RequestAction {
         self.coordinator.before(Arc::clone(call)).await
     }
 
     /// Runs a call from its request to a successful reply.
-    async fn whole(&self, call: &Arc<Call>) -> After {
-        assert!(matches!(self.before(call).await, Before::Forward));
+    async fn complete_call(&self, call: &Arc<Call>) -> ReplyAction {
+        assert!(matches!(self.before(call).await, RequestAction::Forward));
         self.coordinator
-            .after(Arc::clone(call), success(call), true)
+            .after(Arc::clone(call), success_reply(call), true)
             .await
     }
 
@@ -300,17 +306,17 @@ impl Bench {
                 Event::Stage { .. } => Some("stage"),
                 Event::Triggered { .. } => Some("triggered"),
                 Event::Exited { .. } => Some("exited"),
-                Event::Landed { .. } => Some("confirmed"),
-                Event::Missed { .. } => Some("unconfirmed"),
+                Event::Confirmed { .. } => Some("confirmed"),
+                Event::Unconfirmed { .. } => Some("unconfirmed"),
                 Event::Injected { .. } => Some("injected"),
-                Event::Doubt { .. } => Some("ambiguous"),
+                Event::Ambiguous { .. } => Some("ambiguous"),
                 _ => None,
             })
             .collect()
     }
 
     /// Returns the stage and message of each stage hit.
-    fn passages(&self) -> Vec<(String, Option<String>)> {
+    fn stage_hits(&self) -> Vec<(String, Option<String>)> {
         self.entries()
             .into_iter()
             .filter_map(|entry| match entry.event {
@@ -323,27 +329,33 @@ impl Bench {
             .collect()
     }
 
-    fn asked(&self) -> Vec<Signal> {
-        let asked = self.hands.asked.lock().unwrap();
-        asked.iter().map(|(_, signal)| *signal).collect()
+    fn signals(&self) -> Vec<Signal> {
+        let signals = self.injector.signals.lock().unwrap();
+        signals.iter().map(|(_, signal)| *signal).collect()
     }
 
     fn expired(&self) -> BTreeSet<String> {
-        self.hands.expired.lock().unwrap().iter().cloned().collect()
+        self.injector
+            .expired
+            .lock()
+            .unwrap()
+            .iter()
+            .cloned()
+            .collect()
     }
 
     fn pending_work(&self, starting: &[&str]) -> Vec<Reason> {
         let starting: Vec<String> = starting.iter().map(ToString::to_string).collect();
-        self.coordinator.quiescence().busy(&starting)
+        self.coordinator.pending_work().reasons(&starting)
     }
     fn reasons(&self, starting: &[&str]) -> Vec<String> {
         let starting: Vec<String> = starting.iter().map(ToString::to_string).collect();
-        let reasons = self.coordinator.quiescence().busy(&starting);
+        let reasons = self.coordinator.pending_work().reasons(&starting);
         reasons.iter().map(ToString::to_string).collect()
     }
 }
 
-fn passed(stage: &str, message: Option<&str>) -> (String, Option<String>) {
+fn hit(stage: &str, message: Option<&str>) -> (String, Option<String>) {
     (stage.to_owned(), message.map(str::to_owned))
 }
 
@@ -354,14 +366,14 @@ fn statement(sql: &str, binds: &[&str]) -> Statement {
             .iter()
             .map(|bind| Bind::Text((*bind).to_owned()))
             .collect(),
-        wrote: Some(1),
+        row_count: Some(1),
         copied: None,
         returned: None,
     }
 }
 
 /// Builds a successful reply to a call.
-fn success(call: &Call) -> Arc<Reply> {
+fn success_reply(call: &Call) -> Arc<Reply> {
     Arc::new(if let Some(request) = call.request.get::<PgRequest>() {
         Reply::new(PgReply {
             tags: vec!["INSERT 0 1".to_owned()],
@@ -390,7 +402,7 @@ fn sqs(body: Value) -> Reply {
     })
 }
 
-fn delivering(messages: &[&str]) -> Arc<Reply> {
+fn receive_reply(messages: &[&str]) -> Arc<Reply> {
     let messages: Vec<Value> = messages
         .iter()
         .map(|message| {
@@ -405,7 +417,7 @@ fn delivering(messages: &[&str]) -> Arc<Reply> {
 }
 
 /// Returns whether a future is still pending after the other tasks have had a chance to run.
-async fn waits<F: Future + Unpin>(future: &mut F) -> bool {
+async fn is_pending<F: Future + Unpin>(future: &mut F) -> bool {
     for _ in 0..20 {
         if future.now_or_never().is_some() {
             return false;

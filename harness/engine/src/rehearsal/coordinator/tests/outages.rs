@@ -2,53 +2,58 @@
 
 use std::time::Duration;
 
-use rehearsal_proxy::tap::{Discard, Line};
+use rehearsal_proxy::intercept::{CloseMode, ListenerControl};
 
 use super::*;
-use crate::fault::{Calls, Trigger};
+use crate::fault::{CallFilter, Trigger};
 
 const MESSAGES: [&str; 6] = ["M1", "M2", "M3", "M4", "M5", "M6"];
 const SOON: Trigger = Trigger::Time(Duration::from_millis(30));
 
-fn before_the_start() -> Bench {
-    Bench::new().with(&MESSAGES)
+fn not_started() -> Fixture {
+    Fixture::new().with_messages(&MESSAGES)
 }
 
-fn running() -> Bench {
-    let bench = before_the_start();
-    bench.coordinator.faults().start_clocks();
-    bench
+fn running() -> Fixture {
+    let fixture = not_started();
+    fixture.coordinator.faults().start_timers();
+    fixture
 }
 
-fn of_calls(effect: Effect, calls: Calls) -> Fault {
-    Fault::new(effect, Point::Dependency(calls), Whose::Any, Times::Every)
+fn outage_for(effect: Effect, calls: CallFilter) -> Fault {
+    Fault::new(
+        effect,
+        Point::Dependency(calls),
+        MessageFilter::Any,
+        Times::Every,
+    )
 }
 
 fn outage(effect: Effect, trigger: Option<Trigger>, until: Option<Trigger>) -> Fault {
     Fault {
         trigger,
         until: until.into_iter().collect(),
-        ..of_calls(effect, Calls::to("carrier"))
+        ..outage_for(effect, CallFilter::to("carrier"))
     }
 }
 
-fn ill() -> Effect {
-    Effect::Answer("503".to_owned())
+fn unavailable() -> Effect {
+    Effect::ErrorReply("503".to_owned())
 }
 
-fn parcel(bench: &Bench, message: &str) -> Arc<Call> {
-    bench.post(&json!({ "order": format!("job-{message}") }))
+fn parcel(fixture: &Fixture, message: &str) -> Arc<Call> {
+    fixture.post(&json!({ "order": format!("job-{message}") }))
 }
 
-async fn is_answered(bench: &Bench, call: &Arc<Call>) -> bool {
-    matches!(bench.before(call).await, Before::Answer(reply)
+async fn is_answered(fixture: &Fixture, call: &Arc<Call>) -> bool {
+    matches!(fixture.before(call).await, RequestAction::Respond(reply)
         if reply.get::<HttpReply>().is_some_and(|reply| reply.status == 503))
 }
 
-async fn answered<'m>(bench: &Bench, messages: &[&'m str]) -> Vec<&'m str> {
+async fn answered<'m>(fixture: &Fixture, messages: &[&'m str]) -> Vec<&'m str> {
     let mut answered = Vec::new();
     for message in messages {
-        if is_answered(bench, &parcel(bench, message)).await {
+        if is_answered(fixture, &parcel(fixture, message)).await {
             answered.push(*message);
         }
     }
@@ -56,167 +61,169 @@ async fn answered<'m>(bench: &Bench, messages: &[&'m str]) -> Vec<&'m str> {
 }
 
 /// Waits until exactly these outages are active.
-async fn in_force(bench: &Bench, wanted: &[&str]) {
-    let coordinator = &bench.coordinator;
-    let look = || (coordinator.outages().outages_in_force() == wanted).then_some(());
-    coordinator.until(look).await;
+async fn wait_for_active(fixture: &Fixture, expected: &[&str]) {
+    let coordinator = &fixture.coordinator;
+    let f = || (coordinator.outages().active_outages() == expected).then_some(());
+    coordinator.wait_until(f).await;
 }
 
 #[tokio::test]
-async fn one_message_in_three_is_every_third_that_was_declared() {
-    let bench = running();
-    let calls = Calls {
+async fn one_in_three_selects_every_third_message() {
+    let fixture = running();
+    let calls = CallFilter {
         one_in: Some(3),
-        ..Calls::to("carrier")
+        ..CallFilter::to("carrier")
     };
-    bench
+    fixture
         .coordinator
         .faults()
-        .inject(of_calls(ill(), calls))
+        .inject(outage_for(unavailable(), calls))
         .await;
-    assert_eq!(answered(&bench, &MESSAGES).await, ["M3", "M6"]);
+    assert_eq!(answered(&fixture, &MESSAGES).await, ["M3", "M6"]);
 }
 
 #[tokio::test]
-async fn it_ends_after_so_many_calls_and_when_it_is_healed() {
-    let bench = running();
-    let twice = outage(ill(), None, Some(Trigger::Calls(2)));
-    bench.coordinator.faults().inject(twice).await;
-    assert_eq!(answered(&bench, &["M1"; 3]).await.len(), 2);
-    bench
+async fn ends_after_call_limit_or_on_request() {
+    let fixture = running();
+    let twice = outage(unavailable(), None, Some(Trigger::Calls(2)));
+    fixture.coordinator.faults().inject(twice).await;
+    assert_eq!(answered(&fixture, &["M1"; 3]).await.len(), 2);
+    fixture
         .coordinator
         .faults()
-        .inject(outage(ill(), None, None))
+        .inject(outage(unavailable(), None, None))
         .await;
-    bench.coordinator.faults().disarm_all();
-    assert_eq!(answered(&bench, &["M1"; 3]).await.len(), 3);
-    assert_eq!(bench.coordinator.faults().heal(None).await, 1);
-    assert_eq!(answered(&bench, &["M1"; 3]).await.len(), 0);
+    fixture.coordinator.faults().disarm_all();
+    assert_eq!(answered(&fixture, &["M1"; 3]).await.len(), 3);
+    assert_eq!(fixture.coordinator.faults().end_outages(None).await, 1);
+    assert_eq!(answered(&fixture, &["M1"; 3]).await.len(), 0);
 }
 
 #[tokio::test]
-async fn it_lands_once_however_many_calls_it_hits() {
-    let bench = running();
-    bench
+async fn is_confirmed_only_once() {
+    let fixture = running();
+    fixture
         .coordinator
         .faults()
-        .inject(outage(ill(), None, None))
+        .inject(outage(unavailable(), None, None))
         .await;
-    assert!(!bench.coordinator.log().has_faults_at_work());
-    answered(&bench, &["M1"; 3]).await;
-    let mut entries = bench.fault_entries();
+    assert!(!fixture.coordinator.log().has_faults_in_progress());
+    answered(&fixture, &["M1"; 3]).await;
+    let mut entries = fixture.fault_entries();
     entries.retain(|entry| *entry != "stage");
     let expected = ["triggered", "injected", "confirmed", "injected", "injected"];
     assert_eq!(entries, expected);
 }
 
 #[tokio::test]
-async fn it_begins_with_a_passage_and_concerns_who_passed() {
-    let bench = running();
+async fn affects_only_triggering_instance() {
+    let fixture = running();
     let second = Incarnation {
         instance: 2,
         ..packer(1)
     };
-    bench
+    fixture
         .coordinator
         .processes()
         .register(&second, &Arc::default());
     let by_second =
-        |call: Arc<Call>| bench.call(&second, call.dependency.as_str(), call.request.clone());
-    let calls = Calls {
-        of_passer: true,
-        ..Calls::to("carrier")
+        |call: Arc<Call>| fixture.call(&second, call.dependency.as_str(), call.request.clone());
+    let calls = CallFilter {
+        triggering_instance_only: true,
+        ..CallFilter::to("carrier")
     };
-    let trigger = Some(Trigger::Passed {
+    let trigger = Some(Trigger::StageReached {
         stage: "tried".into(),
         message: Some("M2".into()),
         times: 1,
     });
     let fault = Fault {
         trigger,
-        ..of_calls(ill(), calls)
+        ..outage_for(unavailable(), calls)
     };
-    bench.coordinator.faults().inject(fault).await;
-    bench.whole(&bench.insert("tries", "job-M1")).await;
-    assert!(!is_answered(&bench, &by_second(parcel(&bench, "M2"))).await);
-    bench
-        .whole(&by_second(bench.insert("tries", "job-M2")))
+    fixture.coordinator.faults().inject(fault).await;
+    fixture
+        .complete_call(&fixture.insert("tries", "job-M1"))
         .await;
-    assert!(is_answered(&bench, &by_second(parcel(&bench, "M2"))).await);
-    assert!(!is_answered(&bench, &parcel(&bench, "M2")).await);
+    assert!(!is_answered(&fixture, &by_second(parcel(&fixture, "M2"))).await);
+    fixture
+        .complete_call(&by_second(fixture.insert("tries", "job-M2")))
+        .await;
+    assert!(is_answered(&fixture, &by_second(parcel(&fixture, "M2"))).await);
+    assert!(!is_answered(&fixture, &parcel(&fixture, "M2")).await);
 }
 
 #[tokio::test]
-async fn what_hangs_goes_on_when_it_is_over() {
-    let bench = running();
+async fn hung_call_continues_after_outage() {
+    let fixture = running();
     let hanging = outage(Effect::Hang, None, None);
-    bench.coordinator.faults().inject(hanging).await;
-    let mut before = bench.coordinator.before(parcel(&bench, "M1"));
-    assert!(waits(&mut before).await);
-    bench
+    fixture.coordinator.faults().inject(hanging).await;
+    let mut before = fixture.coordinator.before(parcel(&fixture, "M1"));
+    assert!(is_pending(&mut before).await);
+    fixture
         .coordinator
         .faults()
-        .heal(Some(&"carrier".into()))
+        .end_outages(Some(&"carrier".into()))
         .await;
-    assert!(matches!(before.await, Before::Forward));
+    assert!(matches!(before.await, RequestAction::Forward));
 }
 
 #[tokio::test]
-async fn a_reply_that_comes_after_the_write_is_dropped() {
-    let bench = running();
+async fn drops_reply_after_write() {
+    let fixture = running();
     let closing = outage(Effect::LoseReply, None, None);
-    bench.coordinator.faults().inject(closing).await;
-    let call = parcel(&bench, "M1");
-    let after = bench.whole(&call).await;
-    assert!(matches!(after, After::Discard(Discard::Close)));
-    let again = bench
+    fixture.coordinator.faults().inject(closing).await;
+    let call = parcel(&fixture, "M1");
+    let after = fixture.complete_call(&call).await;
+    assert!(matches!(after, ReplyAction::Disconnect(CloseMode::Close)));
+    let again = fixture
         .coordinator
         .0
         .outage_filter
-        .reply_through_outages(&call)
+        .filter_reply(&call)
         .await;
-    assert!(matches!(again, After::Deliver));
+    assert!(matches!(again, ReplyAction::Deliver));
 }
 
 #[tokio::test]
-async fn time_counts_once_the_system_is_ready() {
-    let bench = before_the_start();
-    let coordinator = &bench.coordinator;
+async fn timers_start_when_system_is_ready() {
+    let fixture = not_started();
+    let coordinator = &fixture.coordinator;
     coordinator
         .faults()
         .inject(outage(Effect::Hang, None, Some(SOON)))
         .await;
     coordinator
         .faults()
-        .inject(outage(ill(), Some(SOON), None))
+        .inject(outage(unavailable(), Some(SOON), None))
         .await;
     tokio::time::sleep(Duration::from_millis(90)).await;
     assert_eq!(
-        coordinator.outages().outages_in_force(),
+        coordinator.outages().active_outages(),
         ["carrier hangs, until 30ms"],
         "timers do not run during startup"
     );
-    coordinator.faults().start_clocks();
+    coordinator.faults().start_timers();
     // The first outage ends and the second starts.
-    in_force(&bench, &["carrier responds with 503, from 30ms"]).await;
+    wait_for_active(&fixture, &["carrier responds with 503, from 30ms"]).await;
 }
 
 #[tokio::test]
-async fn an_outage_that_strikes_before_the_system_is_ready_counts_from_there() {
-    let bench = before_the_start();
-    let brief = outage(ill(), None, Some(SOON));
-    bench.coordinator.faults().inject(brief).await;
-    assert!(is_answered(&bench, &parcel(&bench, "M1")).await);
+async fn timer_starts_on_first_affected_call() {
+    let fixture = not_started();
+    let brief = outage(unavailable(), None, Some(SOON));
+    fixture.coordinator.faults().inject(brief).await;
+    assert!(is_answered(&fixture, &parcel(&fixture, "M1")).await);
     // The outage ends on its own, so it cannot block startup forever.
-    in_force(&bench, &[]).await;
+    wait_for_active(&fixture, &[]).await;
 }
 
 #[tokio::test]
-async fn an_outage_that_may_need_not_land() {
-    let bench = before_the_start();
-    let may = outage(ill(), None, None).optional(true);
-    bench.coordinator.faults().inject(may).await;
-    let expected = bench
+async fn optional_outage_needs_no_confirmation() {
+    let fixture = not_started();
+    let optional = outage(unavailable(), None, None).with_optional(true);
+    fixture.coordinator.faults().inject(optional).await;
+    let expected = fixture
         .entries()
         .into_iter()
         .find_map(|entry| match entry.event {
@@ -227,9 +234,9 @@ async fn an_outage_that_may_need_not_land() {
 }
 
 #[tokio::test]
-async fn a_fault_at_a_stage_has_a_trigger_and_an_end_like_an_outage() {
-    let bench = running();
-    let tried = |message: &str| Trigger::Passed {
+async fn stage_fault_supports_start_and_end_triggers() {
+    let fixture = running();
+    let tried = |message: &str| Trigger::StageReached {
         stage: "tried".into(),
         message: Some(message.into()),
         times: 1,
@@ -238,41 +245,49 @@ async fn a_fault_at_a_stage_has_a_trigger_and_an_end_like_an_outage() {
         trigger: Some(tried("M1")),
         until: vec![tried("M2")],
         ..Fault::new(
-            ill(),
+            unavailable(),
             Point::stage("handing-over"),
-            Whose::Any,
+            MessageFilter::Any,
             Times::Every,
         )
     };
-    bench.coordinator.faults().inject(fault).await;
-    let mut seen = vec![answered(&bench, &["M3"]).await.len()];
+    fixture.coordinator.faults().inject(fault).await;
+    let mut counts = vec![answered(&fixture, &["M3"]).await.len()];
     for job in ["job-M1", "job-M2"] {
-        bench.whole(&bench.insert("tries", job)).await;
-        seen.push(answered(&bench, &["M3"]).await.len());
+        fixture.complete_call(&fixture.insert("tries", job)).await;
+        counts.push(answered(&fixture, &["M3"]).await.len());
     }
-    assert_eq!(seen, [0, 1, 0]);
+    assert_eq!(counts, [0, 1, 0]);
 }
 
 #[tokio::test]
-async fn refusing_some_calls_does_not_miss_because_the_line_takes_connections() {
-    let bench = running();
+async fn partial_refusal_is_confirmed_with_open_listener() {
+    let fixture = running();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, carrier) = (listener.local_addr().unwrap(), "carrier".into());
-    let coordinator = &bench.coordinator;
+    let coordinator = &fixture.coordinator;
     coordinator
         .outages()
-        .attach(&bench.packer, &carrier, address, Line::default())
+        .attach(
+            &fixture.packer,
+            &carrier,
+            address,
+            ListenerControl::default(),
+        )
         .await;
-    let calls = Calls {
+    let calls = CallFilter {
         only: Some("POST /parcels".to_owned()),
-        ..Calls::to("carrier")
+        ..CallFilter::to("carrier")
     };
     coordinator
         .faults()
-        .inject(of_calls(Effect::Refuse, calls))
+        .inject(outage_for(Effect::Refuse, calls))
         .await;
-    let before = bench.before(&parcel(&bench, "M1")).await;
-    assert!(matches!(before, Before::Discard(Discard::Reset)));
-    let entries = bench.fault_entries();
+    let before = fixture.before(&parcel(&fixture, "M1")).await;
+    assert!(matches!(
+        before,
+        RequestAction::Disconnect(CloseMode::Reset)
+    ));
+    let entries = fixture.fault_entries();
     assert!(entries.contains(&"confirmed") && !entries.contains(&"unconfirmed"));
 }

@@ -4,16 +4,16 @@ use rehearsal_checker::history::SCHEMA;
 use rehearsal_checker::model::Model;
 
 use super::*;
-use crate::fault::Calls;
-use crate::rehearsal::ExpectedDeath;
+use crate::fault::CallFilter;
+use crate::rehearsal::ExpectedExit;
 
 /// Replays the history file and asserts that the result equals the live model.
-fn replayed(bench: &Bench) -> Model {
-    let entries = rehearsal_checker::history::read(bench.coordinator.history().path()).unwrap();
-    let replayed = Model::replay(bench.coordinator.manifest(), &entries);
+fn replayed(fixture: &Fixture) -> Model {
+    let entries = rehearsal_checker::history::read(fixture.coordinator.history().path()).unwrap();
+    let replayed = Model::replay(fixture.coordinator.manifest(), &entries);
     assert_eq!(
         replayed,
-        bench
+        fixture
             .coordinator
             .0
             .shared
@@ -25,59 +25,68 @@ fn replayed(bench: &Bench) -> Model {
 }
 
 #[tokio::test]
-async fn a_recorded_history_replays_to_the_state_of_the_live_run() {
-    let bench = Bench::new();
-    bench.coordinator.history().append(Event::Began {
+async fn replayed_history_matches_live_model() {
+    let fixture = Fixture::new();
+    fixture.coordinator.history().append(Event::Began {
         schema: SCHEMA,
         system: String::new(),
         run: String::new().into(),
         scenario: String::new().into(),
-        place: String::new().into(),
+        location: String::new().into(),
         seed: 1,
         versions: BTreeMap::new(),
     });
-    let bench = bench.with(&["M1", "M2"]);
-    let (coordinator, first) = (&bench.coordinator, &bench.packer);
-    coordinator.connected(&Author::Process(first.clone()), &"carrier".into());
-    coordinator.messages().submitting(&"M3".into());
-    coordinator.messages().refused(&"M3".into(), "no answer");
-    coordinator.doubt_once("something is unclear");
-    assert_eq!(replayed(&bench).unanswered().len(), 1);
+    let fixture = fixture.with_messages(&["M1", "M2"]);
+    let (coordinator, first) = (&fixture.coordinator, &fixture.packer);
+    coordinator.on_connect(&Caller::Process(first.clone()), &"carrier".into());
+    coordinator.messages().record_submitting(&"M3".into());
+    coordinator
+        .messages()
+        .record_rejected(&"M3".into(), "no answer");
+    coordinator.record_ambiguous_once("something is unclear");
+    assert_eq!(replayed(&fixture).unanswered().len(), 1);
 
-    let point = Point::Dependency(Calls::to("carrier"));
-    let ill = Effect::Answer("503".to_owned());
-    let outage = Fault::new(ill, point, Whose::Any, Times::Every);
+    let point = Point::Dependency(CallFilter::to("carrier"));
+    let unavailable = Effect::ErrorReply("503".to_owned());
+    let outage = Fault::new(unavailable, point, MessageFilter::Any, Times::Every);
     let outage = coordinator.faults().inject(outage).await;
-    assert_eq!(replayed(&bench).landings(outage).at_work, 1);
-    let _ = bench
-        .before(&bench.post(&json!({ "order": "job-M2" })))
+    assert_eq!(replayed(&fixture).fault_counts(outage).pending, 1);
+    let _ = fixture
+        .before(&fixture.post(&json!({ "order": "job-M2" })))
         .await;
-    assert_eq!(replayed(&bench).landings(outage).landed, 1);
+    assert_eq!(replayed(&fixture).fault_counts(outage).confirmed, 1);
 
     let kill = coordinator
         .faults()
         .arm(fault(Signal::SIGKILL, "tried", Some("M1"), Times::Every));
-    let _ = bench.receives(first, &["M1"]).await;
+    let _ = fixture.receive_messages(first, &["M1"]).await;
     let is_in_flight = |model: Model| {
         let owner = first.to_string();
-        model.unfinished().iter().any(|line| line.contains("M1") && line.contains(&owner))
+        model
+            .unfinished()
+            .iter()
+            .any(|line| line.contains("M1") && line.contains(&owner))
     };
-    assert!(is_in_flight(replayed(&bench)));
-    let _ = bench.whole(&bench.insert("tries", "job-M1")).await;
-    assert_eq!(replayed(&bench).landings(kill).landed, 1);
+    assert!(is_in_flight(replayed(&fixture)));
+    let _ = fixture
+        .complete_call(&fixture.insert("tries", "job-M1"))
+        .await;
+    assert_eq!(replayed(&fixture).fault_counts(kill).confirmed, 1);
 
-    coordinator.processes().drained(first);
-    assert!(!is_in_flight(replayed(&bench)));
+    coordinator.processes().record_drained(first);
+    assert!(!is_in_flight(replayed(&fixture)));
 
     let second = packer(2);
     coordinator.processes().register(&second, &Arc::default());
-    coordinator.processes().expect_death(ExpectedDeath {
+    coordinator.processes().expect_exit(ExpectedExit {
         role: second.role.clone(),
         instance: None,
     });
-    coordinator.processes().leave_standing(&second);
-    let model = replayed(&bench);
-    assert!(model.is_left_standing(&second) && model.is_expected_to_die(&second));
-    coordinator.processes().exited(&second, Some(1), None, None);
-    assert!(!replayed(&bench).is_left_standing(&second));
+    coordinator.processes().record_left_suspended(&second);
+    let model = replayed(&fixture);
+    assert!(model.is_left_suspended(&second) && model.is_expected_to_exit(&second));
+    coordinator
+        .processes()
+        .record_exited(&second, Some(1), None, None);
+    assert!(!replayed(&fixture).is_left_suspended(&second));
 }

@@ -16,24 +16,24 @@ fn known() -> KnownIds {
     ])
 }
 
-fn places(root: &Root, content: &[u8]) -> Vec<String> {
-    let found = ranked(find(&known(), root, content));
-    found.into_iter().map(|find| find.place).collect()
+fn selectors(root: &Root, content: &[u8]) -> Vec<String> {
+    let found = rank(find(&known(), root, content));
+    found.into_iter().map(|find| find.selector).collect()
 }
 
 fn gzip(content: &str) -> Vec<u8> {
-    let mut packer = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-    packer.write_all(content.as_bytes()).unwrap();
-    packer.finish().unwrap()
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(content.as_bytes()).unwrap();
+    encoder.finish().unwrap()
 }
 
 #[test]
-fn an_id_is_found_however_it_is_wrapped_and_the_place_reads_it_back() {
+fn finds_selector_through_nested_encodings() {
     let inner = json!({"job": JOB}).to_string();
     let celery = json!({"body": BASE64_STANDARD.encode(json!([[JOB], {}]).to_string())});
     let celery = BASE64_STANDARD.encode(celery.to_string());
     let packed = json!({"data": BASE64_STANDARD.encode(gzip(&inner))}).to_string();
-    for (content, place) in [
+    for (content, selector) in [
         (inner.clone(), "{ body: $.job }"),
         (
             json!({"Message": inner}).to_string(),
@@ -60,21 +60,24 @@ fn an_id_is_found_however_it_is_wrapped_and_the_place_reads_it_back() {
         (json!({"n": 7}).to_string(), "{ body: $.n }"),
     ] {
         assert_eq!(
-            places(&Root::Body, content.as_bytes()),
-            [place],
+            selectors(&Root::Body, content.as_bytes()),
+            [selector],
             "{content}"
         );
     }
     let attribute = Root::Named("attribute", "job".to_owned());
-    assert_eq!(places(&attribute, JOB.as_bytes()), ["{ attribute: job }"]);
     assert_eq!(
-        places(&attribute, inner.as_bytes()),
+        selectors(&attribute, JOB.as_bytes()),
+        ["{ attribute: job }"]
+    );
+    assert_eq!(
+        selectors(&attribute, inner.as_bytes()),
         [r#"{ attribute: "job | json | $.job" }"#]
     );
 }
 
 #[test]
-fn an_id_within_other_bytes_is_told_only_where_none_stands_alone() {
+fn prefers_exact_match_to_embedded() {
     let pickled = [
         b"\x80\x04\x95}\x94\x8c\x03job\x94\x8c$",
         JOB.as_bytes(),
@@ -86,44 +89,44 @@ fn an_id_within_other_bytes_is_told_only_where_none_stands_alone() {
     assert!(!found[0].exact);
     let wrapped = BASE64_STANDARD.encode(&pickled);
     let found = find(&known(), &Root::Body, wrapped.as_bytes());
-    assert_eq!(found[0].place, r#"{ body: "$ | base64" }"#);
+    assert_eq!(found[0].selector, r#"{ body: "$ | base64" }"#);
     let both = json!({"job": JOB, "note": format!("about {JOB}")}).to_string();
-    assert_eq!(places(&Root::Body, both.as_bytes()), ["{ body: $.job }"]);
+    assert_eq!(selectors(&Root::Body, both.as_bytes()), ["{ body: $.job }"]);
 }
 
 #[test]
-fn the_place_that_names_most_messages_comes_first() {
+fn ranks_selectors_by_message_count() {
     let known = KnownIds::from([("1".to_owned(), "M1".into()), ("2".to_owned(), "M2".into())]);
     let bodies = [json!({"v": 1, "job": 1}), json!({"v": 1, "job": 2})];
-    let finds = bodies
+    let matches = bodies
         .iter()
         .flat_map(|body| find(&known, &Root::Body, body.to_string().as_bytes()))
         .collect();
-    assert_eq!(ranked(finds)[0].place, "{ body: $.job }");
+    assert_eq!(rank(matches)[0].selector, "{ body: $.job }");
 }
 
 #[test]
-fn a_shape_tells_no_content() {
+fn structure_hides_values() {
     let body = json!({"job": JOB, "secret": "hunter2", "n": 1, "more": {"a": [true]}});
     assert_eq!(
-        shape(&known(), body.to_string().as_bytes()),
+        describe_structure(&known(), body.to_string().as_bytes()),
         format!(
             r#"{{"job": "{JOB}" (M1), "more": {{"a": [boolean]}}, "n": number, "secret": text of 7 characters}}"#
         )
     );
     let wrapped = BASE64_STANDARD.encode(json!({"a": 1}).to_string());
     assert_eq!(
-        shape(&known(), wrapped.as_bytes()),
+        describe_structure(&known(), wrapped.as_bytes()),
         r#"base64 of JSON text {"a": number}"#
     );
-    assert_eq!(shape(&known(), b"\xff\x00"), "2 bytes");
+    assert_eq!(describe_structure(&known(), b"\xff\x00"), "2 bytes");
 }
 
 #[test]
-fn nothing_is_searched_without_end() {
+fn limits_search_depth() {
     let deep = "[".repeat(100_000) + &"]".repeat(100_000);
     assert!(find(&known(), &Root::Body, deep.as_bytes()).is_empty());
-    assert!(shape(&known(), deep.as_bytes()).starts_with("text of"));
+    assert!(describe_structure(&known(), deep.as_bytes()).starts_with("text of"));
     let mut wrapped = JOB.to_owned();
     for _ in 0..20 {
         wrapped = BASE64_STANDARD.encode(wrapped);

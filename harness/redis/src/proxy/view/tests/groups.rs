@@ -2,17 +2,17 @@
 
 use rehearsal_manifest::Manifest;
 
-use super::super::super::subject;
+use super::super::super::correlation;
 use super::*;
 
 const ADD: &str = "XADD s * job a";
 
-fn two_groups() -> Told {
+fn two_groups() -> Fixture {
     let stream = |group: &str| {
         let (key, group) = ("s".to_owned(), group.to_owned());
         queue(KeyKind::Stream { key, group }, &[])
     };
-    Told::of(&[("first", stream("g")), ("second", stream("h"))])
+    Fixture::new(&[("first", stream("g")), ("second", stream("h"))])
 }
 
 fn entries() -> RespValue {
@@ -20,151 +20,158 @@ fn entries() -> RespValue {
 }
 
 /// Returns the message ID or receipt at the end of each line.
-fn named(lines: &[String]) -> Vec<String> {
+fn trailing_ids(lines: &[String]) -> Vec<String> {
     let last = |line: &String| line.rsplit(' ').next().unwrap().to_owned();
     lines.iter().map(last).collect()
 }
 
-fn done(receipt: &str) -> String {
+fn deleted_line(receipt: &str) -> String {
     format!("{receipt} deleted")
 }
 
-impl Told {
-    fn adds(&mut self) -> Vec<String> {
-        named(&self.one(&Author::Client, ADD, text("1-0")))
+impl Fixture {
+    fn add_entry(&mut self) -> Vec<String> {
+        trailing_ids(&self.run(&Caller::Client, ADD, text("1-0")))
     }
 
-    fn reads(&mut self, group: &str) -> String {
-        let answer = RespValue::List(vec![RespValue::List(vec![text("s"), entries()])]);
+    fn read_entry(&mut self, group: &str) -> String {
+        let result = RespValue::List(vec![RespValue::List(vec![text("s"), entries()])]);
         let line = format!("XREADGROUP GROUP {group} c STREAMS s >");
-        named(&self.one(&worker(1), &line, answer)).remove(0)
+        trailing_ids(&self.run(&worker(1), &line, result)).remove(0)
     }
 
-    fn waits(&self) -> [i64; 2] {
+    fn waiting_counts(&self) -> [i64; 2] {
         [0, 1].map(|at| self.view.waiting(&self.view.queues[at]))
     }
 }
 
 #[test]
-fn each_group_has_a_copy_and_receipts_of_its_own() {
-    let mut told = two_groups();
-    let copies = told.adds();
-    assert_ne!(copies[0], copies[1]);
-    assert_ne!(told.reads("g"), told.reads("h"));
+fn groups_have_distinct_ids_and_receipts() {
+    let mut fixture = two_groups();
+    let message_ids = fixture.add_entry();
+    assert_ne!(message_ids[0], message_ids[1]);
+    assert_ne!(fixture.read_entry("g"), fixture.read_entry("h"));
 }
 
 #[test]
-fn an_acknowledgement_ends_the_copy_of_its_own_group() {
-    let mut told = two_groups();
-    told.adds();
-    let receipt = told.reads("h");
-    let acknowledged = told.one(&worker(1), "XACK s h 1-0", number(1));
-    assert_eq!(acknowledged, [done(&receipt)]);
-    assert_eq!(told.waits(), [1, 0]);
+fn ack_affects_only_its_group() {
+    let mut fixture = two_groups();
+    fixture.add_entry();
+    let receipt = fixture.read_entry("h");
+    let acknowledged = fixture.run(&worker(1), "XACK s h 1-0", number(1));
+    assert_eq!(acknowledged, [deleted_line(&receipt)]);
+    assert_eq!(fixture.waiting_counts(), [1, 0]);
 }
 
 #[test]
-fn what_one_group_is_done_with_before_the_adding_is_answered_waits_for_the_other() {
-    let mut told = two_groups();
-    told.reads("g");
-    told.one(&worker(1), "XACK s g 1-0", number(1));
-    told.adds();
-    assert_eq!(told.waits(), [0, 1]);
+fn ack_before_xadd_reply_leaves_other_group_waiting() {
+    let mut fixture = two_groups();
+    fixture.read_entry("g");
+    fixture.run(&worker(1), "XACK s g 1-0", number(1));
+    fixture.add_entry();
+    assert_eq!(fixture.waiting_counts(), [0, 1]);
 }
 
 #[test]
-fn an_orphan_is_made_claimable_in_its_own_group() {
-    let mut told = two_groups();
-    told.adds();
-    told.reads("g");
-    let receipt = told.reads("h");
-    let Orphan::Ask(words) = told.view.orphaned(&receipt) else {
+fn orphan_becomes_claimable_in_its_group() {
+    let mut fixture = two_groups();
+    fixture.add_entry();
+    fixture.read_entry("g");
+    let receipt = fixture.read_entry("h");
+    let OrphanAction::RunCommand(args) = fixture.view.handle_orphan(&receipt) else {
         panic!()
     };
-    assert_eq!(words[..3], ["XCLAIM", "s", "h"]);
+    assert_eq!(args[..3], ["XCLAIM", "s", "h"]);
 }
 
 #[test]
-fn a_claim_takes_nothing_from_the_other_group() {
+fn claim_affects_only_its_group() {
     let automatic = RespValue::List(vec![text("0-0"), entries()]);
-    for (line, answer) in [
+    for (line, result) in [
         ("XCLAIM s h d 0 1-0", entries()),
         ("XAUTOCLAIM s h d 0 0", automatic),
     ] {
-        let mut told = two_groups();
-        told.adds();
-        let other = told.reads("g");
-        told.reads("h");
-        let claimed = named(&told.one(&worker(2), line, answer)).remove(0);
+        let mut fixture = two_groups();
+        fixture.add_entry();
+        let other = fixture.read_entry("g");
+        fixture.read_entry("h");
+        let claimed = trailing_ids(&fixture.run(&worker(2), line, result)).remove(0);
         for (line, receipt) in [("XACK s h 1-0", claimed), ("XACK s g 1-0", other)] {
-            assert_eq!(told.one(&worker(2), line, number(1)), [done(&receipt)]);
+            assert_eq!(
+                fixture.run(&worker(2), line, number(1)),
+                [deleted_line(&receipt)]
+            );
         }
     }
 }
 
 #[test]
-fn deleting_an_entry_or_its_stream_ends_the_copies_of_all_groups() {
+fn delete_affects_all_groups() {
     for line in ["XDEL s 1-0", "DEL s"] {
-        let mut told = two_groups();
-        let unread = format!("{}~0", told.adds()[1]);
-        let read = told.reads("g");
-        let deleted = told.one(&worker(1), line, number(1));
-        assert_eq!(deleted, [done(&read), done(&unread)], "{line}");
+        let mut fixture = two_groups();
+        let unread = format!("{}~0", fixture.add_entry()[1]);
+        let read = fixture.read_entry("g");
+        let deleted = fixture.run(&worker(1), line, number(1));
+        assert_eq!(
+            deleted,
+            [deleted_line(&read), deleted_line(&unread)],
+            "{line}"
+        );
     }
 }
 
 #[test]
-fn an_entry_that_is_deleted_before_its_adding_is_answered_ends_for_all_groups() {
-    let mut told = two_groups();
-    told.reads("g");
-    told.one(&worker(1), "XACK s g 1-0", number(1));
-    let deleted = told.one(&worker(1), "XDEL s 1-0", number(1));
-    let unread = format!("{}~0", told.adds()[1]);
-    assert_eq!(deleted, [done(&unread)]);
-    assert_eq!(told.waits(), [0, 0]);
+fn delete_before_xadd_reply_affects_all_groups() {
+    let mut fixture = two_groups();
+    fixture.read_entry("g");
+    fixture.run(&worker(1), "XACK s g 1-0", number(1));
+    let deleted = fixture.run(&worker(1), "XDEL s 1-0", number(1));
+    let unread = format!("{}~0", fixture.add_entry()[1]);
+    assert_eq!(deleted, [deleted_line(&unread)]);
+    assert_eq!(fixture.waiting_counts(), [0, 0]);
 }
 
 #[test]
-fn a_group_is_not_done_with_what_was_trimmed_away() {
-    let mut told = two_groups();
-    told.adds();
-    told.reads("h");
-    told.one(&worker(1), "XACK s h 1-0", number(1));
-    assert_eq!(told.one(&worker(1), "XTRIM s MAXLEN 0", number(1)), NONE);
-    assert_eq!(told.waits(), [1, 0]);
+fn trim_does_not_finish_entries() {
+    let mut fixture = two_groups();
+    fixture.add_entry();
+    fixture.read_entry("h");
+    fixture.run(&worker(1), "XACK s h 1-0", number(1));
+    assert_eq!(fixture.run(&worker(1), "XTRIM s MAXLEN 0", number(1)), NONE);
+    assert_eq!(fixture.waiting_counts(), [1, 0]);
 }
 
 #[test]
-fn a_consumer_with_the_name_of_another_group_does_not_ask_that_group() {
-    let (_, request) = two_groups().requested(&["XREADGROUP GROUP g h STREAMS s >"]);
-    assert!(subject::asks_of("s/g", &request));
-    assert!(!subject::asks_of("s/h", &request));
+fn consumer_name_is_not_mistaken_for_group() {
+    let (_, request) = two_groups().build_request(&["XREADGROUP GROUP g h STREAMS s >"]);
+    assert!(correlation::receives_from("s/g", &request));
+    assert!(!correlation::receives_from("s/h", &request));
 }
 
 #[test]
-fn a_command_that_names_an_entry_names_a_copy_of_it() {
+fn entry_id_resolves_to_queue_message() {
     let home = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
     let path = home.join("../cli/tests/redis/stream-group/rehearsal.yaml");
-    let written = std::fs::read_to_string(&path).unwrap().replace(
+    let yaml = std::fs::read_to_string(&path).unwrap().replace(
         "{ stream: jobs, group: workers }",
         "{ stream: s, group: g }, second: { stream: s, group: h, consumed: false }",
     );
-    let manifest = Manifest::parse(&path, &written).unwrap();
-    let mut told = two_groups();
-    let copies = told.adds();
-    for (line, copy) in [
+    let manifest = Manifest::parse(&path, &yaml).unwrap();
+    let mut fixture = two_groups();
+    let message_ids = fixture.add_entry();
+    for (line, message) in [
         ("XACK s g 1-0", 0),
         ("XACK s h 1-0", 1),
         ("XCLAIM s h d 0 1-0", 1),
         ("XACK s unlisted 1-0", 0),
         ("XDEL s 1-0", 0),
     ] {
-        let (_, request) = told.requested(&[line]);
-        let ids = subject::ids(&manifest, &"redis".into(), &request);
+        let (_, request) = fixture.build_request(&[line]);
+        let ids = correlation::ids(&manifest, &"redis".into(), &request);
         assert_eq!(
             ids,
             [rehearsal_proxy::call::IdCandidate::Exact(
-                copies[copy].clone()
+                message_ids[message].clone()
             )],
             "{line}"
         );
@@ -172,13 +179,13 @@ fn a_command_that_names_an_entry_names_a_copy_of_it() {
 }
 
 #[test]
-fn what_the_harness_puts_on_a_stream_all_groups_get() {
-    let mut told = two_groups();
-    let second = &told.view.queues[1];
-    let copy = told.view.put_entry(second, &"1-0".into());
-    let beside = told.view.copies_beside(second, &copy);
-    assert_eq!(beside, [("s/g".to_owned(), "s/g/1-0".to_owned())]);
-    assert_eq!(told.waits(), [1, 1]);
-    assert_eq!(told.reads("g"), "s/g/1-0~1");
-    assert_eq!(told.reads("h"), format!("{copy}~1"));
+fn harness_entry_reaches_all_groups() {
+    let mut fixture = two_groups();
+    let second = &fixture.view.queues[1];
+    let message = fixture.view.put_entry(second, &"1-0".into());
+    let siblings = fixture.view.sibling_messages(second, &message);
+    assert_eq!(siblings, [("s/g".to_owned(), "s/g/1-0".to_owned())]);
+    assert_eq!(fixture.waiting_counts(), [1, 1]);
+    assert_eq!(fixture.read_entry("g"), "s/g/1-0~1");
+    assert_eq!(fixture.read_entry("h"), format!("{message}~1"));
 }

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_member_moves_from_a_set_of_delays_to_a_list() {
+fn member_moves_from_delay_set_to_list() {
     let later = queue(
         KeyKind::Sorted {
             key: "later".to_owned(),
@@ -11,72 +11,75 @@ fn a_member_moves_from_a_set_of_delays_to_a_list() {
         },
         &[],
     );
-    let mut told = Told::of(&[("jobs", list("jobs", &["doing"])), ("later", later)]);
-    let one = worker(1);
+    let mut fixture = Fixture::new(&[("jobs", list("jobs", &["doing"])), ("later", later)]);
+    let first = worker(1);
     assert_eq!(
-        told.one(&Author::Client, "ZADD later 5 a", number(1)),
+        fixture.run(&Caller::Client, "ZADD later 5 a", number(1)),
         ["later enqueued later-1"]
     );
-    assert_eq!(told.one(&Author::Client, "ZADD later 6 a", number(0)), NONE);
-    let moved = told.does(
-        &one,
+    assert_eq!(
+        fixture.run(&Caller::Client, "ZADD later 6 a", number(0)),
+        NONE
+    );
+    let moved = fixture.transaction(
+        &first,
         &["ZREM later a", "LPUSH jobs a"],
         vec![number(1), number(1)],
     );
     assert_eq!(moved, ["jobs enqueued later-1"]);
     assert_eq!(
-        told.one(&one, "RPOPLPUSH jobs doing", text("a")),
+        fixture.run(&first, "RPOPLPUSH jobs doing", text("a")),
         ["jobs delivered later-1~1"]
     );
     // A member that is only removed is not stored in any key.
-    told.one(&Author::Client, "ZADD later 5 b", number(1));
-    let taken = told.one(&one, "ZREM later b", number(1));
+    fixture.run(&Caller::Client, "ZADD later 5 b", number(1));
+    let taken = fixture.run(&first, "ZREM later b", number(1));
     assert_eq!(taken, ["later delivered later-2~1", "later-2~1 deleted"]);
 }
 
 #[test]
-fn a_claimed_member_stays_in_its_set_until_it_is_done() {
+fn claimed_member_stays_until_removed() {
     let claim = Some(KeyPattern::parse("in-progress:{job}").unwrap());
     let key = "arq:queue".to_owned();
-    let mut told = Told::of(&[("jobs", queue(KeyKind::Sorted { key, claim }, &[]))]);
-    let (one, two) = (worker(1), worker(2));
-    told.does(
-        &Author::Client,
+    let mut fixture = Fixture::new(&[("jobs", queue(KeyKind::Sorted { key, claim }, &[]))]);
+    let (first, second) = (worker(1), worker(2));
+    fixture.transaction(
+        &Caller::Client,
         &["PSETEX job:j1 9 x", "ZADD arq:queue 5 j1"],
         vec![status("OK"), number(1)],
     );
-    let claimed = told.one(&one, "PSETEX in-progress:j1 9 1", status("OK"));
+    let claimed = fixture.run(&first, "PSETEX in-progress:j1 9 1", status("OK"));
     assert_eq!(claimed, ["arq:queue delivered arq:queue-1~1"]);
-    let Orphan::Ask(words) = told.view.orphaned("arq:queue-1~1") else {
+    let OrphanAction::RunCommand(args) = fixture.view.handle_orphan("arq:queue-1~1") else {
         panic!()
     };
-    assert_eq!(words, ["DEL", "in-progress:j1"]);
+    assert_eq!(args, ["DEL", "in-progress:j1"]);
     assert_eq!(
-        told.one(&two, "PSETEX in-progress:j1 9 1", status("OK")),
+        fixture.run(&second, "PSETEX in-progress:j1 9 1", status("OK")),
         ["arq:queue delivered arq:queue-1~2"]
     );
     assert_eq!(
-        told.one(&two, "DEL in-progress:j1", number(1)),
+        fixture.run(&second, "DEL in-progress:j1", number(1)),
         ["arq:queue-1~2 released"]
     );
-    told.one(&two, "PSETEX in-progress:j1 9 1", status("OK"));
+    fixture.run(&second, "PSETEX in-progress:j1 9 1", status("OK"));
     let done = ["DEL in-progress:j1", "ZREM arq:queue j1"];
     assert_eq!(
-        told.does(&two, &done, vec![number(1), number(1)]),
+        fixture.transaction(&second, &done, vec![number(1), number(1)]),
         ["arq:queue-1~3 deleted"]
     );
 }
 
 #[test]
-fn an_entry_is_a_group_s_until_it_is_acknowledged() {
+fn stream_entry_is_pending_until_acknowledged() {
     let kind = KeyKind::Stream {
         key: "s".to_owned(),
         group: "g".to_owned(),
     };
-    let mut told = Told::of(&[("events", queue(kind, &[]))]);
-    let (one, two) = (worker(1), worker(2));
+    let mut fixture = Fixture::new(&[("events", queue(kind, &[]))]);
+    let (first, second) = (worker(1), worker(2));
     assert_eq!(
-        told.one(&Author::Client, "XADD s * job a", text("1-0")),
+        fixture.run(&Caller::Client, "XADD s * job a", text("1-0")),
         ["s/g enqueued s/g/1-0"]
     );
     let entry = RespValue::List(vec![text("1-0"), pair("job", "a")]);
@@ -85,43 +88,46 @@ fn an_entry_is_a_group_s_until_it_is_acknowledged() {
         RespValue::List(vec![entry.clone()]),
     ])]);
     let line = "XREADGROUP GROUP g c BLOCK 0 STREAMS s >";
-    assert_eq!(told.one(&one, line, read.clone()), ["s/g delivered s/g/1-0~1"]);
     assert_eq!(
-        told.one(&one, "XREADGROUP GROUP other c STREAMS s >", read),
+        fixture.run(&first, line, read.clone()),
+        ["s/g delivered s/g/1-0~1"]
+    );
+    assert_eq!(
+        fixture.run(&first, "XREADGROUP GROUP other c STREAMS s >", read),
         NONE
     );
-    let Orphan::Ask(words) = told.view.orphaned("s/g/1-0~1") else {
+    let OrphanAction::RunCommand(args) = fixture.view.handle_orphan("s/g/1-0~1") else {
         panic!()
     };
-    assert_eq!(words[..6], ["XCLAIM", "s", "g", "c", "0", "1-0"]);
+    assert_eq!(args[..6], ["XCLAIM", "s", "g", "c", "0", "1-0"]);
     let claimed = RespValue::List(vec![
         text("0-0"),
         RespValue::List(vec![entry]),
         RespValue::List(Vec::new()),
     ]);
     assert_eq!(
-        told.one(&two, "XAUTOCLAIM s g d 0 0", claimed),
+        fixture.run(&second, "XAUTOCLAIM s g d 0 0", claimed),
         ["s/g delivered s/g/1-0~2"]
     );
-    assert_eq!(told.one(&two, "XACK s other 1-0", number(1)), NONE);
+    assert_eq!(fixture.run(&second, "XACK s other 1-0", number(1)), NONE);
     assert_eq!(
-        told.one(&two, "XACK s g 1-0", number(1)),
+        fixture.run(&second, "XACK s g 1-0", number(1)),
         ["s/g/1-0~2 deleted"]
     );
 }
 
 #[test]
-fn a_range_of_scores_takes_its_members_away() {
-    let mut told = Told::of(&[("jobs", list("jobs", &["wip"]))]);
-    let one = worker(1);
+fn removes_members_by_score_range() {
+    let mut fixture = Fixture::new(&[("jobs", list("jobs", &["wip"]))]);
+    let first = worker(1);
     for job in ["job-1", "job-2"] {
-        told.one(&Author::Client, &format!("RPUSH jobs {job}"), number(1));
-        told.one(&one, "LPOP jobs", text(job));
+        fixture.run(&Caller::Client, &format!("RPUSH jobs {job}"), number(1));
+        fixture.run(&first, "LPOP jobs", text(job));
     }
-    told.one(&one, "ZADD wip 10 job-1 20 job-2", number(2));
-    told.one(&one, "ZADD wip XX 30 job-2", number(0));
-    let cleaned = told.one(&one, "ZREMRANGEBYSCORE wip -inf (30", number(1));
+    fixture.run(&first, "ZADD wip 10 job-1 20 job-2", number(2));
+    fixture.run(&first, "ZADD wip XX 30 job-2", number(0));
+    let cleaned = fixture.run(&first, "ZREMRANGEBYSCORE wip -inf (30", number(1));
     assert_eq!(cleaned, ["jobs-1~1 deleted"]);
-    let cleaned = told.one(&one, "ZREMRANGEBYSCORE wip 0 30", number(1));
+    let cleaned = fixture.run(&first, "ZREMRANGEBYSCORE wip 0 30", number(1));
     assert_eq!(cleaned, ["jobs-2~1 deleted"]);
 }

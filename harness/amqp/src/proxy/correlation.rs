@@ -1,0 +1,199 @@
+//! Extracts IDs from AMQP calls and matches the calls against stages.
+
+use bytes::Bytes;
+use rehearsal_core::ids::DependencyName;
+use rehearsal_core::normalized::Signature;
+use rehearsal_manifest::lookup;
+use rehearsal_manifest::{CaptureSource, CorrelationRule, Manifest, Pattern, Selector, Stage};
+use rehearsal_proxy::call::{
+    CallContext, Correlate, IdCandidate, Item, Subject, subjects_from_ids,
+};
+use rehearsal_proxy::intercept::Reply;
+
+use super::call::{AmqpReply, AmqpRequest, Operation};
+use super::method::GET;
+
+impl Correlate for AmqpRequest {
+    fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<IdCandidate> {
+        let subjects = self.subjects_before(manifest, dependency).into_iter();
+        subjects.flat_map(|subject| subject.ids).collect()
+    }
+
+    fn value_groups(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Vec<String>> {
+        let items = self
+            .operations
+            .iter()
+            .filter_map(|operation| operation.item.as_ref());
+        let ids_per_item = items.map(|item| ids_in_item(manifest, dependency, item));
+        ids_per_item.map(IdCandidate::exact_values).collect()
+    }
+
+    fn subjects_before(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Subject> {
+        let items = self
+            .operations
+            .iter()
+            .map(|operation| operation.item.as_ref());
+        subjects_from_ids(items.map(|item| ids(manifest, dependency, item)))
+    }
+
+    fn subjects_after(
+        &self,
+        manifest: &Manifest,
+        dependency: &DependencyName,
+        reply: &Reply,
+    ) -> Option<Vec<Subject>> {
+        let items = self
+            .operations
+            .iter()
+            .map(|operation| item(operation, Some(reply)));
+        Some(subjects_from_ids(
+            items.map(|item| ids(manifest, dependency, item)),
+        ))
+    }
+
+    fn matches(&self, _: CallContext<'_>, pattern: &Pattern) -> bool {
+        match pattern {
+            // Every protocol uses the SQS action name to match a consumer's first receive.
+            Pattern::Action { action, queue } if action == "ReceiveMessage" => self
+                .receive_queue()
+                .is_some_and(|name| queue.as_ref().is_none_or(|it| it == name)),
+            Pattern::Action { action, queue } => {
+                self.matching_operations(action, queue.as_deref()).count() > 0
+            }
+            _ => false,
+        }
+    }
+
+    fn stage_hit_before(
+        &self,
+        wire: CallContext<'_>,
+        stage: &Stage,
+        pattern: &Pattern,
+    ) -> Option<Vec<Subject>> {
+        stage_hits(self, wire, stage, pattern, None)
+    }
+
+    fn stage_hit_after(
+        &self,
+        wire: CallContext<'_>,
+        stage: &Stage,
+        pattern: &Pattern,
+        reply: &Reply,
+    ) -> Option<Vec<Subject>> {
+        stage_hits(self, wire, stage, pattern, Some(reply)).filter(|_| reply.took_effect())
+    }
+
+    fn ids_in_item(
+        &self,
+        manifest: &Manifest,
+        dependency: &DependencyName,
+        item: &Item,
+    ) -> Vec<IdCandidate> {
+        ids_in_item(manifest, dependency, item)
+    }
+
+    fn normalize(&self, _: CallContext<'_>) -> Signature {
+        Signature::Action {
+            action: self.method.to_owned(),
+            queue: self.queue().cloned(),
+        }
+    }
+
+    fn polled_queues(&self, _: &Manifest, _: &DependencyName) -> Vec<(String, u32)> {
+        Vec::from_iter(self.receive_queue().map(|queue| (queue.clone(), 1)))
+    }
+}
+
+fn stage_hits(
+    request: &AmqpRequest,
+    wire: CallContext<'_>,
+    stage: &Stage,
+    pattern: &Pattern,
+    reply: Option<&Reply>,
+) -> Option<Vec<Subject>> {
+    let Pattern::Action { action, queue } = pattern else {
+        return None;
+    };
+    let mut subjects: Vec<Subject> = Vec::new();
+    for operation in request.matching_operations(action, queue.as_deref()) {
+        let item = item(operation, reply);
+        let captured = stage
+            .capture
+            .iter()
+            .filter_map(|(name, selector)| match selector {
+                CaptureSource::Selector(selector) => {
+                    Some((name.clone(), select(item?, selector).into_iter().next()?))
+                }
+                CaptureSource::Bind(_) | CaptureSource::Column(_) => None,
+            });
+        let ids = ids(wire.manifest, wire.dependency, item);
+        match subjects.first_mut() {
+            // A commit is a single stage hit, regardless of how many operations it contains.
+            Some(commit) if operation.method != action => {
+                commit.ids.extend(ids);
+                commit.captured.extend(captured);
+            }
+            _ => subjects.push(Subject {
+                ids,
+                captured: captured.collect(),
+                ..Subject::default()
+            }),
+        }
+    }
+    if subjects.is_empty() {
+        return None;
+    }
+    let is_global = stage.is_global() && pattern.is_receive();
+    Some(if is_global {
+        vec![Subject::without_message(subjects)]
+    } else {
+        subjects
+    })
+}
+
+/// Returns the message of an operation. For `basic.get`, the message is in the reply.
+fn item<'c>(operation: &'c Operation, reply: Option<&'c Reply>) -> Option<&'c Item> {
+    match reply.and_then(Reply::get::<AmqpReply>) {
+        Some(reply) if operation.method == GET => reply.delivered().next(),
+        _ => operation.item.as_ref(),
+    }
+}
+
+fn ids(manifest: &Manifest, dependency: &DependencyName, item: Option<&Item>) -> Vec<IdCandidate> {
+    let Some(item) = item else { return Vec::new() };
+    let mut ids = ids_in_item(manifest, dependency, item);
+    ids.extend((!item.message_id.is_empty()).then(|| IdCandidate::Exact(item.message_id.clone())));
+    ids
+}
+
+/// Returns the candidate IDs in a message.
+fn ids_in_item(manifest: &Manifest, dependency: &DependencyName, item: &Item) -> Vec<IdCandidate> {
+    match manifest.messages.correlate.get(dependency) {
+        Some(CorrelationRule::AnyValue) => {
+            values(item).map(|text| IdCandidate::text(text)).collect()
+        }
+        Some(CorrelationRule::Selectors(selectors)) => selectors
+            .iter()
+            .flat_map(|selector| select(item, selector))
+            .map(IdCandidate::Exact)
+            .collect(),
+        Some(CorrelationRule::Binds(_) | CorrelationRule::AnyBind) | None => Vec::new(),
+    }
+}
+
+pub(super) fn values(item: &Item) -> impl Iterator<Item = &Bytes> {
+    let fields = item.fields.iter().map(|(_, value)| value);
+    std::iter::once(&item.body)
+        .chain(fields)
+        .filter(|value| !value.is_empty())
+}
+
+fn select(item: &Item, selector: &Selector) -> Vec<String> {
+    let Selector::Attribute(name, _) = selector else {
+        return lookup::lookup_content(selector, &item.body);
+    };
+    let named = item.fields.iter().filter(|(field, _)| field == name);
+    named
+        .flat_map(|(_, value)| lookup::lookup_content(selector, value))
+        .collect()
+}

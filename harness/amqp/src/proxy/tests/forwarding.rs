@@ -1,0 +1,197 @@
+//! Proxy tests in which the test acts as the client, the broker and the `Interceptor`.
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use rehearsal_core::ids::Caller;
+use rehearsal_proxy::intercept::{Gate, Proxy, ProxyContext, Recorder, ReplyAction, RequestAction};
+use rehearsal_proxy::tls::Tls;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+
+use crate::proxy::connection::BARRIER_TAG;
+use crate::proxy::frame::{self, HEARTBEAT, PROTOCOL_HEADER};
+use crate::proxy::message::AmqpMessage;
+use crate::proxy::method::id;
+use crate::proxy::{BrokerView, open_with_view};
+
+const TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Returns a recorder that lets one request or reply through per permit.
+fn turnstile(permits: &Arc<Semaphore>) -> Arc<Recorder> {
+    async fn pass<T>(permits: Arc<Semaphore>, decision: T) -> T {
+        permits.acquire().await.unwrap().forget();
+        decision
+    }
+    let recorder = Recorder::new();
+    let (before, after) = (Arc::clone(permits), Arc::clone(permits));
+    recorder.rule_before(move |_| Some(pass(Arc::clone(&before), RequestAction::Forward).boxed()));
+    recorder.rule_after(move |_| Some(pass(Arc::clone(&after), ReplyAction::Deliver).boxed()));
+    recorder
+}
+
+struct Peer(TcpStream);
+
+impl Peer {
+    async fn send(&mut self, parts: &[&[u8]]) {
+        self.0.write_all(&parts.concat()).await.unwrap();
+    }
+
+    async fn expect_bytes(&mut self, parts: &[&[u8]]) {
+        let expected = parts.concat();
+        let mut got = vec![0; expected.len()];
+        tokio::time::timeout(TIMEOUT, self.0.read_exact(&mut got))
+            .await
+            .unwrap()
+            .unwrap();
+        assert_eq!(got, expected);
+    }
+
+    async fn expect_eof(&mut self) {
+        let mut rest = Vec::new();
+        tokio::time::timeout(TIMEOUT, self.0.read_to_end(&mut rest))
+            .await
+            .unwrap()
+            .unwrap();
+        assert_eq!(rest, b"");
+    }
+}
+
+/// A connection with channel 1 open.
+struct Fixture {
+    client: Peer,
+    broker: Peer,
+    permits: Arc<Semaphore>,
+    gate: Arc<Gate>,
+    view: Arc<BrokerView>,
+    _proxy: Proxy,
+}
+
+async fn fixture(permits: usize) -> Fixture {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    let (permits, gate) = (Arc::new(Semaphore::new(permits)), Arc::new(Gate::new()));
+    let context = ProxyContext {
+        caller: Caller::Client,
+        dependency: "broker".into(),
+        upstream: listener.local_addr().unwrap(),
+        listen_ip: Ipv4Addr::LOCALHOST.into(),
+        interceptor: turnstile(&permits),
+        gate: Arc::clone(&gate),
+        tls: Tls::default(),
+    };
+    let view = Arc::<BrokerView>::default();
+    let proxy = open_with_view(context, Arc::clone(&view)).await.unwrap();
+    let mut client = Peer(TcpStream::connect(proxy.address()).await.unwrap());
+    let open = frame::method(1, id::CHANNEL_OPEN, |it| it.u8(0));
+    client.send(&[PROTOCOL_HEADER, &open]).await;
+    let mut broker = Peer(listener.accept().await.unwrap().0);
+    broker.expect_bytes(&[PROTOCOL_HEADER, &open]).await;
+    Fixture {
+        client,
+        broker,
+        permits,
+        gate,
+        view,
+        _proxy: proxy,
+    }
+}
+
+fn publish(body: &str) -> Vec<u8> {
+    let method = frame::method(1, id::PUBLISH, |it| it.u16(0).name("").name("jobs").u8(0));
+    [method, frame::content(1, &AmqpMessage::json(body))].concat()
+}
+
+fn barrier() -> (Bytes, Bytes) {
+    (
+        frame::method(1, id::CANCEL, |it| it.name(BARRIER_TAG).u8(0)),
+        frame::method(1, id::CANCEL_OK, |it| it.name(BARRIER_TAG)),
+    )
+}
+
+#[tokio::test]
+async fn heartbeats_bypass_held_call_and_reply() {
+    let mut it = fixture(0).await;
+    let commit = frame::method(1, id::TX_COMMIT, |none| none);
+    let committed = frame::method(1, (90, 21), |none| none);
+    it.client.send(&[&commit]).await;
+    for _ in 0..2 {
+        it.client.send(&[HEARTBEAT]).await;
+        it.broker.expect_bytes(&[HEARTBEAT]).await;
+    }
+    it.permits.add_permits(1);
+    it.broker.expect_bytes(&[&commit]).await;
+    it.broker.send(&[&committed]).await;
+    for _ in 0..2 {
+        it.broker.send(&[HEARTBEAT]).await;
+        it.client.expect_bytes(&[HEARTBEAT]).await;
+    }
+    it.permits.add_permits(1);
+    it.client.expect_bytes(&[&committed]).await;
+}
+
+#[tokio::test]
+async fn forwards_after_disconnect_and_hides_barriers() {
+    let mut it = fixture(4).await;
+    let (barrier, barrier_reply) = barrier();
+    it.client.send(&[&publish("a"), &publish("b")]).await;
+    it.client.0.shutdown().await.unwrap();
+    for body in ["a", "b"] {
+        it.broker.expect_bytes(&[&publish(body), &barrier]).await;
+        it.broker.send(&[&barrier_reply]).await;
+    }
+    it.broker.expect_eof().await;
+    it.broker.0.shutdown().await.unwrap();
+    it.client.expect_eof().await;
+}
+
+#[tokio::test]
+async fn closed_gate_blocks_traffic() {
+    let mut it = fixture(0).await;
+    it.client
+        .send(&[&publish("held"), &publish("behind"), HEARTBEAT])
+        .await;
+    it.broker.expect_bytes(&[HEARTBEAT]).await;
+    it.gate.close().await;
+    it.permits.add_permits(4);
+    it.client.0.shutdown().await.unwrap();
+    it.broker.expect_eof().await;
+}
+
+#[tokio::test]
+async fn order_lock_blocks_deliveries_but_not_confirms() {
+    let mut it = fixture(usize::from(u8::MAX)).await;
+    let select = frame::method(1, id::CONFIRM_SELECT, |it| it.u8(0));
+    let selected = frame::method(1, (85, 11), |none| none);
+    let confirm = frame::method(1, id::ACK, |it| it.u64(1).u8(0));
+    it.client.send(&[&select]).await;
+    it.broker.expect_bytes(&[&select]).await;
+    it.broker.send(&[&selected]).await;
+    it.client.expect_bytes(&[&selected]).await;
+
+    let forwarding = it.view.order.read().await;
+    it.client.send(&[&publish("a")]).await;
+    it.broker.expect_bytes(&[&publish("a")]).await;
+    it.broker.send(&[&confirm]).await;
+    it.client.expect_bytes(&[&confirm]).await;
+
+    let deliver = frame::method(1, id::DELIVER, |it| {
+        it.name("c").u64(1).u8(0).name("").name("jobs")
+    });
+    let content = frame::content(1, &AmqpMessage::json("a"));
+    it.broker.send(&[&deliver, &content]).await;
+    // The lock is fair, so new readers fail once the delivery is waiting for the write lock.
+    let writer_is_waiting = async {
+        while it.view.order.try_read().is_ok() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, writer_is_waiting)
+        .await
+        .unwrap();
+    drop(forwarding);
+    it.client.expect_bytes(&[&deliver, &content]).await;
+}

@@ -1,0 +1,180 @@
+//! An indexed table of every message that has been in a queue.
+
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Index;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use indexmap::IndexMap;
+use rustc_hash::FxHashMap;
+
+use super::super::field::get;
+use super::super::message::AmqpMessage;
+
+#[derive(Clone, PartialEq)]
+pub(super) enum MessageState {
+    Fresh,
+    Requeued,
+    /// Delivered with this receipt and not yet acknowledged.
+    InFlight(String),
+    Gone,
+}
+
+impl MessageState {
+    const KINDS: u8 = 4;
+
+    fn kind(&self) -> u8 {
+        match self {
+            Self::Fresh => 0,
+            Self::Requeued => 1,
+            Self::InFlight(_) => 2,
+            Self::Gone => 3,
+        }
+    }
+}
+
+pub(super) struct QueuedMessage {
+    /// The queue's name in the manifest.
+    pub(super) queue: String,
+    /// The message. A UTF-8 body is dropped once the message is gone and confirmed.
+    pub(super) message: Arc<AmqpMessage>,
+    pub(super) state: MessageState,
+    /// Whether the publisher is still waiting for the broker's confirm.
+    pub(super) unconfirmed: bool,
+    fingerprint: u64,
+}
+
+/// The message counts of one queue.
+#[derive(Clone, Copy, Default)]
+pub(super) struct QueueTotals {
+    pub(super) waiting: usize,
+    /// The number of waiting messages that have an expiration.
+    pub(super) expiring: usize,
+    pub(super) in_flight: usize,
+}
+
+/// All queue messages. Every update goes through `update`, which keeps the indexes consistent.
+#[derive(Default)]
+pub(super) struct MessageTable {
+    all: Vec<QueuedMessage>,
+    counts: IndexMap<String, QueueTotals>,
+    /// Tuples of fingerprint, queue position in `counts`, state kind and message index.
+    sorted: BTreeSet<(u64, usize, u8, usize)>,
+    /// The first message with each body, keyed by the hash of the body as text.
+    first_with_body: FxHashMap<u64, usize>,
+}
+
+impl Index<usize> for MessageTable {
+    type Output = QueuedMessage;
+
+    fn index(&self, index: usize) -> &QueuedMessage {
+        &self.all[index]
+    }
+}
+
+fn hash(body: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    body.hash(&mut hasher);
+    hasher.finish()
+}
+
+fn replace_body(message: &AmqpMessage, body: Bytes) -> Arc<AmqpMessage> {
+    Arc::new(AmqpMessage {
+        body,
+        fields: message.fields.clone(),
+        properties: message.properties.clone(),
+    })
+}
+
+impl MessageTable {
+    pub(super) fn add(&mut self, queue: String, message: &Arc<AmqpMessage>) -> usize {
+        let index = self.all.len();
+        let body = hash(&String::from_utf8_lossy(&message.body));
+        self.first_with_body.entry(body).or_insert(index);
+        self.all.push(QueuedMessage {
+            queue,
+            message: Arc::clone(message),
+            state: MessageState::Fresh,
+            unconfirmed: false,
+            fingerprint: message.fingerprint(),
+        });
+        self.update_indexes(index, true);
+        index
+    }
+
+    /// Updates a message and its index entries. A replacement message must have the same
+    /// fingerprint.
+    pub(super) fn update(&mut self, index: usize, apply: impl FnOnce(&mut QueuedMessage)) {
+        self.update_indexes(index, false);
+        let queued = &mut self.all[index];
+        apply(queued);
+        // Drop the body to save memory, because a lookup by body supplies it again. A binary body
+        // is kept, because lookups use text.
+        if queued.state == MessageState::Gone
+            && !queued.unconfirmed
+            && str::from_utf8(&queued.message.body).is_ok()
+        {
+            queued.message = replace_body(&queued.message, Bytes::new());
+        }
+        self.update_indexes(index, true);
+    }
+
+    /// Adds a message to the indexes, or removes it if `insert` is `false`.
+    fn update_indexes(&mut self, index: usize, insert: bool) {
+        let queued = &self.all[index];
+        let entry = self.counts.entry(queued.queue.clone());
+        let key = (
+            queued.fingerprint,
+            entry.index(),
+            queued.state.kind(),
+            index,
+        );
+        let totals = entry.or_default();
+        let count = |count: &mut usize| *count = if insert { *count + 1 } else { *count - 1 };
+        match queued.state {
+            MessageState::Fresh | MessageState::Requeued => {
+                count(&mut totals.waiting);
+                if get(&queued.message.fields, "expiration").is_some() {
+                    count(&mut totals.expiring);
+                }
+            }
+            MessageState::InFlight(_) => count(&mut totals.in_flight),
+            MessageState::Gone => {}
+        }
+        if insert {
+            self.sorted.insert(key);
+        } else {
+            self.sorted.remove(&key);
+        }
+    }
+
+    /// Returns the first message with this fingerprint for each combination of queue and state.
+    pub(super) fn first_per_state(&self, fingerprint: u64) -> impl Iterator<Item = usize> {
+        let last = (fingerprint, usize::MAX, MessageState::KINDS, 0);
+        let from = move |queue, kind| {
+            self.sorted
+                .range((fingerprint, queue, kind, 0)..last)
+                .next()
+        };
+        std::iter::successors(from(0, 0), move |found| from(found.1, found.2 + 1))
+            .map(|found| found.3)
+    }
+
+    pub(super) fn totals(&self, queue: &str) -> QueueTotals {
+        self.counts.get(queue).copied().unwrap_or_default()
+    }
+
+    pub(super) fn waiting(&self) -> usize {
+        self.counts.values().map(|totals| totals.waiting).sum()
+    }
+
+    pub(super) fn find_by_body(&self, body: &str) -> Option<Arc<AmqpMessage>> {
+        let message = &self.all[*self.first_with_body.get(&hash(body))?].message;
+        Some(if message.body.is_empty() {
+            replace_body(message, body.to_owned().into())
+        } else {
+            Arc::clone(message)
+        })
+    }
+}

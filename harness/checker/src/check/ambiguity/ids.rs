@@ -1,0 +1,202 @@
+//! Finds sends, writes and stage hits that belong to no message or to the wrong one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
+use rehearsal_core::text::plural;
+use rehearsal_manifest::{Binding, Pattern};
+use rustc_hash::FxHashSet;
+
+use super::{format_entries, format_messages};
+use crate::check::{Evidence, Finding, FindingKind, Ledger};
+use crate::history::{Attribution, Event, Text};
+
+pub(super) fn ambiguities(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
+    let mut ambiguities = unused_job_ids(evidence, ledger);
+    ambiguities.extend(writes_without_job(ledger));
+    ambiguities.extend(stages_without_delivery(evidence, ledger));
+    ambiguities
+}
+
+/// Detects that clients got job IDs that no call of the system contains, while the system handled
+/// unattributed queue messages. The system probably works with different IDs.
+fn unused_job_ids(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
+    let is_unattributed = |event: &Event| {
+        matches!(
+            event,
+            Event::Sent { message: None, .. } | Event::Delivered { message: None, .. }
+        )
+    };
+    let entries = evidence.entries.iter();
+    let unattributed = entries.filter(|entry| is_unattributed(&entry.event));
+    let mut unattributed: Vec<u64> = unattributed.map(|entry| entry.seq).collect();
+    if unattributed.is_empty() {
+        return Vec::new();
+    }
+    let mut unused: BTreeMap<&MessageName, &Text> = ledger
+        .accounts
+        .iter()
+        .filter_map(|(message, account)| Some((message, account.job.as_ref()?)))
+        .collect();
+    for entry in evidence.entries {
+        match &entry.event {
+            Event::Called {
+                caller,
+                messages,
+                attribution: Attribution::Id,
+                ..
+            } if caller.incarnation().is_some() => {
+                for message in messages {
+                    unused.remove(message);
+                }
+            }
+            Event::Stage {
+                message: Some(message),
+                ..
+            }
+            | Event::Alias { message, .. } => {
+                unused.remove(message);
+            }
+            _ => {}
+        }
+    }
+    // Ignore the queue messages that were attributed later.
+    let known: FxHashSet<u64> = ledger
+        .accounts
+        .values()
+        .flat_map(|account| account.sent.values().chain(&account.delivered))
+        .copied()
+        .collect();
+    unattributed.retain(|seq| !known.contains(seq));
+    let job_ids = ledger
+        .accounts
+        .values()
+        .filter(|account| account.job.is_some());
+    if unused.is_empty() || unused.len() < job_ids.count() || unattributed.is_empty() {
+        return Vec::new();
+    }
+    let job_ids: Vec<String> = unused
+        .iter()
+        .take(3)
+        .map(|(message, job)| format!("{message} is {job:?}"))
+        .collect();
+    let text = format!(
+        "the job IDs that clients received ({}) never appear in the system's calls, and some \
+         queue messages match no job (history: {}); check that `messages.submit.job` selects \
+         the right ID",
+        job_ids.join(", "),
+        format_entries(&unattributed)
+    );
+    vec![Finding::new(
+        FindingKind::JobIdNotObserved,
+        text,
+        unattributed,
+    )]
+}
+
+/// Detects external writes without a job ID. Duplicates among them cannot be found.
+fn writes_without_job(ledger: &Ledger) -> Option<Finding> {
+    let writes = ledger.unattributed_writes.iter();
+    let seqs: Vec<u64> = writes
+        .filter(|(_, job)| job.is_none())
+        .map(|(at, _)| *at)
+        .collect();
+    (!seqs.is_empty()).then(|| {
+        let text = format!(
+            "cannot determine the job of {} (history: {}); set `job` or `group` on the route, count the writes with a `global: true` stage, or set `write: false`",
+            plural(seqs.len(), "external write"),
+            format_entries(&seqs)
+        );
+        Finding::new(FindingKind::WriteWithoutJob, text, seqs)
+    })
+}
+
+/// The hits of one stage for messages that the role never received.
+struct UndeliveredHits<'e> {
+    dependency: &'e DependencyName,
+    seqs: Vec<u64>,
+    messages: BTreeSet<&'e MessageName>,
+}
+
+impl<'e> UndeliveredHits<'e> {
+    fn new(dependency: &'e DependencyName) -> Self {
+        Self {
+            dependency,
+            seqs: Vec::new(),
+            messages: BTreeSet::new(),
+        }
+    }
+}
+
+/// Detects stage hits for messages that a role never received, although it received others. This
+/// applies to databases without selectors, where an unrelated value can be mistaken for a known ID.
+fn stages_without_delivery(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
+    let manifest = evidence.manifest;
+    let inferred = |stage: &StageName| match manifest.stages.get(stage).map(|it| &it.binding) {
+        Some(Binding::Call {
+            dependency,
+            pattern: Pattern::Statement(_) | Pattern::Transaction(_),
+            ..
+        }) => (!manifest.messages.correlate.contains_key(dependency)).then_some(dependency),
+        _ => None,
+    };
+    if manifest
+        .stages
+        .keys()
+        .all(|stage| inferred(stage).is_none())
+    {
+        return Vec::new();
+    }
+    let delivered = ledger.messages_by_delivery();
+    let mut received: BTreeMap<&RoleName, FxHashSet<&MessageName>> = BTreeMap::new();
+    for delivery in ledger.deliveries().records() {
+        if let (Some(by), Some(messages)) =
+            (delivery.receiver.incarnation(), delivered.get(&delivery.at))
+        {
+            received.entry(&by.role).or_default().extend(messages);
+        }
+    }
+    let created = evidence.entries.iter().filter_map(|it| match &it.event {
+        Event::Created { message, .. } => Some(message),
+        _ => None,
+    });
+    let created: BTreeSet<&MessageName> = created.collect();
+    let mut found: BTreeMap<(&StageName, &RoleName), UndeliveredHits> = BTreeMap::new();
+    for entry in evidence.entries {
+        let Event::Stage {
+            stage,
+            incarnation,
+            message: Some(message),
+            ..
+        } = &entry.event
+        else {
+            continue;
+        };
+        let received_by_role = received.get(&incarnation.role);
+        let hits = received_by_role.is_some_and(|all| !all.contains(message))
+            && !created.contains(message);
+        if let (true, Some(dependency)) = (hits, inferred(stage)) {
+            let hits = found.entry((stage, &incarnation.role));
+            let hits = hits.or_insert_with(|| UndeliveredHits::new(dependency));
+            hits.seqs.push(entry.seq);
+            hits.messages.insert(message);
+        }
+    }
+    let findings = found.into_iter().map(|((stage, role), hits)| {
+        let UndeliveredHits {
+            dependency,
+            seqs,
+            messages,
+        } = hits;
+        let messages: Vec<&MessageName> = messages.into_iter().collect();
+        let text = format!(
+            "`{role}` reached stage `{stage}` for {} without having received it (history: {}); \
+             an unrelated value may have matched a job ID, so add a selector under \
+             `messages.correlate.{dependency}`",
+            format_messages(&messages),
+            format_entries(&seqs)
+        );
+        Finding::new(FindingKind::StageWithoutDelivery, text, seqs)
+    });
+    findings.collect()
+}

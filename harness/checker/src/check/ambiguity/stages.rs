@@ -1,0 +1,414 @@
+//! Finds terminal stages and totals that were never observed although there is evidence that they
+//! happened.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rehearsal_core::ids::{CallId, Caller, DependencyName, MessageName, RoleName, StageName};
+use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_core::text::plural;
+use rehearsal_manifest::protocol::CallPattern;
+use rehearsal_manifest::protocol::redis::KeyPattern;
+use rehearsal_manifest::similar_calls_hint;
+use rehearsal_manifest::{Binding, Pattern, Stage, Terminal};
+use rustc_hash::FxHashSet;
+
+use super::{format_entries, format_messages};
+use crate::check::totals::last_snapshot;
+use crate::check::{Evidence, Finding, FindingKind, Ledger};
+use crate::history::{CountSource, Entry, Event};
+
+pub(super) fn ambiguities(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
+    let stages = StageHits::new(evidence);
+    let mut ambiguities = unattributed_terminal_hits(evidence, ledger, &stages);
+    ambiguities.extend(unobserved_totals(evidence, &stages));
+    ambiguities.extend(undeclared_terminal_calls(evidence, ledger));
+    ambiguities.extend(unmatched_terminal_stages(evidence, ledger, &stages));
+    ambiguities
+}
+
+/// The stages that were reached, and their unattributed hits.
+struct StageHits<'e> {
+    reached: BTreeSet<&'e StageName>,
+    unattributed: BTreeMap<&'e StageName, Vec<u64>>,
+}
+
+impl<'e> StageHits<'e> {
+    fn new(evidence: Evidence<'e>) -> Self {
+        let mut stages = Self {
+            reached: BTreeSet::new(),
+            unattributed: BTreeMap::new(),
+        };
+        for entry in evidence.entries {
+            if let Event::Stage { stage, message, .. } = &entry.event {
+                stages.reached.insert(stage);
+                if message.is_none() {
+                    stages
+                        .unattributed
+                        .entry(stage)
+                        .or_default()
+                        .push(entry.seq);
+                }
+            }
+        }
+        stages
+    }
+}
+
+/// Detects terminal stage hits for unknown messages while known messages are unfinished.
+fn unattributed_terminal_hits(
+    evidence: Evidence<'_>,
+    ledger: &Ledger,
+    stages: &StageHits<'_>,
+) -> Vec<Finding> {
+    let unsettled = ledger.unsettled(None);
+    if unsettled.is_empty() {
+        return Vec::new();
+    }
+    let terminal = evidence.manifest.terminal.values();
+    let terminals: BTreeSet<&StageName> = terminal.map(|state| &state.stage).collect();
+    terminals.into_iter()
+        .filter_map(|stage| {
+            let seqs = stages.unattributed.get(stage)?;
+            let text = format!(
+                "terminal stage `{stage}` was reached {} for an unknown message (history: {}), and {} never finished; {}",
+                plural(seqs.len(), "time"),
+                format_entries(seqs),
+                format_messages(&unsettled),
+                evidence.manifest.stage_correlation_hint(stage),
+            );
+            Some(Finding::new(FindingKind::TerminalStageWithoutMessage, text, seqs.clone()))
+        })
+        .collect()
+}
+
+/// Detects totals for which the system reports a positive value although none of their stages was
+/// observed.
+fn unobserved_totals(evidence: Evidence<'_>, stages: &StageHits<'_>) -> Vec<Finding> {
+    let snapshot = last_snapshot(evidence);
+    evidence
+        .manifest
+        .totals
+        .iter()
+        .filter_map(|(name, total)| {
+            let counter = total.observed.as_ref()?;
+            let sum = |source: CountSource| -> Option<i64> {
+                let snapshot = snapshot.get(name.as_str())?.get(&source)?;
+                Some(snapshot.values().map(|(value, _)| value).sum())
+            };
+            let reported = sum(CountSource::Reported)?;
+            let reports = |name: &str| -> Vec<u64> {
+                let reports = snapshot
+                    .get(name)
+                    .and_then(|sources| sources.get(&CountSource::Reported));
+                reports
+                    .into_iter()
+                    .flatten()
+                    .map(|(_, (_, seq))| *seq)
+                    .collect()
+            };
+            let seen = counter
+                .add
+                .iter()
+                .any(|stage| stages.reached.contains(stage));
+            if reported <= 0
+                || sum(CountSource::Observed).is_some_and(|seen| seen > 0)
+                || seen
+                || counter.add.is_empty()
+            {
+                return None;
+            }
+            let described: Vec<String> = counter
+                .add
+                .iter()
+                .map(|stage| describe_stage(evidence, stage))
+                .collect();
+            let text = format!(
+                "the system reports {reported} for `{name}`, but none of its stages was reached: \
+                 {}; check the call patterns in the manifest",
+                described.join(", ")
+            );
+            Some(Finding::new(
+                FindingKind::TotalNotObserved,
+                text,
+                reports(name),
+            ))
+        })
+        .collect()
+}
+
+/// Detects a total of a terminal stage whose reported value exceeds the observed one by exactly the
+/// number of unfinished messages. A call without a stage probably finishes messages too.
+fn undeclared_terminal_calls(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
+    let unsettled = ledger.unsettled(None);
+    let snapshot = last_snapshot(evidence);
+    let totals = evidence.manifest.totals.iter();
+    let ambiguities = totals.filter_map(|(name, total)| {
+        let added = &total.observed.as_ref()?.add;
+        let state = added
+            .iter()
+            .find(|stage| evidence.manifest.is_terminal(stage))?;
+        let sources = snapshot.get(name.as_str())?;
+        let (seen, reports) = (
+            sources.get(&CountSource::Observed)?,
+            sources.get(&CountSource::Reported)?,
+        );
+        let seen: i64 = seen.values().map(|(value, _)| value).sum();
+        let reported: i64 = reports.values().map(|(value, _)| value).sum();
+        let is_explained = usize::try_from(reported - seen) == Ok(unsettled.len());
+        (seen > 0 && reported > seen && is_explained).then(|| {
+            let text = format!(
+                "the system reports {reported} for `{name}`, but the harness observed {seen} and \
+                 never saw {} finish; if a call other than {} finishes messages, give it a \
+                 stage and list that under `terminal`",
+                format_messages(&unsettled),
+                describe_stage(evidence, state)
+            );
+            Finding::new(
+                FindingKind::UndeclaredTerminalCall,
+                text,
+                reports.values().map(|(_, seq)| *seq).collect(),
+            )
+        })
+    });
+    ambiguities.collect()
+}
+
+/// Describes a stage by its call pattern and by the most similar calls that were observed.
+fn describe_stage(evidence: Evidence<'_>, name: &StageName) -> String {
+    let Some(stage) = evidence.manifest.stages.get(name) else {
+        return format!("`{name}`");
+    };
+    let calls_made = evidence
+        .entries
+        .iter()
+        .filter_map(|entry| match &entry.event {
+            Event::Called {
+                caller, normalized, ..
+            } => {
+                let by = caller.incarnation()?;
+                let normalized: &NormalizedCall = normalized.as_ref()?;
+                stage.roles.contains(&by.role).then_some(normalized)
+            }
+            _ => None,
+        });
+    let Binding::Call { pattern, .. } = &stage.binding else {
+        return format!("`{name}`");
+    };
+    let mut described = pattern.describe();
+    if !stage.when.is_empty() {
+        described.push_str(", if its `when` condition holds");
+    }
+    match similar_calls_hint(stage, calls_made) {
+        Some(seen) => format!("`{name}` ({described}; {seen})"),
+        None => format!("`{name}` ({described})"),
+    }
+}
+
+/// Detects a terminal stage that was never reached, although one of its roles wrote for an
+/// unfinished message with a similar call that matches no stage.
+fn unmatched_terminal_stages(
+    evidence: Evidence<'_>,
+    ledger: &Ledger,
+    stages: &StageHits<'_>,
+) -> Vec<Finding> {
+    let unsettled = BTreeSet::from_iter(ledger.unsettled(None));
+    let terminal = &evidence.manifest.terminal;
+    // Observing the terminal stages of one subscriber does not validate those of another.
+    let is_unseen = |state: &&Terminal| {
+        let all = terminal.values();
+        let mut alike =
+            all.filter(|it| state.subscriber.is_none() || it.subscriber == state.subscriber);
+        !alike.any(|it| stages.reached.contains(&it.stage))
+    };
+    let unseen = terminal.values().filter(is_unseen);
+    let unseen: Vec<&StageName> = unseen.map(|state| &state.stage).collect();
+    if unsettled.is_empty() || unseen.is_empty() {
+        return Vec::new();
+    }
+    let stage_call = |entry: &Entry| match entry.event {
+        Event::Stage { call, .. } => Some(call),
+        _ => None,
+    };
+    let stage_calls: FxHashSet<CallId> = evidence.entries.iter().filter_map(stage_call).collect();
+    let mut candidate_calls: BTreeMap<CallId, (u64, &MessageName)> = BTreeMap::new();
+    let mut found: BTreeMap<&StageName, Vec<u64>> = BTreeMap::new();
+    for entry in evidence.entries {
+        match &entry.event {
+            Event::Called { call, messages, .. } => {
+                let unfinished = messages.iter().find(|message| unsettled.contains(message));
+                if let Some(message) = unfinished {
+                    candidate_calls.insert(*call, (entry.seq, message));
+                }
+            }
+            Event::Replied {
+                call, wrote: true, ..
+            } if candidate_calls.contains_key(call) && !stage_calls.contains(call) => {
+                let (seq, _) = candidate_calls[call];
+                let index = evidence.entries.partition_point(|one| one.seq < seq);
+                let Event::Called {
+                    caller,
+                    dependency,
+                    actions,
+                    ..
+                } = &evidence.entries[index].event
+                else {
+                    continue;
+                };
+                for stage in similar_stages(evidence, &unseen, caller, dependency, actions) {
+                    found.entry(stage).or_default().push(seq);
+                }
+            }
+            _ => {}
+        }
+    }
+    found
+        .into_iter()
+        .map(|(stage, seqs)| {
+            let text = format!(
+                "terminal stage {} was never reached, but a similar call wrote data for an \
+                 unfinished message (history: {}); check the stage's call pattern",
+                describe_stage(evidence, stage),
+                format_entries(&seqs)
+            );
+            Finding::new(FindingKind::TerminalStageNotMatched, text, seqs)
+        })
+        .collect()
+}
+
+/// Returns the terminal stages that this call could have reached if its text were slightly
+/// different.
+fn similar_stages<'e>(
+    evidence: Evidence<'_>,
+    terminals: &[&'e StageName],
+    caller: &Caller,
+    dependency: &DependencyName,
+    actions: &[String],
+) -> Vec<&'e StageName> {
+    let Some(by) = caller.incarnation() else {
+        return Vec::new();
+    };
+    terminals
+        .iter()
+        .copied()
+        .filter(|name| {
+            evidence.manifest.stages.get(*name).is_some_and(|stage| {
+                stage.roles.contains(&by.role)
+                    && match &stage.binding {
+                        Binding::Call {
+                            dependency: stage_dependency,
+                            pattern,
+                            ..
+                        } => stage_dependency == dependency && is_similar(pattern, actions),
+                        Binding::Checkpoint(_) => false,
+                    }
+            })
+        })
+        .collect()
+}
+
+/// The Jaro-Winkler similarity from which two words count as a possible typo.
+const TYPO_SIMILARITY: f64 = 0.85;
+
+/// Returns whether a pattern may have been meant for a call with these actions. That requires the
+/// same method or action, or a statement whose first words differ only in spelling.
+fn is_similar(pattern: &Pattern, actions: &[String]) -> bool {
+    let wanted = match pattern {
+        Pattern::Statement(text) | Pattern::Transaction(text) => text.to_lowercase(),
+        Pattern::Action { action, .. } => return actions.contains(action),
+        Pattern::Request { method, .. } => return actions.contains(method),
+        // A row pattern has no call text that could be misspelled.
+        Pattern::Row { .. } => return false,
+        Pattern::Command { command, key } => {
+            return actions.iter().any(|action| {
+                let (name, actual) = action.split_once(' ').unwrap_or((action, ""));
+                // If the key matches exactly, the pattern is right and the call had no effect.
+                let near = |key: &KeyPattern| {
+                    key.matches(actual).is_none()
+                        && strsim::jaro_winkler(&key.to_string(), actual) >= TYPO_SIMILARITY
+                };
+                name == command && key.as_ref().is_some_and(near)
+            });
+        }
+    };
+    let is_typo = |action: &String| {
+        // If the spelling matches, the pattern is right and the call made no durable change.
+        if action.starts_with(&wanted) {
+            return false;
+        }
+        let mut words = wanted.split_whitespace().zip(action.split_whitespace());
+        words.all(|(wanted, actual)| strsim::jaro_winkler(wanted, actual) >= TYPO_SIMILARITY)
+    };
+    actions.iter().any(is_typo)
+}
+
+/// Detects stages that were never reached although a call differs from their pattern by one
+/// misspelled word.
+pub(super) fn misspelled(evidence: Evidence<'_>) -> Vec<Finding> {
+    let mut reached: BTreeSet<&StageName> = BTreeSet::new();
+    // The first call of each normalized form.
+    let mut calls_made: BTreeMap<(&RoleName, &NormalizedCall), u64> = BTreeMap::new();
+    for entry in evidence.entries {
+        match &entry.event {
+            Event::Stage { stage, .. } => {
+                reached.insert(stage);
+            }
+            Event::Called {
+                caller,
+                normalized: Some(normalized),
+                ..
+            } => {
+                if let Some(by) = caller.incarnation() {
+                    let normalized: &NormalizedCall = normalized;
+                    calls_made
+                        .entry((&by.role, normalized))
+                        .or_insert(entry.seq);
+                }
+            }
+            _ => {}
+        }
+    }
+    let manifest = evidence.manifest;
+    // A misspelled terminal stage leaves messages unfinished, which is reported separately.
+    let unreached = manifest
+        .stages
+        .iter()
+        .filter(|(name, _)| !reached.contains(name) && !manifest.is_terminal(name));
+    let ambiguities = unreached.filter_map(|(name, stage)| {
+        let Binding::Call {
+            dependency,
+            side,
+            pattern,
+        } = &stage.binding
+        else {
+            return None;
+        };
+        let role_calls = || {
+            calls_made.iter().filter(|((role, normalized), _)| {
+                stage.roles.contains(role) && normalized.dependency == *dependency
+            })
+        };
+        let candidates: Vec<&NormalizedCall> = role_calls().map(|((_, normalized), _)| *normalized).collect();
+        let suggestion = CallPattern::parse(&pattern.to_step_syntax()).ok()?.correct_typo(&candidates)?;
+        let calls: Vec<u64> = role_calls()
+            .filter(|((_, normalized), _)| suggestion.matches(normalized))
+            .map(|(_, first)| *first)
+            .collect();
+        // If the similar call has its own stage, the difference is intentional.
+        let has_own_stage = |other: &Stage| match &other.binding {
+            Binding::Call {
+                side: at, pattern, ..
+            } => at == side && other.when.is_empty() && pattern.to_step_syntax() == suggestion.to_string(),
+            Binding::Checkpoint(_) => false,
+        };
+        if manifest.stages.values().any(has_own_stage) {
+            return None;
+        }
+        let text = format!(
+            "stage `{name}` ({}) was never reached, but the system called \"{suggestion}\"; fix the \
+             spelling, or give that call its own stage if it is a different one",
+            pattern.describe()
+        );
+        Some(Finding::new(FindingKind::MisspelledStage, text, calls))
+    });
+    ambiguities.collect()
+}

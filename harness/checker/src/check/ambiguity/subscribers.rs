@@ -1,0 +1,247 @@
+//! Finds jobs that were sent to several queues when the manifest does not say which terminal state
+//! belongs to which queue.
+//!
+//! In that case a loss in one queue would go unnoticed, and the first consumer to finish would
+//! appear to delete early.
+
+use rehearsal_core::ids::{MessageName, RoleName};
+use rehearsal_manifest::{Level, Manifest};
+
+use crate::check::hops::{Hops, SendRecord};
+use crate::check::{Account, Deletion, Evidence, Finding, FindingKind, Ledger};
+use crate::history::Event;
+
+pub(super) fn ambiguities(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
+    let mut messages = ledger.accounts.keys();
+    let ambiguous = messages.find_map(|message| ambiguous_subscriber(evidence, ledger, message));
+    ambiguous
+        .into_iter()
+        .chain(undeclared_subscriber(evidence, ledger))
+        .collect()
+}
+
+fn ambiguous_subscriber(
+    evidence: Evidence<'_>,
+    ledger: &Ledger,
+    message: &MessageName,
+) -> Option<Finding> {
+    let at = ledger.ambiguous_entry(message)?;
+    let text = match evidence.at(at)? {
+        Event::Stage {
+            stage, incarnation, ..
+        } => format!(
+            "cannot determine the subscriber for which {incarnation} reached stage `{stage}` \
+             with {message}; give each subscriber its own stage under `terminal`, and set its \
+             `subscriber`"
+        ),
+        Event::Sent { queue, .. } | Event::Delivered { queue, .. } => format!(
+            "cannot determine the subscriber for which {message} was sent to `{}`, because the \
+             sender held messages of several; add this queue to the right `subscriber` under \
+             `terminal`",
+            queue_name(evidence.manifest, queue)
+        ),
+        _ => return None,
+    };
+    Some(Finding::new(
+        FindingKind::AmbiguousSubscriber,
+        text,
+        vec![at],
+    ))
+}
+
+/// Reports the first job that has a subscriber without a terminal state.
+fn undeclared_subscriber(evidence: Evidence<'_>, ledger: &Ledger) -> Option<Finding> {
+    let manifest = evidence.manifest;
+    let mut accounts = ledger.accounts.iter();
+    if !may_have_forks(manifest) || accounts.all(|(_, it)| it.sent.len() < 2) {
+        return None;
+    }
+    let hops = Hops::new(evidence, ledger);
+    let (message, fork) = ledger.accounts.keys().find_map(|message| {
+        let fork = Fork::find(evidence, ledger, &hops, message)?;
+        // `early_delete: off` lets one terminal state cover all queues, but it does not allow
+        // several.
+        let is_allowed = manifest.findings.early_delete == Level::Off
+            && !fork.explains(ledger.subscriber_accounts_of(message).next()?.account);
+        (!is_allowed).then_some((message, fork))
+    })?;
+    let [own, other] = fork.sends.map(|send| queue_name(manifest, send.queue));
+    let text = format!(
+        "{message} was sent to both `{own}` and `{other}` and deleted from `{own}`, which has \
+         no terminal state; add one for each subscriber under `terminal`, such as `NAME: {{ \
+         stage: STAGE, subscriber: {own} }}` (see docs/reference/queues.md)"
+    );
+    Some(Finding::new(
+        FindingKind::UndeclaredSubscriber,
+        text,
+        fork.sends.map(|it| it.at).to_vec(),
+    ))
+}
+
+fn queue_name(manifest: &Manifest, server_name: &str) -> String {
+    match manifest.find_queue(None, server_name) {
+        Some((dependency, queue)) => format!("{dependency}/{queue}"),
+        None => server_name.to_owned(),
+    }
+}
+
+fn may_have_forks(manifest: &Manifest) -> bool {
+    let mut queues = manifest
+        .queues()
+        .filter(|(owner, queue)| !manifest.dependencies[*owner].config.is_dead_letter(queue));
+    !manifest.terminal.is_empty() && queues.nth(1).is_some()
+}
+
+/// A job that was sent to several queues in parallel, at least one of which has no declared
+/// subscriber.
+pub(in crate::check) struct Fork<'h> {
+    /// The deleted queue message without a subscriber, and one that was sent in parallel to it.
+    sends: [&'h SendRecord<'h>; 2],
+    /// Whether the receivers of more than one of the queues can finish the job or have forwarded
+    /// it.
+    several_can_finish: bool,
+}
+
+impl<'h> Fork<'h> {
+    pub(in crate::check) fn find(
+        evidence: Evidence<'h>,
+        ledger: &'h Ledger,
+        hops: &'h Hops<'h>,
+        message: &'h MessageName,
+    ) -> Option<Self> {
+        let sends = hops.sends(message);
+        if sends.len() < 2 || !may_have_forks(evidence.manifest) {
+            return None;
+        }
+        let job = Job {
+            evidence,
+            hops,
+            message,
+            account: ledger.accounts.get(message)?,
+            shared: ledger.subscriber_accounts_of(message).next()?.account,
+        };
+        let [own, other] = job.shared.deletions.iter().find_map(|deletion| {
+            let message_id = deletion.message_id.as_deref()?;
+            let index = sends
+                .iter()
+                .position(|send| send.message_id == message_id)?;
+            let own = &sends[index];
+            let together = sends.iter().filter(|it| it.call == own.call);
+            let before = sends[..index].iter().rfind(|it| it.sender == own.sender);
+            let after = sends[index + 1..].iter().find(|it| it.sender == own.sender);
+            let near = together.chain(before).chain(after);
+            let mut parallel = near.filter(|it| job.are_parallel(own, it));
+            let other = parallel.find(|other| job.needs_terminal_state(own, deletion, other))?;
+            Some([own, other])
+        })?;
+        let together = sends.iter().filter(|it| it.call == own.call);
+        let several_can_finish = together.filter(|send| job.can_finish(send)).count() > 1;
+        Some(Self {
+            sends: [own, other],
+            several_can_finish,
+        })
+    }
+
+    /// Returns whether several terminal states in one generation could be one per subscriber. Their
+    /// exact number is not reliable, because a repeated write counts again if another write came in
+    /// between.
+    pub(in crate::check) fn explains(&self, account: &Account) -> bool {
+        let mut generation = 0..account.generations.len().max(1);
+        self.several_can_finish
+            && generation.any(|generation| account.terminals_in(generation).len() > 1)
+    }
+}
+
+struct Job<'h> {
+    evidence: Evidence<'h>,
+    hops: &'h Hops<'h>,
+    message: &'h MessageName,
+    account: &'h Account,
+    /// The part of the job that belongs to no subscriber.
+    shared: &'h Account,
+}
+
+impl Job<'_> {
+    /// Returns whether two sends are a fan-out. They must be in one call, or come from a process
+    /// that did not receive the job in between.
+    fn are_parallel(&self, one: &SendRecord<'_>, other: &SendRecord<'_>) -> bool {
+        let in_a_row = || {
+            let between = one.at.min(other.at)..one.at.max(other.at);
+            let message_ids = self.account.sent.keys();
+            let mut receives = message_ids.flat_map(|message_id| self.hops.receives(message_id));
+            one.sender.is_some_and(|by| by.incarnation().is_some())
+                && self.account.generation_at(one.at) == self.account.generation_at(other.at)
+                && !receives.any(|it| Some(&it.receiver) == one.sender && between.contains(&it.at))
+        };
+        let is_for_work = |send: &SendRecord<'_>| {
+            let manifest = self.evidence.manifest;
+            let queue = manifest.find_queue(None, send.queue);
+            queue.is_none_or(|(owner, queue)| {
+                let config = &manifest.dependencies[owner].config;
+                !config.is_dead_letter(queue) && !config.is_unconsumed(queue)
+            })
+        };
+        one.queue != other.queue
+            && (one.call == other.call || in_a_row())
+            && is_for_work(one)
+            && is_for_work(other)
+    }
+
+    /// Returns whether the deleted message `own` needs its own terminal state, given the parallel
+    /// message `other`. Two separate calls could also be consecutive steps of a pipeline, so they
+    /// need more evidence.
+    fn needs_terminal_state(
+        &self,
+        own: &SendRecord<'_>,
+        deletion: &Deletion,
+        other: &SendRecord<'_>,
+    ) -> bool {
+        if self.receivers(own).next().is_none() {
+            return false;
+        }
+        let is_subscribed = self.shared.sent.get(other.message_id).is_none();
+        if own.call == other.call {
+            let has_finished = self
+                .shared
+                .terminals
+                .iter()
+                .any(|(at, _)| *at < deletion.began);
+            return is_subscribed
+                || self.receivers(other).next().is_some()
+                || !(has_finished || self.can_finish(own));
+        }
+        let continues = self.shared.parked_at.is_some()
+            || self.hops.is_forwarded(self.message, self.account, deletion)
+            || self
+                .hops
+                .is_forwarded_late(self.message, self.account, deletion);
+        if is_subscribed {
+            return !continues || !self.shared.terminals.is_empty();
+        }
+        let is_by_other_receiver = |(at, _): &(u64, String)| {
+            matches!(self.evidence.at(*at), Some(Event::Stage { incarnation, .. })
+                if *at > other.at && self.receivers(other).any(|by| *by == incarnation.role))
+        };
+        !continues
+            && !self.can_finish(own)
+            && self.shared.terminals.iter().any(is_by_other_receiver)
+    }
+
+    fn receivers(&self, send: &SendRecord<'_>) -> impl Iterator<Item = &RoleName> {
+        let receives = self.hops.receives(send.message_id);
+        receives.filter_map(|it| Some(&it.receiver.incarnation()?.role))
+    }
+
+    /// Returns whether a receiver of this message has a terminal stage or has forwarded the job.
+    fn can_finish(&self, send: &SendRecord<'_>) -> bool {
+        let manifest = self.evidence.manifest;
+        self.receivers(send).any(|role| {
+            let terminals = manifest.terminal.values();
+            let mut stages = terminals.filter_map(|terminal| manifest.stages.get(&terminal.stage));
+            let later = self.hops.sends(self.message).iter();
+            let later = later.filter(|it| it.call != send.call && it.at > send.at);
+            let mut senders = later.filter_map(|it| it.sender?.incarnation());
+            stages.any(|stage| stage.roles.contains(role)) || senders.any(|by| by.role == *role)
+        })
+    }
+}

@@ -1,0 +1,282 @@
+//! Tests each ambiguity with a history that triggers it and one that does not.
+
+use rehearsal_core::ids::{Caller, ConnectionId};
+use rehearsal_core::normalized::{NormalizedCall, Signature};
+
+use crate::check::story::{Story, packer};
+use crate::check::{Finding, FindingKind, Verdict};
+use crate::history::{Attribution, CountSource, Event, Shared, Text};
+
+/// Builds a history in which M1 is received and attempted but reaches no terminal stage.
+fn received() -> Story {
+    Story::new()
+        .accepted("M1")
+        .sent("M1", "copy")
+        .delivered("M1", "copy")
+        .reached("tried", "M1")
+        .wrote("M1")
+}
+
+fn ambiguities(story: &Story) -> Vec<Finding> {
+    story.check().ambiguities
+}
+
+/// Asserts that the verdict is `error`, and returns the texts of the ambiguities of this kind.
+#[track_caller]
+fn assert_ambiguous(story: &Story, kind: FindingKind) -> String {
+    let result = story.check();
+    assert_eq!(result.verdict, Verdict::Error, "{result:#?}");
+    let ambiguities = result
+        .ambiguities
+        .iter()
+        .filter(|finding| finding.kind == kind);
+    let texts: Vec<&str> = ambiguities.map(|finding| finding.text.as_str()).collect();
+    texts.join("\n")
+}
+
+/// Appends a write for M1 that matches no stage.
+fn with_unstaged_write(story: Story, actions: &[&str]) -> Story {
+    let called = story.called(&packer(1), "");
+    let call = called.last_call();
+    let mut events = called.events().to_vec();
+    events.pop();
+    Story::from_events(events)
+        .with_last_call_id(call.0)
+        .then(Event::Called {
+            kind: None,
+            normalized: None,
+            call,
+            connection: ConnectionId(1),
+            caller: Caller::Process(packer(1)),
+            dependency: "database".into(),
+            summary: Text::default(),
+            actions: actions.iter().map(ToString::to_string).collect(),
+            messages: vec!["M1".into()].into(),
+            attribution: Attribution::Id,
+            receipts: Vec::new().into(),
+            content: None,
+        })
+        .then(Event::Replied {
+            transaction: None,
+            call,
+            summary: Text::default(),
+            status: None,
+            wrote: true,
+            deliverable: true,
+            ok: true,
+            content: None,
+        })
+}
+
+#[test]
+fn unattributed_terminal_hit_is_ambiguous() {
+    let story = received()
+        .reached_unattributed("shipped")
+        .deleted("M1", "copy")
+        .idle();
+    insta::assert_snapshot!(assert_ambiguous(&story, FindingKind::TerminalStageWithoutMessage), @"terminal stage `shipped` was reached 1 time for an unknown message (history: 10), and M1 \
+     never finished; what `messages.correlate.database` names held no known id there: name the \
+     place in that call that does, or have the call carry the id");
+    // If every message has finished, an extra unattributed hit is harmless.
+    let all = Story::new()
+        .shipped("M1")
+        .reached_unattributed("shipped")
+        .idle();
+    assert!(ambiguities(&all).is_empty());
+}
+
+#[test]
+fn unambiguous_loss_fails() {
+    let story = received().deleted("M1", "copy").idle();
+    assert_eq!(story.check().verdict, Verdict::Failed);
+    assert!(ambiguities(&story).is_empty());
+}
+
+#[test]
+fn reported_total_without_stage_hits_is_ambiguous() {
+    let story = received()
+        .deleted("M1", "copy")
+        .idle()
+        .counted("shipments", None, CountSource::Observed, 0)
+        .counted("shipments", None, CountSource::Reported, 1);
+    insta::assert_snapshot!(assert_ambiguous(&story, FindingKind::TotalNotObserved), @"the system reports 1 for `shipments`, but none of its stages was reached: `shipped` (a \
+     transaction with `insert into shipments`); check the call patterns in the manifest");
+    let none = received()
+        .deleted("M1", "copy")
+        .idle()
+        .counted("shipments", None, CountSource::Observed, 0)
+        .counted("shipments", None, CountSource::Reported, 0);
+    assert_eq!(none.check().verdict, Verdict::Failed);
+    // Once the stage was observed, its pattern is right and a mismatch is a violation.
+    let seen = Story::new()
+        .shipped("M1")
+        .idle()
+        .counted("shipments", None, CountSource::Observed, 1)
+        .counted("shipments", None, CountSource::Reported, 2);
+    assert_eq!(seen.check().verdict, Verdict::Failed);
+}
+
+#[test]
+fn unreached_terminal_stage_with_similar_write_is_ambiguous() {
+    let written = with_unstaged_write(received(), &["insert"])
+        .deleted("M1", "copy")
+        .idle();
+    insta::assert_snapshot!(assert_ambiguous(&written, FindingKind::TerminalStageNotMatched), @r"
+    terminal stage `put-aside` (a transaction with `insert into put_aside`) was never reached, but a similar call wrote data for an unfinished message (history: 10); check the stage's call pattern
+    terminal stage `shipped` (a transaction with `insert into shipments`) was never reached, but a similar call wrote data for an unfinished message (history: 10); check the stage's call pattern
+    ");
+    let another = with_unstaged_write(received(), &["update"])
+        .deleted("M1", "copy")
+        .idle();
+    assert_eq!(another.check().verdict, Verdict::Failed);
+    let reached_by_others = with_unstaged_write(received(), &["insert"])
+        .deleted("M1", "copy")
+        .shipped("M2")
+        .idle();
+    assert_eq!(reached_by_others.check().verdict, Verdict::Failed);
+}
+
+#[test]
+fn unused_job_ids_are_ambiguous() {
+    let story = Story::new()
+        .accepted("M1")
+        .called(&packer(1), "ReceiveMessage orders");
+    let call = story.last_call();
+    let unattributed = story.clone().then(Event::Sent {
+        call,
+        queue: "orders".into(),
+        message_id: "copy".into(),
+        message: None,
+        ids: vec!["another".to_owned()],
+    });
+    insta::assert_snapshot!(assert_ambiguous(&unattributed.idle(), FindingKind::JobIdNotObserved), @r#"the job IDs that clients received (M1 is "job-of-M1") never appear in the system's calls, and some queue messages match no job (history: 6); check that `messages.submit.job` selects the right ID"#);
+    // If the system does nothing at all, the message is lost.
+    assert_eq!(story.idle().check().verdict, Verdict::Failed);
+}
+
+#[test]
+fn write_without_job_is_ambiguous() {
+    let with_write = |job: Option<&str>| {
+        Story::new().shipped("M1").idle().then(Event::Performed {
+            route: None,
+            dependency: "carrier".into(),
+            request: "POST /parcels".into(),
+            write: true,
+            repeated: false,
+            message: None,
+            job: job.map(Into::into),
+            others: Vec::new().into(),
+            group: None,
+            bare: false,
+            status: 202,
+        })
+    };
+    insta::assert_snapshot!(assert_ambiguous(&with_write(None), FindingKind::WriteWithoutJob), @"cannot determine the job of 1 external write (history: 14); set `job` or `group` on the \
+     route, count the writes with a `global: true` stage, or set `write: false`");
+    assert_eq!(with_write(Some("another")).check().verdict, Verdict::Failed);
+}
+
+#[test]
+fn observed_violation_overrides_ambiguity() {
+    let story = received()
+        .wrote("M1")
+        .reached_unattributed("shipped")
+        .deleted("M1", "copy")
+        .idle();
+    assert_eq!(story.check().verdict, Verdict::Failed);
+}
+
+/// Builds a history in which the packer receives M1 but reaches a stage for M2.
+fn stage_for_other_message() -> Story {
+    Story::new()
+        .accepted("M2")
+        .accepted("M1")
+        .sent("M1", "copy")
+        .delivered("M1", "copy")
+        .reached("tried", "M2")
+}
+
+#[test]
+fn stage_without_delivery_is_ambiguous_without_selector() {
+    use crate::check::story::MANIFEST;
+    use crate::check::{Evidence, check_history};
+    let count_findings = |story: &Story, has_selector: bool| {
+        let mut manifest = MANIFEST.clone();
+        if !has_selector {
+            manifest
+                .messages
+                .correlate
+                .shift_remove(&rehearsal_core::ids::DependencyName::from("database"));
+        }
+        let result = check_history(Evidence {
+            manifest: &manifest,
+            entries: &story.entries(),
+        });
+        let ambiguities = result.ambiguities.iter();
+        ambiguities
+            .filter(|it| it.kind == FindingKind::StageWithoutDelivery)
+            .count()
+    };
+    let undelivered = stage_for_other_message();
+    assert_eq!(count_findings(&undelivered, false), 1);
+    assert_eq!(
+        count_findings(&undelivered, true),
+        0,
+        "the manifest has a selector for the ID"
+    );
+    let received = undelivered.sent("M2", "other").delivered("M2", "other");
+    assert_eq!(count_findings(&received, false), 0);
+}
+
+/// Builds a history in which the packer runs `statement` and then finishes its message.
+fn shipped_after(statement: &str) -> Story {
+    let called = Story::new().called(&packer(1), "");
+    let mut events = called.events().to_vec();
+    if let Some(Event::Called {
+        normalized,
+        dependency,
+        ..
+    }) = events.last_mut()
+    {
+        *dependency = "database".into();
+        *normalized = Some(Shared::from(NormalizedCall {
+            dependency: "database".into(),
+            signature: Signature::Statements(statement.to_owned()),
+        }));
+    }
+    let story = Story::from_events(events).with_last_call_id(called.last_call().0);
+    let received = story.accepted("M1").sent("M1", "copy");
+    let received = received.delivered("M1", "copy").wrote("M1");
+    received
+        .reached("shipped", "M1")
+        .deleted("M1", "copy")
+        .idle()
+}
+
+#[test]
+fn detects_misspelled_stage() {
+    let typo = shipped_after("insert into trie (job) values (?)");
+    let found = ambiguities(&typo);
+    let finding = found
+        .iter()
+        .find(|it| it.kind == FindingKind::MisspelledStage);
+    insta::assert_snapshot!(finding.unwrap().text, @r#"stage `tried` (a transaction with `insert into tries`) was never reached, but the system called "insert into trie"; fix the spelling, or give that call its own stage if it is a different one"#);
+    for other in ["insert into tries (job)", "insert into labels (job)"] {
+        assert!(ambiguities(&shipped_after(other)).is_empty(), "{other}");
+    }
+}
+
+#[test]
+fn detects_undeclared_terminal_call() {
+    let reporting = |reported| {
+        let second = Story::new().shipped("M2").accepted("M1").sent("M1", "copy");
+        let gone = second.delivered("M1", "copy").deleted("M1", "copy").idle();
+        let seen = gone.counted("shipments", None, CountSource::Observed, 1);
+        seen.counted("shipments", None, CountSource::Reported, reported)
+    };
+    insta::assert_snapshot!(assert_ambiguous(&reporting(2), FindingKind::UndeclaredTerminalCall), @"the system reports 2 for `shipments`, but the harness observed 1 and never saw M1 finish; \
+     if a call other than `shipped` (a transaction with `insert into shipments`) finishes \
+     messages, give it a stage and list that under `terminal`");
+    assert_eq!(reporting(1).check().verdict, Verdict::Failed);
+    assert_eq!(reporting(3).check().verdict, Verdict::Failed);
+}

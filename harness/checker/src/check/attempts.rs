@@ -1,0 +1,229 @@
+//! Counts the observed attempts in the current generation of each message. The counts are updated
+//! one entry at a time, so they can be queried at any point without rescanning the history.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rehearsal_core::call::{Extent, Side};
+use rehearsal_core::ids::{CallId, Caller, DependencyName, MessageName, RoleName, StageName};
+use rehearsal_manifest::{Binding, Exhausted, Manifest, StageCount};
+use rustc_hash::FxHashMap;
+
+use super::{Evidence, read_counter};
+use crate::history::{Captured, Entry, Event};
+
+/// Returns the messages that exhausted their attempts in their current generation, each with the
+/// sequence number of its terminal stage hit. A hit with a different label does not count.
+pub fn exhausted(evidence: Evidence<'_>) -> BTreeMap<MessageName, u64> {
+    let mut attempts = Attempts::new(evidence.manifest);
+    for entry in evidence.entries {
+        attempts.apply(entry);
+    }
+    attempts
+        .by_message
+        .into_iter()
+        .filter_map(|(message, generation)| Some((message, generation.exhausted?)))
+        .collect()
+}
+
+/// The attempts that were observed up to some point in a history.
+pub(super) struct Attempts<'m> {
+    manifest: &'m Manifest,
+    /// The manifest's definition of exhaustion, and its terminal stage.
+    exhausted: Option<(&'m Exhausted, &'m StageName)>,
+    counter: Option<&'m StageCount>,
+    /// The roles and dependencies whose calls can start an attempt.
+    starting: BTreeSet<(&'m RoleName, &'m DependencyName)>,
+    by_message: FxHashMap<MessageName, Generation>,
+    /// The unanswered calls that may have started an attempt. `open_at` has their sequence numbers
+    /// in order.
+    open: FxHashMap<CallId, u64>,
+    open_at: Vec<u64>,
+    /// The attempt starts for unknown messages, in order.
+    unattributed: Vec<u64>,
+}
+
+/// The current generation of a message.
+#[derive(Default)]
+struct Generation {
+    /// The start of the generation, if it was observed.
+    began: Option<u64>,
+    /// The entry at which the message exhausted its attempts.
+    exhausted: Option<u64>,
+    /// The number of attempts that were observed to start.
+    started: i64,
+    labels: BTreeSet<Option<String>>,
+}
+
+impl<'m> Attempts<'m> {
+    pub(super) fn new(manifest: &'m Manifest) -> Self {
+        let counter = manifest.attempts_count();
+        let attempts = manifest.attempts.as_ref();
+        let starting = counter
+            .into_iter()
+            .flat_map(|counter| &counter.add)
+            .filter_map(|stage| manifest.stages.get(stage))
+            .filter_map(|stage| match &stage.binding {
+                Binding::Call {
+                    side: Side::After,
+                    dependency,
+                    ..
+                } => Some((stage, dependency)),
+                _ => None,
+            })
+            .flat_map(|(stage, dependency)| stage.roles.iter().map(move |role| (role, dependency)))
+            .collect();
+        Self {
+            manifest,
+            exhausted: attempts.and_then(|attempts| {
+                let exhausted = attempts.exhausted.as_ref()?;
+                Some((
+                    exhausted,
+                    &manifest.terminal.get(&exhausted.terminal)?.stage,
+                ))
+            }),
+            counter,
+            starting,
+            by_message: FxHashMap::default(),
+            open: FxHashMap::default(),
+            open_at: Vec::new(),
+            unattributed: Vec::new(),
+        }
+    }
+
+    pub(super) fn apply(&mut self, entry: &Entry) {
+        read_counter::increment();
+        let seq = entry.seq;
+        match &entry.event {
+            Event::Submitting { message, .. } => {
+                let generation = self.generation_mut(message);
+                if generation.began.is_none() {
+                    generation.begin_first(seq);
+                }
+            }
+            Event::Called {
+                call,
+                caller,
+                dependency,
+                ..
+            } if self.may_start(caller, dependency) => {
+                self.open.insert(*call, seq);
+                self.open_at.push(seq);
+            }
+            Event::Replied { call, .. }
+            | Event::NotForwarded {
+                call,
+                extent: Extent::Nothing,
+            }
+            | Event::Injected {
+                call,
+                side: Side::Before,
+                ..
+            } => self.close(*call),
+            Event::Stage {
+                stage,
+                message: None,
+                ..
+            } if self.is_start_stage(stage) => self.unattributed.push(seq),
+            Event::Stage {
+                stage,
+                message: Some(message),
+                captured,
+                ..
+            } => self.on_stage(seq, stage, message, captured),
+            _ => {}
+        }
+    }
+
+    fn on_stage(
+        &mut self,
+        seq: u64,
+        stage: &StageName,
+        message: &MessageName,
+        captured: &Captured,
+    ) {
+        let replayed = self.manifest.replay.as_ref() == Some(stage);
+        let is_exhausted = self.exhausted.is_some_and(|(exhausted, terminal_stage)| {
+            let labelled = exhausted.label.as_ref();
+            terminal_stage == stage
+                && labelled.is_none_or(|(by, label)| captured.get(by) == Some(label))
+        });
+        let step = self.counter.map_or(0, |counter| counter.delta(stage));
+        if !replayed && !is_exhausted && step == 0 {
+            return;
+        }
+        let counter = self.counter;
+        let generation = self.generation_mut(message);
+        if replayed {
+            generation.begin_replay(seq);
+        }
+        if is_exhausted {
+            generation.exhausted.get_or_insert(seq);
+        }
+        if step != 0
+            && let Some(counter) = counter
+        {
+            let label = counter.by.as_ref().map(|by| captured.get(by).cloned());
+            if !counter.distinct || generation.labels.insert(label.flatten()) {
+                generation.started += step;
+            }
+        }
+    }
+
+    /// Returns the entry at which a message exhausted its attempts.
+    pub(super) fn exhausted_at(&self, message: &MessageName) -> Option<u64> {
+        self.by_message.get(message)?.exhausted
+    }
+
+    /// Returns two counts: the attempts of a message that were observed to start, and the
+    /// additional ones that may have started unobserved or unattributed.
+    pub(super) fn started(&self, message: &MessageName) -> Option<(i64, i64)> {
+        self.counter?;
+        let generation = self.by_message.get(message)?;
+        let since = |seqs: &[u64]| {
+            let before = seqs.partition_point(|at| Some(*at) < generation.began);
+            i64::try_from(seqs.len() - before).unwrap_or(i64::MAX)
+        };
+        let possible = since(&self.open_at).saturating_add(since(&self.unattributed));
+        Some((generation.started, possible))
+    }
+
+    fn may_start(&self, caller: &Caller, dependency: &DependencyName) -> bool {
+        let by = caller.incarnation().map(|incarnation| &incarnation.role);
+        by.is_some_and(|role| self.starting.contains(&(role, dependency)))
+    }
+
+    fn is_start_stage(&self, stage: &StageName) -> bool {
+        self.counter
+            .is_some_and(|counter| counter.add.contains(stage))
+    }
+
+    fn close(&mut self, call: CallId) {
+        if let Some(at) = self.open.remove(&call)
+            && let Ok(index) = self.open_at.binary_search(&at)
+        {
+            self.open_at.remove(index);
+        }
+    }
+
+    fn generation_mut(&mut self, message: &MessageName) -> &mut Generation {
+        self.by_message.entry(message.clone()).or_default()
+    }
+}
+
+impl Generation {
+    /// Starts the first generation. An earlier terminal state still counts, but earlier attempts do
+    /// not.
+    fn begin_first(&mut self, at: u64) {
+        self.began = Some(at);
+        self.started = 0;
+        self.labels.clear();
+    }
+
+    /// Starts a new generation after a replay.
+    fn begin_replay(&mut self, at: u64) {
+        if self.began.is_some() {
+            self.exhausted = None;
+        }
+        self.begin_first(at);
+    }
+}

@@ -1,0 +1,164 @@
+//! Tracks jobs that are forwarded from one queue message to another.
+//!
+//! A job is not lost if the receiver sends a new message to a proxied queue before it deletes the
+//! old one. Relays, retries that send a new message, and manual redrives all work this way.
+
+use rehearsal_core::ids::{CallId, Caller, MessageName, RoleName};
+use rustc_hash::FxHashMap;
+
+use super::account::{Account, Deletion};
+use super::{Evidence, Ledger, SubscriberAccount};
+use crate::history::{Event, Text};
+use crate::model::{Deliveries, DeliveryRecord};
+
+/// The sends and receives of every queue message.
+pub(super) struct Hops<'e> {
+    sends: FxHashMap<&'e MessageName, Vec<SendRecord<'e>>>,
+    deliveries: &'e Deliveries,
+}
+
+pub(super) struct SendRecord<'e> {
+    pub(super) call: CallId,
+    pub(super) at: u64,
+    pub(super) message_id: &'e str,
+    pub(super) queue: &'e str,
+    /// The sender, or `None` if the call was not observed or the harness sent the message directly.
+    pub(super) sender: Option<&'e Caller>,
+}
+
+impl<'e> Hops<'e> {
+    pub(super) fn new(evidence: Evidence<'e>, ledger: &'e Ledger) -> Self {
+        let mut owners: FxHashMap<&str, Vec<&MessageName>> = FxHashMap::default();
+        for (message, account) in &ledger.accounts {
+            for id in account.sent.keys() {
+                owners.entry(id).or_default().push(message);
+            }
+        }
+        let mut callers: FxHashMap<CallId, &Caller> = FxHashMap::default();
+        let mut hops = Self {
+            sends: FxHashMap::default(),
+            deliveries: ledger.deliveries(),
+        };
+        for entry in evidence.entries {
+            match &entry.event {
+                Event::Called { call, caller, .. } => {
+                    callers.insert(*call, caller);
+                }
+                Event::Sent {
+                    call,
+                    queue,
+                    message_id,
+                    ..
+                } => {
+                    for message in owners.get(message_id.as_str()).into_iter().flatten() {
+                        hops.sends.entry(message).or_default().push(SendRecord {
+                            call: *call,
+                            at: entry.seq,
+                            message_id,
+                            queue,
+                            sender: callers.get(call).copied(),
+                        });
+                    }
+                }
+                _ => {}
+            }
+        }
+        hops
+    }
+
+    pub(super) fn sends(&self, message: &MessageName) -> &[SendRecord<'e>] {
+        self.sends.get(message).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn has_several_queues(&self, message: &MessageName) -> bool {
+        let sends = self.sends(message);
+        sends.iter().any(|send| send.queue != sends[0].queue)
+    }
+
+    pub(super) fn receives(&self, id: &str) -> impl Iterator<Item = &'e DeliveryRecord> + use<'e> {
+        self.deliveries.by_message_id(id)
+    }
+
+    /// Returns whether the job was forwarded before the deletion started, or in the same
+    /// transaction.
+    pub(super) fn is_forwarded(
+        &self,
+        message: &MessageName,
+        account: &Account,
+        deletion: &Deletion,
+    ) -> bool {
+        self.forwards(message, account, deletion)
+            .any(|send| send.at < deletion.began || send.call == deletion.call)
+    }
+
+    /// Returns whether the job was forwarded after the deletion started. A crash between the two
+    /// would have lost it.
+    pub(super) fn is_forwarded_late(
+        &self,
+        message: &MessageName,
+        account: &Account,
+        deletion: &Deletion,
+    ) -> bool {
+        self.forwards(message, account, deletion)
+            .any(|send| send.at > deletion.began)
+    }
+
+    /// Returns whether the deleting role first sent the job to `subscriber` after the deletion,
+    /// while it held no other queue message of the job.
+    pub(super) fn is_fanned_out_late(
+        &self,
+        subscriber: SubscriberAccount<'_>,
+        job: &Account,
+        deletion: &Deletion,
+    ) -> bool {
+        let mut sends = self.sends(subscriber.message).iter();
+        let first = sends.find(|send| subscriber.account.sent.get(send.message_id).is_some());
+        let (Some(first), Some(by)) = (first, &deletion.by) else {
+            return false;
+        };
+        let is_held = |id: &Text| {
+            let mut receives = self.receives(id);
+            Some(id) != deletion.message_id.as_ref()
+                && job.deleted.get(id).is_none_or(|at| *at > deletion.began)
+                && receives.any(|it| it.at < first.at && role(Some(&it.receiver)) == Some(&by.role))
+        };
+        first.at > deletion.began
+            && first.call != deletion.call
+            && role(first.sender) == Some(&by.role)
+            && !job.sent.keys().any(is_held)
+    }
+
+    /// Returns the sends that forward the job, from the first receive of the deleted message
+    /// onward.
+    ///
+    /// A send to the same queue counts only if its role received the deleted message. Otherwise it
+    /// is just a duplicate from the publisher.
+    fn forwards(
+        &self,
+        message: &MessageName,
+        account: &Account,
+        deletion: &Deletion,
+    ) -> impl Iterator<Item = &SendRecord<'e>> {
+        let id = deletion.message_id.as_deref().unwrap_or_default();
+        let received: Vec<_> = self.receives(id).collect();
+        let first = received.first().map_or(u64::MAX, |receive| receive.at);
+        self.sends(message).iter().filter(move |send| {
+            let other_queue = received.iter().all(|receive| receive.queue != *send.queue);
+            let by_receiver = || {
+                let sender = role(send.sender);
+                sender.is_none()
+                    || received
+                        .iter()
+                        .any(|record| role(Some(&record.receiver)) == sender)
+            };
+            send.message_id != id
+                && send.at > first
+                && (other_queue || by_receiver())
+                && account.sent.get(send.message_id).is_some()
+        })
+    }
+}
+
+fn role(caller: Option<&Caller>) -> Option<&RoleName> {
+    Some(&caller?.incarnation()?.role)
+}

@@ -1,0 +1,556 @@
+//! The ledger holds the account of every message. It is updated incrementally, so a growing history
+//! does not have to be read again from the start.
+
+mod subscribers;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use indexmap::IndexMap;
+use rehearsal_core::call::CHECKPOINT;
+use rehearsal_core::ids::{CallId, DependencyName, MessageName, StageName};
+use rehearsal_manifest::{CorrelationRule, Manifest};
+use rustc_hash::{FxBuildHasher, FxHashMap};
+
+use self::subscribers::Subscribers;
+use super::account::{QueueEvent, WriteOutcome};
+use super::id_map::{ById, IdMap};
+use super::{Account, Deletion, Evidence, SubscriberAccount, read_counter};
+use crate::history::{Entry, Event, Text};
+use crate::model::Deliveries;
+
+/// The accounts of all declared messages.
+#[derive(Clone, Debug, Default)]
+pub struct Ledger {
+    /// The accounts, sorted by message name.
+    pub accounts: IndexMap<MessageName, Account, FxBuildHasher>,
+    /// External writes that belong to no message, each with its sequence number and the job ID in
+    /// the request. Writes for a group or by a global stage are not included.
+    pub(crate) unattributed_writes: BTreeSet<(u64, Option<Text>)>,
+    /// The sequence number of the last entry that was read.
+    last_read: u64,
+    id_map: IdMap,
+    /// Every queue message that was sent or delivered, including those of unknown jobs.
+    queue_messages: ById<QueueMessage>,
+    /// Queue messages by the IDs in their body that no client has received yet.
+    pending_sends: FxHashMap<Text, Vec<Text>>,
+    /// Writes by the job ID that no client has received yet.
+    pending_writes: FxHashMap<Text, Vec<(u64, WriteOutcome)>>,
+    deliveries: Deliveries,
+    calls: QueueCalls,
+    subscribers: Subscribers,
+}
+
+/// The state of one queue message.
+#[derive(Clone, Debug, Default)]
+struct QueueMessage {
+    deleted: bool,
+    /// Whether `deleted` is uncertain because the delete used a stale receipt. A queue reports
+    /// success for such a delete whether or not it removes the message.
+    uncertain: bool,
+    /// The events from before the job was known. For a message with several jobs, all events.
+    pending_events: Vec<QueueEvent>,
+    /// The known jobs of a queue message that carries several.
+    jobs: Option<BTreeSet<MessageName>>,
+}
+
+impl Ledger {
+    /// Builds the ledger of a history.
+    pub fn new(evidence: Evidence<'_>) -> Self {
+        let mut ledger = Self::default();
+        ledger.catch_up(evidence);
+        ledger
+    }
+
+    /// Reads the entries that were appended since the last call.
+    pub fn catch_up(&mut self, evidence: Evidence<'_>) {
+        if self.last_read >= evidence.last() {
+            return;
+        }
+        // A late attribution changes entries that were already read, so start over.
+        let new = evidence.since(self.last_read);
+        if self.last_read > 0
+            && new
+                .iter()
+                .any(|entry| matches!(entry.event, Event::Attributed { .. }))
+        {
+            *self = Self::default();
+        }
+        if !self.id_map.is_final() {
+            self.apply_new(evidence);
+        }
+        // If one ID was assigned to two messages, earlier events may be in the wrong account.
+        // Resolve the IDs from the whole history and start over.
+        if self.id_map.is_final() || self.id_map.has_conflict() {
+            *self = Self {
+                id_map: IdMap::from_history(evidence),
+                ..Self::default()
+            };
+            self.apply_new(evidence);
+        }
+    }
+
+    fn apply_new(&mut self, evidence: Evidence<'_>) {
+        let known = self.accounts.len();
+        self.subscribers.init(evidence.manifest);
+        for entry in evidence.since(self.last_read) {
+            self.apply(evidence.manifest, entry);
+            if !evidence.manifest.subscribers.is_empty() {
+                self.subscribers.apply(&self.calls, evidence, entry);
+            }
+        }
+        self.subscribers
+            .split_changed(evidence, &self.accounts, &self.deliveries);
+        if self.accounts.len() > known {
+            // Accounts are large, and this sort moves each of them only once.
+            self.accounts
+                .sort_by_cached_key(|message, _| message.clone());
+        }
+        self.last_read = evidence.last();
+    }
+
+    fn apply(&mut self, manifest: &Manifest, entry: &Entry) {
+        read_counter::increment();
+        self.deliveries.apply(entry);
+        let seq = entry.seq;
+        match &entry.event {
+            Event::Declared { message, .. } => {
+                self.account_mut(message);
+            }
+            // A client that retries a submission does not start a new generation.
+            Event::Submitting { message, .. } => {
+                let generations = &mut self.account_mut(message).generations;
+                if generations.is_empty() {
+                    generations.push(seq);
+                }
+            }
+            Event::Accepted { message, job } => {
+                let account = self.account_mut(message);
+                account.accepted.get_or_insert(seq);
+                account.job = Some(job.clone());
+                self.on_job_id(job, message);
+            }
+            Event::Performed {
+                dependency,
+                request,
+                write,
+                repeated,
+                message,
+                job,
+                others,
+                group,
+                ..
+            } if *write || *repeated => {
+                let outcome = match write {
+                    true => WriteOutcome::Performed,
+                    false => WriteOutcome::Deduplicated,
+                };
+                let is_global = job.is_none()
+                    && message.is_none()
+                    && (group.is_some() || manifest.is_global_request(dependency, request));
+                if !is_global {
+                    self.on_write(seq, outcome, message.as_ref(), job.as_ref());
+                }
+                for other in others {
+                    self.on_write(seq, outcome, other.message.as_ref(), Some(&other.job));
+                }
+            }
+            Event::Created { message, job, .. } => {
+                let account = self.account_mut(message);
+                account.generations.push(seq);
+                account.accepted.get_or_insert(seq);
+                account.job = Some(job.clone());
+                self.on_job_id(job, message);
+            }
+            Event::Stage {
+                stage,
+                call,
+                message: Some(message),
+                repeats,
+                ..
+            } => self.on_stage(manifest, (seq, *call), (stage, *repeats), message),
+            _ => self.apply_queue_event(manifest, entry),
+        }
+    }
+
+    /// Applies the events that concern queue messages.
+    fn apply_queue_event(&mut self, manifest: &Manifest, entry: &Entry) {
+        let seq = entry.seq;
+        match &entry.event {
+            Event::Called {
+                call, dependency, ..
+            } => self.calls.record(manifest, dependency, *call, seq),
+            Event::Sent {
+                call,
+                message_id,
+                message,
+                ids,
+                ..
+            } => {
+                if ids.len() > 1 && self.calls.has_selectors(*call) {
+                    self.attribute_multi_job_send(message_id, message.as_ref(), ids);
+                } else {
+                    self.attribute_send(message_id, message.as_ref(), ids);
+                }
+                self.record(message_id, QueueEvent::Sent(seq));
+            }
+            Event::Delivered {
+                message_id,
+                message,
+                ..
+            } => {
+                if let Some(owner) = message {
+                    self.attribute(message_id, owner);
+                }
+                self.on_delivered(message_id);
+                self.record(message_id, QueueEvent::Delivered(seq));
+            }
+            Event::Alias { id, message } => self.attribute(id, message),
+            Event::Deleted {
+                call,
+                caller,
+                receipt,
+                message_id,
+                message,
+                kept,
+            } if *kept != Some(true) => {
+                let deletion = Deletion {
+                    at: seq,
+                    began: self.calls.began(*call).unwrap_or(seq),
+                    call: *call,
+                    message_id: message_id.clone(),
+                    by: caller.incarnation().cloned(),
+                };
+                if *kept == Some(false) || !self.is_stale_delete(&deletion, receipt) {
+                    self.on_deleted(message.as_ref(), deletion);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn on_stage(
+        &mut self,
+        manifest: &Manifest,
+        (seq, call): (u64, CallId),
+        (stage, repeats): (&StageName, bool),
+        message: &MessageName,
+    ) {
+        let mut terminals = manifest.terminal.iter().rev();
+        let terminal_name = terminals.find(|(_, by)| by.stage == *stage);
+        let account = self.account_mut(message);
+        if manifest.replay.as_ref() == Some(stage) {
+            account.generations.push(seq);
+        }
+        if manifest.parked.contains(stage) && !account.is_parked() {
+            account.parked_at = Some(seq);
+        }
+        if let Some((terminal_name, _)) = terminal_name {
+            account.record_terminal((seq, call), terminal_name, repeats);
+        }
+    }
+
+    /// Attributes a sent queue message to its job, either now or when a client receives one of its
+    /// IDs.
+    fn attribute_send(&mut self, message_id: &Text, message: Option<&MessageName>, ids: &[String]) {
+        if let Some(owner) = message.or_else(|| self.id_map.by_any_job(ids)).cloned() {
+            self.attribute(message_id, &owner);
+            return;
+        }
+        for id in ids {
+            let waiting = self.pending_sends.entry(id.as_str().into()).or_default();
+            waiting.push(message_id.clone());
+        }
+    }
+
+    /// Attributes a queue message to every job whose ID it contains.
+    fn attribute_multi_job_send(
+        &mut self,
+        id: &Text,
+        message: Option<&MessageName>,
+        ids: &[String],
+    ) {
+        let queued = self.queue_messages.entry(id.clone()).or_default();
+        let known_jobs = queued.jobs.get_or_insert_default();
+        // The message may have been delivered before its sender got the reply.
+        if let Some(first) = self.id_map.by_message_id(id)
+            && let Some(latest) = self.deliveries.by_message_id(id).next_back()
+            && known_jobs.insert(first.clone())
+        {
+            let account = self.accounts.get(first).into_iter();
+            let deletions = account.flat_map(|account| &account.deletions);
+            let own_deletions =
+                deletions.filter(|deletion| deletion.message_id.as_ref() == Some(id));
+            queued.pending_events.push(QueueEvent::Delivered(latest.at));
+            queued
+                .pending_events
+                .extend(own_deletions.cloned().map(QueueEvent::Deleted));
+        }
+        self.attribute_send(id, message, &[]);
+        for job in ids {
+            self.attribute_send(id, None, std::slice::from_ref(job));
+        }
+    }
+
+    /// Records a delivery. It shows that the message is in its queue, even if an earlier delete
+    /// reported success.
+    fn on_delivered(&mut self, id: &Text) {
+        let queued = self.queue_messages.entry(id.clone()).or_default();
+        queued.deleted = false;
+        queued.uncertain = false;
+    }
+
+    /// Returns whether the delete had no effect, because a later delivery had already replaced its
+    /// receipt.
+    fn is_stale_delete(&mut self, deletion: &Deletion, receipt: &str) -> bool {
+        let Some(id) = &deletion.message_id else {
+            return false;
+        };
+        let queued = self.queue_messages.get_mut(id);
+        let Some(queued) = queued.filter(|_| self.deliveries.is_stale(receipt)) else {
+            return false;
+        };
+        queued.uncertain = true;
+        let latest = self.deliveries.by_message_id(id).next_back();
+        latest.is_some_and(|it| it.receipt != *receipt && it.at < deletion.began)
+    }
+
+    fn on_deleted(&mut self, message: Option<&MessageName>, deletion: Deletion) {
+        let mut message = message;
+        if let Some(queued) = &deletion.message_id {
+            let queued = self.queue_messages.entry(queued.clone()).or_default();
+            queued.deleted = true;
+            message = message.filter(|_| queued.jobs.is_none());
+        }
+        match (message, deletion.message_id.clone()) {
+            (Some(message), _) => self
+                .account_mut(message)
+                .record(None, QueueEvent::Deleted(deletion)),
+            (None, Some(queued)) => self.record(&queued, QueueEvent::Deleted(deletion)),
+            (None, None) => {}
+        }
+    }
+
+    fn on_write(
+        &mut self,
+        seq: u64,
+        outcome: WriteOutcome,
+        message: Option<&MessageName>,
+        job: Option<&Text>,
+    ) {
+        let message = message.or_else(|| self.id_map.by_job(job?));
+        if let Some(message) = message.cloned() {
+            self.account_mut(&message).record_write(seq, outcome);
+            return;
+        }
+        if outcome == WriteOutcome::Performed {
+            self.unattributed_writes.insert((seq, job.cloned()));
+        }
+        if let Some(job) = job {
+            let waiting = self.pending_writes.entry(job.clone()).or_default();
+            waiting.push((seq, outcome));
+        }
+    }
+
+    /// Records a job ID, and attributes the earlier sends and writes with that ID to its message.
+    fn on_job_id(&mut self, job: &Text, message: &MessageName) {
+        self.id_map.insert_job(job, message);
+        for queued in self.pending_sends.remove(job).unwrap_or_default() {
+            self.attribute(&queued, message);
+        }
+        for (seq, outcome) in self.pending_writes.remove(job).unwrap_or_default() {
+            self.unattributed_writes.remove(&(seq, Some(job.clone())));
+            self.account_mut(message).record_write(seq, outcome);
+        }
+    }
+
+    fn attribute(&mut self, id: &Text, message: &MessageName) {
+        let events = match self.queue_messages.get_mut(id) {
+            Some(QueueMessage {
+                jobs: Some(known_jobs),
+                pending_events,
+                ..
+            }) => {
+                let is_new = known_jobs.insert(message.clone());
+                if is_new {
+                    pending_events.clone()
+                } else {
+                    Vec::new()
+                }
+            }
+            queued => {
+                self.id_map.insert_message_id(id, message);
+                queued.map_or_else(Vec::new, |queued| {
+                    std::mem::take(&mut queued.pending_events)
+                })
+            }
+        };
+        for event in events {
+            self.account_mut(message).record(Some(id), event);
+        }
+    }
+
+    fn record(&mut self, id: &Text, event: QueueEvent) {
+        let queued = self.queue_messages.entry(id.clone()).or_default();
+        if let Some(known_jobs) = &queued.jobs {
+            for message in known_jobs {
+                self.subscribers.mark_changed(message);
+                let account = self.accounts.entry(message.clone()).or_default();
+                account.record(Some(id), event.clone());
+            }
+            queued.pending_events.push(event);
+            return;
+        }
+        match self.id_map.by_message_id(id).cloned() {
+            Some(message) => self.account_mut(&message).record(Some(id), event),
+            None => queued.pending_events.push(event),
+        }
+    }
+
+    fn account_mut(&mut self, message: &MessageName) -> &mut Account {
+        self.subscribers.mark_changed(message);
+        match self.accounts.get_index_of(message) {
+            Some(index) => &mut self.accounts[index],
+            None => self.accounts.entry(message.clone()).or_default(),
+        }
+    }
+
+    /// Returns the minimum and maximum number of messages that the queues should still hold.
+    pub fn remaining_queue_messages(&self) -> (i64, i64) {
+        let count = |holds: fn(&QueueMessage) -> bool| {
+            let matching = self.queue_messages.values().filter(|queued| holds(queued));
+            i64::try_from(matching.count()).unwrap_or(i64::MAX)
+        };
+        (
+            count(|queued| !queued.deleted && !queued.uncertain),
+            count(|queued| !queued.deleted || queued.uncertain),
+        )
+    }
+
+    /// Returns the delivery table for the entries that were read.
+    pub(crate) fn deliveries(&self) -> &Deliveries {
+        &self.deliveries
+    }
+
+    /// Returns the messages of each delivery, by the delivery's sequence number.
+    pub(in crate::check) fn messages_by_delivery(&self) -> FxHashMap<u64, Vec<&MessageName>> {
+        let mut deliveries: FxHashMap<u64, Vec<&MessageName>> = FxHashMap::default();
+        for (message, account) in &self.accounts {
+            for at in &account.delivered {
+                deliveries.entry(*at).or_default().push(message);
+            }
+        }
+        deliveries
+    }
+
+    /// Returns the messages that reached this terminal state in their current generation, as a
+    /// whole or for a subscriber.
+    pub fn finished_as(&self, terminal_name: &str) -> BTreeSet<&MessageName> {
+        self.subscriber_accounts()
+            .filter(|SubscriberAccount { account, .. }| {
+                account.terminals.last().is_some_and(|(seq, last)| {
+                    last == terminal_name
+                        && account.generation_at(*seq) == account.current_generation()
+                })
+            })
+            .map(|view| view.message)
+            .collect()
+    }
+
+    /// Returns the messages that still need a terminal state for `subscriber`, or for any
+    /// subscriber if it is `None`.
+    pub fn unsettled(&self, subscriber: Option<&str>) -> Vec<&MessageName> {
+        let is_selected = |view: &SubscriberAccount<'_>| {
+            subscriber.is_none() || view.subscriber.is_none() || view.subscriber == subscriber
+        };
+        let views = self
+            .subscriber_accounts()
+            .filter(|it| it.is_unsettled() && is_selected(it));
+        let mut messages: Vec<_> = views.map(|view| view.message).collect();
+        messages.dedup();
+        messages
+    }
+
+    /// Returns the subscriber accounts of all jobs.
+    pub fn subscriber_accounts(&self) -> impl Iterator<Item = SubscriberAccount<'_>> {
+        let accounts = self.accounts.iter();
+        accounts.flat_map(|(message, account)| self.subscribers.accounts_for(message, account))
+    }
+
+    /// Returns the subscriber accounts of one job, starting with the one that has no subscriber.
+    pub(crate) fn subscriber_accounts_of<'l>(
+        &'l self,
+        message: &MessageName,
+    ) -> impl Iterator<Item = SubscriberAccount<'l>> + use<'l> {
+        let account = self.accounts.get_key_value(message).into_iter();
+        account.flat_map(|(message, account)| self.subscribers.accounts_for(message, account))
+    }
+
+    /// Returns the first entry of a job that could belong to more than one subscriber.
+    pub(super) fn ambiguous_entry(&self, message: &MessageName) -> Option<u64> {
+        self.subscribers.ambiguous_entry(message)
+    }
+}
+
+/// The calls to queues. Later entries refer to them by their call ID.
+#[derive(Clone, Debug, Default)]
+struct QueueCalls {
+    /// The sequence number at which each call started. Calls arrive almost in order and are looked
+    /// up soon afterward.
+    calls: BTreeMap<CallId, (u64, QueueSupport)>,
+    support_by_dependency: FxHashMap<DependencyName, QueueSupport>,
+}
+
+/// The role of a dependency in correlating queue messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum QueueSupport {
+    NoQueues,
+    Queues,
+    /// The dependency has queues, and `correlate` has selectors for them. Every selected value is a
+    /// job ID.
+    WithSelectors,
+}
+
+impl QueueSupport {
+    fn from_manifest(manifest: &Manifest, dependency: &DependencyName) -> Self {
+        let has_queues = match manifest.dependencies.get(dependency) {
+            Some(known) => !known.config.queues().is_empty(),
+            None => dependency.as_str() != CHECKPOINT,
+        };
+        match manifest.messages.correlate.get(dependency) {
+            _ if !has_queues => Self::NoQueues,
+            Some(CorrelationRule::Selectors(_)) => Self::WithSelectors,
+            _ => Self::Queues,
+        }
+    }
+}
+
+impl QueueCalls {
+    fn record(&mut self, manifest: &Manifest, to: &DependencyName, call: CallId, at: u64) {
+        let support = self
+            .support_by_dependency
+            .get(to)
+            .copied()
+            .unwrap_or_else(|| {
+                let support = QueueSupport::from_manifest(manifest, to);
+                self.support_by_dependency.insert(to.clone(), support);
+                support
+            });
+        if support != QueueSupport::NoQueues {
+            self.calls.insert(call, (at, support));
+        }
+    }
+
+    fn began(&self, call: CallId) -> Option<u64> {
+        self.calls.get(&call).map(|(at, _)| *at)
+    }
+
+    fn has_selectors(&self, call: CallId) -> bool {
+        matches!(
+            self.calls.get(&call),
+            Some((_, QueueSupport::WithSelectors))
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests;

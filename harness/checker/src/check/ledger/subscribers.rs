@@ -1,0 +1,408 @@
+//! Splits the account of each job among its subscribers. It does nothing unless the manifest
+//! declares subscribers.
+//!
+//! A queue message belongs to the subscriber whose queue it was in, and a terminal state to the one
+//! that its `subscriber` key names. Any other send, terminal state or parking belongs to the
+//! subscriber whose message the caller had received. Retries, relays and dead letters therefore
+//! stay with their original subscriber.
+
+use indexmap::IndexMap;
+use rehearsal_core::ids::{CallId, DependencyName, Incarnation, MessageName};
+use rehearsal_manifest::Manifest;
+use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
+
+use super::QueueCalls;
+use crate::check::account::QueueEvent;
+use crate::check::{Account, Deletion, Evidence, SubscriberAccount};
+use crate::history::{Entry, Event, Text};
+use crate::model::{Deliveries, DeliveryRecord};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Subscribers {
+    /// The subscriber names, in manifest order.
+    names: Vec<String>,
+    /// The subscriber of each queue, by the queue's name on the server.
+    queues: FxHashMap<(Option<DependencyName>, Text), Option<usize>>,
+    /// The origin of each queue message, by the queue's message ID.
+    origins: FxHashMap<Text, Origin>,
+    /// The entries at which each job reached a terminal state or was parked.
+    stage_hits: FxHashMap<MessageName, Vec<u64>>,
+    /// The jobs whose account has changed since it was last split.
+    changed: FxHashSet<MessageName>,
+    /// The jobs that reached at least one subscriber.
+    splits: FxHashMap<MessageName, Split>,
+}
+
+/// The origin of a queue message.
+#[derive(Clone, Debug, Default)]
+struct Origin {
+    /// The first subscriber whose queue held the message.
+    subscriber: Option<usize>,
+    sender: Option<(Incarnation, CallId)>,
+}
+
+impl Subscribers {
+    pub(super) fn init(&mut self, manifest: &Manifest) {
+        if self.names.is_empty() {
+            let names = manifest.subscribers.iter().map(|it| it.name.clone());
+            self.names = names.collect();
+        }
+    }
+
+    pub(super) fn mark_changed(&mut self, message: &MessageName) {
+        if !self.names.is_empty() {
+            self.changed.insert(message.clone());
+        }
+    }
+
+    fn subscriber_of_queue(
+        &mut self,
+        manifest: &Manifest,
+        dependency: Option<&DependencyName>,
+        queue: &Text,
+    ) -> Option<usize> {
+        let known = self.queues.entry((dependency.cloned(), queue.clone()));
+        *known.or_insert_with(|| {
+            let (dependency, queue) = manifest.find_queue(dependency, queue)?;
+            let named = (dependency.clone(), queue.clone());
+            let mut all = manifest.subscribers.iter();
+            all.position(|it| it.queues.contains(&named))
+        })
+    }
+
+    pub(super) fn apply(&mut self, calls: &QueueCalls, evidence: Evidence<'_>, entry: &Entry) {
+        let manifest = evidence.manifest;
+        let (id, queue, dependency, sender) = match &entry.event {
+            Event::Sent {
+                call,
+                queue,
+                message_id,
+                ..
+            } => match calls.began(*call).and_then(|at| evidence.at(at)) {
+                Some(Event::Called {
+                    caller, dependency, ..
+                }) => {
+                    let sender = caller.incarnation().map(|by| (by.clone(), *call));
+                    (message_id, queue, Some(dependency), sender)
+                }
+                _ => (message_id, queue, None, None),
+            },
+            Event::Delivered {
+                via,
+                queue,
+                message_id,
+                ..
+            } => (message_id, queue, Some(&via.1), None),
+            Event::Stage {
+                stage,
+                message: Some(message),
+                ..
+            } if manifest.is_terminal(stage) || manifest.parked.contains(stage) => {
+                let stage_hits = self.stage_hits.entry(message.clone()).or_default();
+                stage_hits.push(entry.seq);
+                return;
+            }
+            _ => return,
+        };
+        let subscriber = self.subscriber_of_queue(manifest, dependency, queue);
+        let origin = self.origins.entry(id.clone()).or_default();
+        origin.subscriber = origin.subscriber.or(subscriber);
+        origin.sender = origin.sender.take().or(sender);
+    }
+
+    pub(super) fn split_changed(
+        &mut self,
+        evidence: Evidence<'_>,
+        accounts: &IndexMap<MessageName, Account, FxBuildHasher>,
+        deliveries: &Deliveries,
+    ) {
+        for message in std::mem::take(&mut self.changed) {
+            match split_account(evidence, self, deliveries, &message, &accounts[&message]) {
+                Some(split) => self.splits.insert(message, split),
+                None => self.splits.remove(&message),
+            };
+        }
+    }
+
+    pub(super) fn accounts_for<'l>(
+        &'l self,
+        message: &'l MessageName,
+        job: &'l Account,
+    ) -> impl Iterator<Item = SubscriberAccount<'l>> {
+        let split = self.splits.get(message);
+        let shared = SubscriberAccount {
+            message,
+            subscriber: None,
+            account: split.map_or(job, |it| &it.shared),
+            is_fanned_out: split.is_some_and(|it| it.is_fanned_out),
+        };
+        let parts = split.map_or(&[][..], |it| &it.parts).iter();
+        std::iter::once(shared).chain(parts.map(move |(index, account)| SubscriberAccount {
+            message,
+            subscriber: Some(&self.names[*index]),
+            account,
+            is_fanned_out: false,
+        }))
+    }
+
+    pub(super) fn ambiguous_entry(&self, message: &MessageName) -> Option<u64> {
+        self.splits.get(message)?.ambiguous_entry
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Split {
+    /// The part of the job that belongs to no subscriber, such as the steps before the fan-out.
+    shared: Account,
+    is_fanned_out: bool,
+    /// The account of each subscriber, with the subscriber's index.
+    parts: Vec<(usize, Account)>,
+    /// The first entry that cannot be assigned to a subscriber.
+    ambiguous_entry: Option<u64>,
+}
+
+/// The index of a subscriber, or `None` for the part that belongs to no subscriber.
+type SubscriberIndex = Option<usize>;
+
+enum Step<'a> {
+    Sent(&'a Text),
+    Deleted(&'a Deletion),
+    Delivered(&'a DeliveryRecord),
+    Stage(&'a Event),
+}
+
+/// A queue message that a process received.
+struct Held<'a> {
+    message_id: &'a Text,
+    owner: SubscriberIndex,
+    deleted_by: Option<CallId>,
+}
+
+struct Splitter<'a> {
+    evidence: Evidence<'a>,
+    known: &'a Subscribers,
+    job: &'a Account,
+    split: Split,
+    owners: FxHashMap<&'a Text, SubscriberIndex>,
+    received_by: FxHashMap<&'a Incarnation, Vec<Held<'a>>>,
+}
+
+/// Splits the account of one job. Returns `None` if the job reached no subscriber.
+fn split_account(
+    evidence: Evidence<'_>,
+    known: &Subscribers,
+    deliveries: &Deliveries,
+    message: &MessageName,
+    job: &Account,
+) -> Option<Split> {
+    let sent = job.sent.pairs().map(|(id, at)| (*at, Step::Sent(id)));
+    let deleted = job.deletions.iter().map(|it| (it.at, Step::Deleted(it)));
+    let stage_hits = known.stage_hits.get(message).into_iter().flatten();
+    let stage_hits = stage_hits.filter_map(|at| Some((*at, Step::Stage(evidence.at(*at)?))));
+    let delivered = job.delivered.iter();
+    let delivered = delivered.filter_map(|at| Some((*at, Step::Delivered(deliveries.at(*at)?))));
+    let mut steps: Vec<_> = sent
+        .chain(deleted)
+        .chain(delivered)
+        .chain(stage_hits)
+        .collect();
+    // The sort is stable, so a message that is first seen at its delivery is sent before it is
+    // delivered.
+    steps.sort_by_key(|(at, _)| *at);
+    let mut splitter = Splitter {
+        evidence,
+        known,
+        job,
+        split: Split {
+            shared: empty_account(job),
+            is_fanned_out: false,
+            parts: Vec::new(),
+            ambiguous_entry: None,
+        },
+        owners: FxHashMap::default(),
+        received_by: FxHashMap::default(),
+    };
+    for (at, step) in steps {
+        match step {
+            Step::Sent(id) => splitter.on_sent(at, id),
+            Step::Deleted(deletion) => splitter.on_deleted(deletion),
+            Step::Delivered(delivery) => splitter.on_delivered(delivery),
+            Step::Stage(event) => splitter.on_stage(at, event),
+        }
+    }
+    (!splitter.split.parts.is_empty()).then(|| splitter.finish())
+}
+
+fn empty_account(job: &Account) -> Account {
+    Account {
+        accepted: job.accepted,
+        generations: job.generations.clone(),
+        ..Account::default()
+    }
+}
+
+impl<'a> Splitter<'a> {
+    fn account(&mut self, owner: SubscriberIndex) -> &mut Account {
+        let Some(owner) = owner else {
+            return &mut self.split.shared;
+        };
+        let parts = &mut self.split.parts;
+        let index = parts.partition_point(|(subscriber, _)| *subscriber < owner);
+        if parts
+            .get(index)
+            .is_none_or(|(subscriber, _)| *subscriber != owner)
+        {
+            parts.reserve_exact(1);
+            parts.insert(index, (owner, empty_account(self.job)));
+        }
+        &mut parts[index].1
+    }
+
+    fn on_sent(&mut self, at: u64, id: &'a Text) {
+        let origin = self.known.origins.get(id);
+        let owner = origin.and_then(|origin| {
+            origin.subscriber.or_else(|| {
+                let (sender, call) = origin.sender.as_ref()?;
+                self.subscriber_of_call(at, sender, *call)
+            })
+        });
+        self.owners.insert(id, owner);
+        self.account(owner).record(Some(id), QueueEvent::Sent(at));
+    }
+
+    fn on_delivered(&mut self, delivery: &'a DeliveryRecord) {
+        let id = &delivery.message_id;
+        let owner = self.owners.get(id).copied().flatten();
+        self.account(owner)
+            .record(Some(id), QueueEvent::Delivered(delivery.at));
+        if let Some(by) = delivery.receiver.incarnation() {
+            let held_messages = self.received_by.entry(by).or_default();
+            held_messages.retain(|held| held.message_id != id);
+            held_messages.push(Held {
+                message_id: id,
+                owner,
+                deleted_by: None,
+            });
+        }
+    }
+
+    fn on_deleted(&mut self, deletion: &'a Deletion) {
+        let id = deletion.message_id.as_ref();
+        let owner = id.and_then(|id| *self.owners.get(id)?);
+        self.account(owner)
+            .record(id, QueueEvent::Deleted(deletion.clone()));
+        let held_messages = deletion
+            .by
+            .as_ref()
+            .and_then(|by| self.received_by.get_mut(by));
+        let mut held_messages = held_messages.into_iter().flatten();
+        if let Some(held) = held_messages.find(|held| Some(held.message_id) == id) {
+            held.deleted_by = Some(deletion.call);
+        }
+    }
+
+    fn on_stage(&mut self, at: u64, event: &'a Event) {
+        let Event::Stage {
+            stage,
+            incarnation,
+            call,
+            repeats,
+            ..
+        } = event
+        else {
+            return;
+        };
+        let manifest = self.evidence.manifest;
+        let terminal = manifest.terminal.iter().rfind(|(_, it)| it.stage == *stage);
+        let owner = terminal
+            .and_then(|(_, terminal)| terminal.subscriber)
+            .or_else(|| {
+                if !self.received_by.contains_key(incarnation) && !self.split.parts.is_empty() {
+                    self.split.ambiguous_entry.get_or_insert(at);
+                }
+                self.subscriber_of_call(at, incarnation, *call)
+            });
+        if owner.is_none() && self.split.ambiguous_entry.is_some() {
+            return;
+        }
+        let account = self.account(owner);
+        if manifest.parked.contains(stage) && !account.is_parked() {
+            account.parked_at = Some(at);
+        }
+        if let Some((terminal, _)) = terminal {
+            // The repeated write may have been made for another subscriber, so the first one here
+            // counts.
+            let repeats = *repeats && !account.terminals.is_empty();
+            account.record_terminal((at, *call), terminal, repeats);
+        }
+    }
+
+    /// Returns the subscriber for which a process makes a call, based on the messages that it
+    /// received.
+    ///
+    /// It prefers messages that this call deletes, then in-flight ones, then unfinished ones, and
+    /// then any.
+    fn subscriber_of_call(&mut self, at: u64, by: &Incarnation, call: CallId) -> SubscriberIndex {
+        let held_messages = self.received_by.get(by)?;
+        let is_open = |held: &Held<'_>| {
+            let mut parts = self.split.parts.iter();
+            parts.any(|(subscriber, account)| {
+                Some(*subscriber) == held.owner && account.terminals.is_empty()
+            })
+        };
+        let rank = |held: &Held<'_>| match held.deleted_by {
+            Some(deleting) if deleting == call => 0,
+            None => 1,
+            Some(_) if is_open(held) => 2,
+            Some(_) => 3,
+        };
+        let best_rank = held_messages.iter().map(rank).min()?;
+        let mut candidates = held_messages.iter().filter(|held| rank(held) == best_rank);
+        let owner = candidates.next()?.owner;
+        if candidates.any(|held| held.owner != owner) {
+            self.split.ambiguous_entry.get_or_insert(at);
+            return None;
+        }
+        owner
+    }
+
+    fn finish(mut self) -> Split {
+        let job = self.job;
+        let has_part_in = |account: &Account, generation: usize| {
+            let terminals = account.terminals.iter().map(|(at, _)| at);
+            let mut seqs = account.sent.values().chain(terminals);
+            seqs.any(|at| job.generation_at(*at) == generation)
+        };
+        for (_, account) in &mut self.split.parts {
+            self.split.is_fanned_out |= has_part_in(account, job.current_generation());
+            // A replay for one subscriber does not start a new generation for the others.
+            let all = job.generations.iter().enumerate();
+            let own =
+                all.filter(|(generation, _)| *generation == 0 || has_part_in(account, *generation));
+            account.generations = own.map(|(_, start)| *start).collect();
+        }
+        if !self.may_skip_subscribers() {
+            let all = self.evidence.manifest.subscribers.iter().enumerate();
+            for (owner, _) in all.filter(|(_, it)| it.every_job) {
+                self.account(Some(owner));
+            }
+        }
+        self.split
+    }
+
+    /// Returns whether it is acceptable that a subscriber never got the job. That is the case if
+    /// the sender finished the job partway through the fan-out, or still holds its own queue
+    /// message. A terminal state before the first send does not count.
+    fn may_skip_subscribers(&self) -> bool {
+        let (shared, job) = (&self.split.shared, self.job);
+        let parts = self.split.parts.iter();
+        let sends = parts.flat_map(|(_, account)| account.sent.values());
+        let first = sends
+            .filter(|at| job.generation_at(**at) == job.current_generation())
+            .min();
+        let mut received = self.received_by.values().flatten();
+        shared.is_finished() && shared.terminals.iter().any(|(at, _)| Some(at) > first)
+            || received
+                .any(|held| held.owner.is_none() && shared.deleted.get(held.message_id).is_none())
+    }
+}

@@ -1,0 +1,339 @@
+//! Property tests on random histories of a correct system, with crashes at any stage, duplicates,
+//! redeliveries, replays and interleaved messages.
+//!
+//! The checker must accept every such history, and must reject it if an essential event is removed
+//! or duplicated.
+
+use proptest::prelude::*;
+use rehearsal_core::ids::{CallId, Caller, ConnectionId};
+
+use super::story::{MANIFEST, Story, packer};
+use super::{Evidence, check_history};
+use crate::check::Rule;
+use crate::history::{Attribution, Entry, Event, ExitCause, Text};
+
+/// The outcome of one delivery.
+#[derive(Clone, Copy, Debug)]
+enum Outcome {
+    /// The packer crashes right after the receive.
+    CrashAfterReceive,
+    /// The packer crashes after it records the attempt.
+    CrashAfterAttempt,
+    /// The packer crashes after the external write.
+    CrashAfterWrite,
+    /// The packer crashes between the terminal state and the deletion.
+    CrashBeforeDelete,
+    Success,
+    PutAside,
+}
+
+/// The planned events for one message.
+#[derive(Clone, Debug)]
+struct Plan {
+    outcomes: Vec<Outcome>,
+    /// Whether the publisher crashes after sending, and so sends the message again.
+    sent_twice: bool,
+    /// Whether an operator replays the message after it was put aside.
+    replayed: bool,
+}
+
+fn plan() -> impl Strategy<Value = Plan> {
+    let outcome = prop_oneof![
+        Just(Outcome::CrashAfterReceive),
+        Just(Outcome::CrashAfterAttempt),
+        Just(Outcome::CrashAfterWrite),
+        Just(Outcome::CrashBeforeDelete),
+        Just(Outcome::Success),
+        Just(Outcome::PutAside),
+    ];
+    let outcomes = prop::collection::vec(outcome, 1..5);
+    (outcomes, any::<bool>(), any::<bool>()).prop_map(|(outcomes, sent_twice, replayed)| Plan {
+        outcomes,
+        sent_twice,
+        replayed,
+    })
+}
+
+/// The state of one job in a correct system.
+struct Job {
+    name: String,
+    wrote: bool,
+    ended: bool,
+}
+
+impl Job {
+    /// Returns the events that a correct system produces for this plan.
+    fn events(plan: &Plan, number: u64) -> Vec<Event> {
+        let name = &format!("M{number}");
+        let mut job = Self {
+            name: name.to_owned(),
+            wrote: false,
+            ended: false,
+        };
+        let mut story = Story::new()
+            .with_last_call_id(1_000 * number)
+            .accepted(name);
+        let mut ids = vec!["first"];
+        if plan.sent_twice {
+            ids.push("twin");
+        }
+        for id in &ids {
+            story = story.sent(name, &job.message_id(id));
+        }
+        for outcome in &plan.outcomes {
+            if !job.ended {
+                story = job.delivery(story, *outcome, "first");
+            }
+        }
+        if !job.ended {
+            story = job.delivery(story, Outcome::Success, "first");
+        }
+        // Any remaining queue message belongs to a finished job and is deleted without an attempt.
+        for id in ids {
+            let id = job.message_id(id);
+            if !is_deleted(&story, &id) {
+                story = story.delivered(name, &id).deleted(name, &id);
+            }
+        }
+        if plan.replayed && is_put_aside(&story) {
+            job.ended = false;
+            let again = job.message_id("again");
+            story = story.reached("tried-again", name).sent(name, &again);
+            story = job.delivery(story, Outcome::Success, "again");
+        }
+        story.events()[1..].to_vec()
+    }
+
+    fn message_id(&self, which: &str) -> String {
+        format!("{which}-copy-of-{}", self.name)
+    }
+
+    fn delivery(&mut self, story: Story, outcome: Outcome, which: &str) -> Story {
+        let (name, id) = (self.name.clone(), self.message_id(which));
+        let crash = |story: Story| story.exited(ExitCause::Requested, &[&name]);
+        let story = story.delivered(&name, &id);
+        if matches!(outcome, Outcome::CrashAfterReceive) {
+            return crash(story);
+        }
+        let story = story.reached("tried", &name);
+        match outcome {
+            Outcome::CrashAfterReceive | Outcome::CrashAfterAttempt => return crash(story),
+            Outcome::PutAside => {
+                self.ended = true;
+                return story.reached("put-aside", &name).deleted(&name, &id);
+            }
+            Outcome::CrashAfterWrite | Outcome::CrashBeforeDelete | Outcome::Success => {}
+        }
+        let story = if self.wrote {
+            story
+        } else {
+            story.wrote(&name)
+        };
+        self.wrote = true;
+        if matches!(outcome, Outcome::CrashAfterWrite) {
+            return crash(story);
+        }
+        self.ended = true;
+        let story = story.reached("shipped", &name);
+        if matches!(outcome, Outcome::CrashBeforeDelete) {
+            return crash(story);
+        }
+        story.deleted(&name, &id)
+    }
+}
+
+fn is_deleted(story: &Story, id: &str) -> bool {
+    story.events().iter().any(
+        |event| matches!(event, Event::Deleted { message_id: Some(actual), .. } if actual == id),
+    )
+}
+
+fn is_put_aside(story: &Story) -> bool {
+    story
+        .events()
+        .iter()
+        .any(|event| matches!(event, Event::Stage { stage, .. } if stage.as_str() == "put-aside"))
+}
+
+/// Interleaves the events of several messages as `picks` dictates. Each message keeps its own
+/// order.
+fn interleave(plans: &[Plan], picks: &[prop::sample::Index]) -> Story {
+    let mut waiting: Vec<std::vec::IntoIter<Event>> = (1..)
+        .zip(plans)
+        .map(|(number, plan)| Job::events(plan, number).into_iter())
+        .collect();
+    let mut story = Story::new().called(&packer(1), "ReceiveMessage orders");
+    let mut picks = picks.iter().cycle();
+    while !waiting.is_empty() {
+        let next = picks.next().map_or(0, |pick| pick.index(waiting.len()));
+        match waiting[next].next() {
+            Some(event) => story = story.then(event),
+            None => drop(waiting.remove(next)),
+        }
+    }
+    story.idle()
+}
+
+/// Returns the one-based positions of the events that match the predicate.
+fn positions(story: &Story, predicate: impl Fn(&Event) -> bool) -> Vec<usize> {
+    (1..)
+        .zip(story.events())
+        .filter(|(_, event)| predicate(event))
+        .map(|(position, _)| position)
+        .collect()
+}
+
+fn is_terminal(event: &Event) -> bool {
+    matches!(event, Event::Stage { stage, .. } if matches!(stage.as_str(), "shipped" | "put-aside"))
+}
+
+fn is_write(event: &Event) -> bool {
+    matches!(event, Event::Performed { .. })
+}
+
+proptest! {
+    #[test]
+    fn accepts_correct_history(
+        plans in prop::collection::vec(plan(), 1..5),
+        picks in prop::collection::vec(any::<prop::sample::Index>(), 1..40),
+    ) {
+        let story = interleave(&plans, &picks);
+        let result = story.check();
+        prop_assert!(result.violations.is_empty(), "{:?}", result.violations);
+        prop_assert!(result.errors.is_empty());
+    }
+
+    #[test]
+    fn rejects_missing_terminal_state(
+        plans in prop::collection::vec(plan(), 1..5),
+        picks in prop::collection::vec(any::<prop::sample::Index>(), 1..40),
+        which in any::<prop::sample::Index>(),
+    ) {
+        let story = interleave(&plans, &picks);
+        let terminals = positions(&story, is_terminal);
+        let broken = story.without(*which.get(&terminals));
+        prop_assert!(!broken.violated_rules().is_empty());
+    }
+
+    #[test]
+    fn rejects_duplicate_terminal_state(
+        plans in prop::collection::vec(plan(), 1..5),
+        picks in prop::collection::vec(any::<prop::sample::Index>(), 1..40),
+        which in any::<prop::sample::Index>(),
+    ) {
+        let story = interleave(&plans, &picks);
+        let terminals = positions(&story, is_terminal);
+        let broken = story.duplicating(*which.get(&terminals));
+        prop_assert!(broken.violated_rules().contains(&Rule::DuplicateTerminalState));
+    }
+
+    #[test]
+    fn rejects_duplicate_or_missing_write(
+        plans in prop::collection::vec(plan(), 1..5),
+        picks in prop::collection::vec(any::<prop::sample::Index>(), 1..40),
+        which in any::<prop::sample::Index>(),
+    ) {
+        let story = interleave(&plans, &picks);
+        let writes = positions(&story, is_write);
+        prop_assume!(!writes.is_empty());
+        let position = *which.get(&writes);
+        prop_assert!(story.duplicating(position).violated_rules().contains(&Rule::DuplicateWrite));
+        let Event::Performed { message, .. } = &story.events()[position - 1] else { unreachable!() };
+        let shipped = story.events().iter().any(|event| matches!(
+            event,
+            Event::Stage { stage, message: actual, .. } if stage.as_str() == "shipped" && actual == message
+        ));
+        if shipped {
+            prop_assert!(!story.without(position).violated_rules().is_empty());
+        }
+    }
+
+    #[test]
+    fn rejects_missing_only_attempt(
+        plans in prop::collection::vec(plan(), 1..5),
+        picks in prop::collection::vec(any::<prop::sample::Index>(), 1..40),
+    ) {
+        let story = interleave(&plans, &picks);
+        let attempts_of = |name: &str| positions(&story, |event| matches!(
+            event,
+            Event::Stage { stage, message: Some(actual), .. } if stage.as_str() == "tried" && actual.as_str() == name
+        ));
+        for shipped in positions(&story, |event| matches!(event, Event::Stage { stage, .. } if stage.as_str() == "shipped")) {
+            let Event::Stage { message: Some(message), .. } = &story.events()[shipped - 1] else { unreachable!() };
+            if let [only] = attempts_of(message.as_str())[..] {
+                prop_assert!(story.without(only).violated_rules().contains(&Rule::StageOutOfOrder));
+            }
+        }
+    }
+
+    #[test]
+    fn compaction_preserves_result(
+        plans in prop::collection::vec(plan(), 1..5),
+        picks in prop::collection::vec(any::<prop::sample::Index>(), 1..40),
+        which in any::<prop::sample::Index>(),
+        calls in prop::collection::vec(any::<(prop::sample::Index, bool, bool)>(), 0..30),
+    ) {
+        let story = interleave(&plans, &picks);
+        let terminals = positions(&story, is_terminal);
+        for story in [story.without(*which.get(&terminals)), story] {
+            let full = with_calls(&story, &calls);
+            let mut kept = full.clone();
+            crate::history::Compactor::default().compact(&mut kept, u64::MAX);
+            let manifest = &*MANIFEST;
+            let run_check = |entries: &[Entry]| check_history(Evidence { manifest, entries });
+            let (all, compacted) = (run_check(&full), run_check(&kept));
+            prop_assert_eq!(all.verdict, compacted.verdict);
+            prop_assert_eq!(all.violations, compacted.violations);
+            prop_assert_eq!(all.errors, compacted.errors);
+            prop_assert_eq!(all.inconclusive, compacted.inconclusive);
+        }
+    }
+}
+
+/// Inserts routine calls between the events. The two flags say whether a call belongs to M1 and
+/// whether it writes.
+fn with_calls(story: &Story, calls: &[(prop::sample::Index, bool, bool)]) -> Vec<Entry> {
+    let mut events = story.events().to_vec();
+    for (number, (position, has_message, wrote)) in (1_000_000..).zip(calls) {
+        let call = CallId(number);
+        let (from, to) = (position.index(events.len() - 1) + 1, events.len());
+        let replied = Event::Replied {
+            transaction: None,
+            call,
+            summary: Text::default(),
+            status: None,
+            wrote: *wrote,
+            deliverable: true,
+            ok: true,
+            content: None,
+        };
+        events.insert(from + (to - from) / 2, replied);
+        let called = Event::Called {
+            call,
+            connection: ConnectionId(1),
+            caller: Caller::Process(packer(1)),
+            dependency: "database".into(),
+            kind: None,
+            summary: Text::default(),
+            actions: vec!["update orders set".to_owned()].into(),
+            normalized: None,
+            messages: has_message.then(|| "M1".into()).into_iter().collect(),
+            attribution: if *has_message {
+                Attribution::Id
+            } else {
+                Attribution::None
+            },
+            receipts: Vec::new().into(),
+            content: None,
+        };
+        events.insert(from, called);
+    }
+    (1..)
+        .zip(events)
+        .map(|(seq, event)| Entry {
+            seq,
+            at_us: seq,
+            event,
+        })
+        .collect()
+}

@@ -1,0 +1,130 @@
+//! Rule `activity-after-idle`: nothing happens to a finished job during the observation period.
+//!
+//! This catches late writes and stage hits from a leftover thread, timer or child process.
+
+use rehearsal_core::ids::RoleName;
+
+use crate::check::{Account, Evidence, Ledger, Rule, SubscriberAccount, Violation};
+use crate::history::{Entry, Event};
+
+pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
+    let entries = evidence.entries;
+    let observing = entries
+        .iter()
+        .rposition(|entry| matches!(entry.event, Event::Observing));
+    let Some(observing) = observing else {
+        return Vec::new();
+    };
+    let since = entries[observing].seq;
+    // An event is late if all subscribers of the job have finished, or if those that it concerns
+    // have.
+    let is_finished = |message: &Option<_>, concerns: &dyn Fn(&Account) -> bool| {
+        let all_finished = |filter: &dyn Fn(&SubscriberAccount<'_>) -> bool| {
+            let views = message
+                .iter()
+                .flat_map(|name| ledger.subscriber_accounts_of(name));
+            let mut views = views.filter(filter).peekable();
+            views.peek().is_some()
+                && views.all(|it| it.account.terminals.iter().any(|(at, _)| *at < since))
+        };
+        all_finished(&|view| !view.is_fanned_out) || all_finished(&|view| concerns(view.account))
+    };
+    let late_violation = |entry: &Entry| {
+        let activity = match &entry.event {
+            Event::Performed {
+                write,
+                repeated,
+                message,
+                request,
+                ..
+            } if *write || *repeated => match message {
+                Some(message) => format!("an external service received {request} for {message}"),
+                None => format!("an external service received {request}"),
+            },
+            Event::Stage {
+                stage,
+                incarnation,
+                message,
+                ..
+            } if is_finished(message, &|it| is_deleted_by(it, &incarnation.role)) => {
+                format!("{} reached stage `{stage}`", message_name(message.as_ref()))
+            }
+            Event::Sent {
+                queue,
+                message_id,
+                message,
+                ..
+            } if is_finished(message, &|it| it.sent.get(message_id).is_some()) => {
+                format!("{} was sent to `{queue}`", message_name(message.as_ref()))
+            }
+            _ => return None,
+        };
+        let at = entry.at_us.saturating_sub(entries[observing].at_us);
+        let after = std::time::Duration::from_micros(at).as_secs_f64();
+        Some(Violation {
+            rule: Rule::ActivityAfterIdle,
+            text: format!("{activity} {after:.1} s after the system became idle"),
+            evidence: vec![since, entry.seq],
+        })
+    };
+    entries[observing..]
+        .iter()
+        .filter_map(late_violation)
+        .collect()
+}
+
+fn is_deleted_by(account: &Account, role: &RoleName) -> bool {
+    let mut by = account.deletions.iter().filter_map(|it| it.by.as_ref());
+    by.any(|by| by.role == *role)
+}
+
+fn message_name(message: Option<&rehearsal_core::ids::MessageName>) -> String {
+    message.map(ToString::to_string).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::story::Story;
+
+    fn observing_story() -> Story {
+        Story::new().shipped("M1").idle().then(Event::Observing)
+    }
+
+    #[test]
+    fn rejects_late_write() {
+        assert!(observing_story().violated_rules().is_empty());
+        assert!(
+            observing_story()
+                .wrote("M1")
+                .violated_rules()
+                .contains(&Rule::ActivityAfterIdle)
+        );
+    }
+
+    #[test]
+    fn rejects_late_stage_or_send() {
+        assert_eq!(
+            observing_story().reached("tried", "M1").violated_rules()[..1],
+            [Rule::AttemptWithoutReceive]
+        );
+        assert!(
+            observing_story()
+                .reached("weighing", "M1")
+                .violated_rules()
+                .contains(&Rule::ActivityAfterIdle)
+        );
+        assert!(
+            observing_story()
+                .sent("M1", "late")
+                .violated_rules()
+                .contains(&Rule::ActivityAfterIdle)
+        );
+    }
+
+    #[test]
+    fn ignores_activity_before_observation_period() {
+        let before = Story::new().shipped("M1").idle().reached("weighing", "M1");
+        assert!(!before.violated_rules().contains(&Rule::ActivityAfterIdle));
+    }
+}

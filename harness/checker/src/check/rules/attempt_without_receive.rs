@@ -1,0 +1,130 @@
+//! Rule `attempt-without-receive`: every attempt is preceded by its own receive of the message.
+
+use std::collections::BTreeSet;
+
+use rehearsal_core::ids::{MessageName, RoleName};
+use rehearsal_core::text::plural;
+
+use crate::check::{Evidence, Ledger, Rule, Violation};
+use crate::history::Event;
+
+pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
+    let Some(counter) = evidence.manifest.attempts_count() else {
+        return Vec::new();
+    };
+    let roles: BTreeSet<&RoleName> = counter
+        .add
+        .iter()
+        .filter_map(|stage| evidence.manifest.stages.get(stage))
+        .flat_map(|stage| &stage.roles)
+        .collect();
+    let is_by_worker = |at: &u64| {
+        let by = ledger
+            .deliveries()
+            .at(*at)
+            .and_then(|it| it.receiver.incarnation());
+        by.is_some_and(|by| roles.contains(&by.role))
+    };
+    // Sorting by account index groups the starts of each message.
+    let mut starts: Vec<(Option<usize>, &MessageName, u64)> = Vec::new();
+    for entry in evidence.entries {
+        if let Event::Stage {
+            stage,
+            message: Some(message),
+            ..
+        } = &entry.event
+            && counter.add.contains(stage)
+        {
+            starts.push((ledger.accounts.get_index_of(message), message, entry.seq));
+        }
+    }
+    starts.sort_unstable();
+    let by_message = starts.chunk_by(|one, other| one.1 == other.1);
+    let unmatched = by_message.filter_map(|starts| {
+        let (index, message, _) = starts[0];
+        let delivered = index.map_or(&[][..], |index| &ledger.accounts[index].delivered);
+        let receives = || delivered.iter().copied().filter(is_by_worker);
+        let starts = || starts.iter().map(|(_, _, at)| *at);
+        let mut unused = receives();
+        let count = starts().position(|start| unused.next().is_none_or(|at| at > start))?;
+        let started = count + 1;
+        Some(Violation {
+            rule: Rule::AttemptWithoutReceive,
+            text: format!(
+                "{message} was attempted {} after being received {}",
+                plural(started, "time"),
+                plural(count, "time")
+            ),
+            evidence: receives()
+                .take(count)
+                .chain(starts().take(started))
+                .collect(),
+        })
+    });
+    let mut violations: Vec<Violation> = unmatched.collect();
+    violations.sort_by_key(|violation| violation.evidence.last().copied());
+    violations
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::story::Story;
+
+    fn received() -> Story {
+        Story::new()
+            .accepted("M1")
+            .sent("M1", "copy")
+            .delivered("M1", "copy")
+            .reached("tried", "M1")
+    }
+
+    #[test]
+    fn accepts_one_attempt_per_receive() {
+        let story = received().delivered("M1", "copy").reached("tried", "M1");
+        assert!(story.violated_rules().is_empty());
+    }
+
+    #[test]
+    fn rejects_two_attempts_for_one_receive() {
+        let story = received().reached("tried", "M1");
+        assert_eq!(story.violated_rules(), [Rule::AttemptWithoutReceive]);
+        // Each message is reported only once.
+        assert_eq!(
+            story.reached("tried", "M1").violated_rules(),
+            [Rule::AttemptWithoutReceive]
+        );
+    }
+
+    #[test]
+    fn rejects_attempt_before_receive() {
+        let story = Story::new()
+            .accepted("M1")
+            .sent("M1", "copy")
+            .reached("tried", "M1")
+            .delivered("M1", "copy");
+        assert_eq!(story.violated_rules(), [Rule::AttemptWithoutReceive]);
+    }
+
+    #[test]
+    fn ignores_receives_of_other_messages() {
+        let story = received().sent("M2", "other").delivered("M2", "other");
+        assert_eq!(
+            story.reached("tried", "M1").violated_rules(),
+            [Rule::AttemptWithoutReceive]
+        );
+    }
+
+    #[test]
+    fn counts_receive_attributed_late() {
+        let mut story = received();
+        let mut events = story.events().to_vec();
+        for event in &mut events {
+            if let Event::Delivered { message, .. } = event {
+                *message = None;
+            }
+        }
+        story = Story::from_events(events);
+        assert!(story.violated_rules().is_empty());
+    }
+}

@@ -1,0 +1,135 @@
+//! Rule `concurrency-not-restored`: if a run ends in normal mode, every live consumer is back at
+//! its configured concurrency.
+//!
+//! A consumer's concurrency is the size of its last poll plus the messages that it had in flight.
+
+use std::collections::BTreeSet;
+
+use rehearsal_core::ids::Incarnation;
+use rehearsal_core::text::plural;
+
+use crate::check::{Evidence, InFlightHistory, Ledger, Rule, Violation};
+use crate::history::Event;
+
+/// The maximum batch size of an SQS receive.
+const MAX_BATCH_SIZE: u32 = 10;
+
+pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
+    let Some(consumption) = &evidence.manifest.consumption else {
+        return Vec::new();
+    };
+    let last = evidence
+        .entries
+        .iter()
+        .rposition(|entry| matches!(entry.event, Event::Consumption { .. }));
+    let Some(last) = last else { return Vec::new() };
+    let Event::Consumption {
+        mode,
+        configured: Some(configured),
+    } = &evidence.entries[last].event
+    else {
+        return Vec::new();
+    };
+    if *mode != consumption.normal {
+        return Vec::new();
+    }
+    let before = Evidence {
+        entries: &evidence.entries[..last],
+        ..evidence
+    };
+    let live_consumers = live_consumers(before);
+    let in_flight = InFlightHistory::new(before);
+    live_consumers
+        .into_iter()
+        .filter(|incarnation| incarnation.role == consumption.role)
+        .filter_map(|incarnation| {
+            let poll = in_flight
+                .polls
+                .iter()
+                .rev()
+                .find(|poll| poll.incarnation == *incarnation)?;
+            // A message stops being in flight when its delete is answered, but the process may have
+            // sized its poll before it saw that reply. So use the peak count.
+            let concurrency = poll.max_messages as usize + poll.peak_in_flight;
+            let is_wrong = poll.max_messages > *configured
+                || (concurrency < *configured as usize && poll.max_messages < MAX_BATCH_SIZE);
+            is_wrong.then(|| Violation {
+                rule: Rule::ConcurrencyNotRestored,
+                text: format!(
+                    "{incarnation} polls for {} at a time in mode `{mode}`, but its configured concurrency is {configured}",
+                    plural(poll.max_messages, "message")
+                ),
+                evidence: vec![poll.at, evidence.entries[last].seq],
+            })
+        })
+        .collect()
+}
+
+fn live_consumers(evidence: Evidence<'_>) -> BTreeSet<&Incarnation> {
+    let mut live_consumers = BTreeSet::new();
+    for entry in evidence.entries {
+        match &entry.event {
+            Event::Receiving { incarnation, .. } => {
+                live_consumers.insert(incarnation);
+            }
+            Event::Exited { incarnation, .. } => {
+                live_consumers.remove(incarnation);
+            }
+            _ => {}
+        }
+    }
+    live_consumers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::test_support::{consumption_manifest, ended_in, with_poll};
+    use super::*;
+    use crate::check::story::{Story, packer};
+    use crate::history::ExitCause;
+
+    fn violation_count(story: &Story) -> usize {
+        let manifest = consumption_manifest();
+        let entries = story.entries();
+        let evidence = Evidence {
+            manifest: &manifest,
+            entries: &entries,
+        };
+        check(evidence, &Ledger::new(evidence)).len()
+    }
+
+    #[test]
+    fn accepts_configured_concurrency() {
+        let story = ended_in(with_poll(Story::new(), &packer(1), 5), "open", 5);
+        assert_eq!(violation_count(&story), 0);
+    }
+
+    #[test]
+    fn counts_in_flight_messages() {
+        let mut story = Story::new();
+        for message_id in ["a", "b", "c", "d"] {
+            story = story.delivered("M1", message_id);
+        }
+        let story = ended_in(with_poll(story, &packer(1), 1), "open", 5);
+        assert_eq!(violation_count(&story), 0);
+    }
+
+    #[test]
+    fn rejects_low_concurrency_only_in_normal_mode() {
+        let story = with_poll(Story::new(), &packer(1), 1);
+        assert_eq!(violation_count(&ended_in(story.clone(), "open", 5)), 1);
+        assert_eq!(violation_count(&ended_in(story, "narrow", 5)), 0);
+    }
+
+    #[test]
+    fn rejects_excess_concurrency() {
+        let story = ended_in(with_poll(Story::new(), &packer(1), 6), "open", 5);
+        assert_eq!(violation_count(&story), 1);
+    }
+
+    #[test]
+    fn ignores_exited_consumers() {
+        let story = with_poll(Story::new(), &packer(1), 1).exited(ExitCause::Requested, &[]);
+        assert_eq!(violation_count(&ended_in(story, "open", 5)), 0);
+    }
+}

@@ -1,0 +1,52 @@
+//! Rule `duplicate-terminal-state`: a job reaches at most one terminal state per generation. This
+//! applies to each subscriber separately.
+
+use std::cell::LazyCell;
+
+use crate::check::ambiguity::Fork;
+use crate::check::hops::Hops;
+use crate::check::{Evidence, Ledger, Rule, Violation};
+
+pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
+    let hops = LazyCell::new(|| Hops::new(evidence, ledger));
+    let mut violations = Vec::new();
+    for view in ledger
+        .subscriber_accounts()
+        .filter(|it| it.account.terminals.len() > 1)
+    {
+        let account = view.account;
+        // Terminal states that may belong to undeclared subscribers are reported as an ambiguity
+        // instead.
+        let is_ambiguous = || {
+            view.subscriber.is_none()
+                && account.sent.len() > 1
+                && Fork::find(evidence, ledger, &hops, view.message)
+                    .is_some_and(|fork| fork.explains(account))
+        };
+        for generation in 0..account.generations.len().max(1) {
+            let terminals = account.terminals_in(generation);
+            if terminals.len() > 1 && !is_ambiguous() {
+                let names: Vec<&str> = terminals
+                    .iter()
+                    .map(|(_, terminal)| terminal.as_str())
+                    .collect();
+                let mut text = format!(
+                    "{view} reached a terminal state {} times: {}",
+                    terminals.len(),
+                    names.join(", ")
+                );
+                let differ = names.iter().any(|name| *name != names[0]);
+                if differ && view.subscriber.is_none() && hops.has_several_queues(view.message) {
+                    text += "; if each queue has its own work, give each a terminal state with \
+                     `subscriber` (see docs/reference/queues.md)";
+                }
+                violations.push(Violation {
+                    rule: Rule::DuplicateTerminalState,
+                    text,
+                    evidence: terminals.iter().map(|(seq, _)| *seq).collect(),
+                });
+            }
+        }
+    }
+    violations
+}

@@ -1,0 +1,160 @@
+//! Rules `duplicate-write` and `missing-write`: a job's external write is performed at most once
+//! per generation, and exactly once if its terminal state requires it. Each route counts
+//! separately.
+
+use std::collections::BTreeMap;
+
+use rehearsal_core::ids::MessageName;
+use rustc_hash::FxHashMap;
+
+use crate::check::{Account, Evidence, Ledger, Rule, Violation};
+use crate::history::Event;
+
+pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
+    let mut violations = Vec::new();
+    let routes = routes(evidence);
+    for (message, account) in &ledger.accounts {
+        let all = 0..account.generations.len().max(1);
+        for generation in all.filter(|_| account.writes.len() > 1) {
+            let mut by_route: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+            for seq in &account.writes {
+                if account.generation_at(*seq) == generation {
+                    let route = routes.get(seq).copied().unwrap_or_default();
+                    by_route.entry(route).or_default().push(*seq);
+                }
+            }
+            for (route, writes) in by_route.into_iter().filter(|(_, writes)| writes.len() > 1) {
+                let at = if route.is_empty() {
+                    String::new()
+                } else {
+                    format!(" to `{route}`")
+                };
+                violations.push(Violation {
+                    rule: Rule::DuplicateWrite,
+                    text: format!(
+                        "the external write{at} for {message} was performed {} times",
+                        writes.len()
+                    ),
+                    evidence: writes,
+                });
+            }
+        }
+        violations.extend(missing_writes(evidence, (message, account), &routes));
+    }
+    for (at, job) in &ledger.unattributed_writes {
+        // A write without any job ID is a gap in the harness's observations, not a violation.
+        let Some(job) = job else { continue };
+        violations.push(Violation {
+            rule: Rule::DuplicateWrite,
+            text: format!(
+                "an external write was performed for job {job:?}, which matches no message"
+            ),
+            evidence: vec![*at],
+        });
+    }
+    violations.extend(duplicate_group_writes(evidence));
+    violations
+}
+
+/// Reports terminal states that lack a required write. A later generation may rely on the write of
+/// an earlier one.
+fn missing_writes(
+    evidence: Evidence<'_>,
+    (message, account): (&MessageName, &Account),
+    routes: &FxHashMap<u64, &str>,
+) -> Vec<Violation> {
+    let mut violations = Vec::new();
+    for (finished_at, state) in &account.terminals {
+        let Some(terminal) = evidence.manifest.terminal.get(state) else {
+            continue;
+        };
+        let before = || {
+            account
+                .writes
+                .iter()
+                .filter(move |write| *write < finished_at)
+        };
+        let is_missing =
+            |route: &&String| !before().any(|at| routes.get(at) == Some(&route.as_str()));
+        let missing = terminal.writes.iter().filter(is_missing);
+        let mut suffixes: Vec<String> = missing.map(|route| format!(" to `{route}`")).collect();
+        if suffixes.is_empty() && terminal.requires_write && before().next().is_none() {
+            suffixes.push(String::new());
+        }
+        violations.extend(suffixes.into_iter().map(|at| Violation {
+            rule: Rule::MissingWrite,
+            text: format!(
+                "{message} finished as `{state}` without performing its external write{at}"
+            ),
+            evidence: vec![*finished_at],
+        }));
+    }
+    violations
+}
+
+/// Reports groups of jobs whose write was performed more than once.
+fn duplicate_group_writes(evidence: Evidence<'_>) -> Vec<Violation> {
+    let mut writes: BTreeMap<(&str, &str), Vec<u64>> = BTreeMap::new();
+    for entry in evidence.entries {
+        if let Event::Performed {
+            write: true,
+            route,
+            group: Some(group),
+            ..
+        } = &entry.event
+        {
+            let key = (route.as_deref().unwrap_or_default(), group.as_str());
+            writes.entry(key).or_default().push(entry.seq);
+        }
+    }
+    let duplicates = writes.into_iter().filter(|(_, writes)| writes.len() > 1);
+    duplicates
+        .map(|((route, group), writes)| Violation {
+            rule: Rule::DuplicateWrite,
+            text: format!(
+                "the external write to `{route}` for group {group:?} was performed {} times",
+                writes.len()
+            ),
+            evidence: writes,
+        })
+        .collect()
+}
+
+/// Returns the route of each external request, by sequence number.
+fn routes(evidence: Evidence<'_>) -> FxHashMap<u64, &str> {
+    evidence
+        .entries
+        .iter()
+        .filter_map(|entry| match &entry.event {
+            Event::Performed { route, .. } => Some((entry.seq, route.as_deref()?)),
+            _ => None,
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::story::{MANIFEST, Story};
+
+    #[test]
+    fn requires_write_on_each_route() {
+        let mut entries = Story::new().shipped("M1").idle().entries();
+        for entry in &mut entries {
+            if let Event::Performed { route, .. } = &mut entry.event {
+                *route = Some("POST /parcels".into());
+            }
+        }
+        let mut manifest = MANIFEST.clone();
+        let terminal = manifest.terminal.get_mut("shipped").unwrap();
+        terminal.writes = vec!["POST /parcels".to_owned(), "POST /charges".to_owned()];
+        let evidence = Evidence {
+            manifest: &manifest,
+            entries: &entries,
+        };
+        let found = check(evidence, &Ledger::new(evidence));
+        let rules: Vec<Rule> = found.iter().map(|one| one.rule).collect();
+        assert_eq!(rules, [Rule::MissingWrite]);
+        insta::assert_snapshot!(found[0].text, @"M1 finished as `shipped` without performing its external write to `POST /charges`");
+    }
+}

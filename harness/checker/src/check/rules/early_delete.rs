@@ -1,0 +1,263 @@
+//! Rule `early-delete`: a queue message is deleted only after its job has reached a terminal state,
+//! has been parked, or has been forwarded to a queue. This applies to each subscriber separately.
+
+use std::cell::LazyCell;
+
+use crate::check::account::{Account, Deletion};
+use crate::check::ambiguity::Fork;
+use crate::check::hops::Hops;
+use crate::check::{Evidence, Ledger, Rule, SubscriberAccount, Violation};
+
+pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Violation> {
+    // Without terminal states in the manifest, no job can be missing one.
+    if evidence.manifest.terminal.is_empty() {
+        return Vec::new();
+    }
+    let hops = LazyCell::new(|| Hops::new(evidence, ledger));
+    // Before the fan-out, a send to any subscriber also counts as forwarding.
+    let forwarding_account = |view: &SubscriberAccount<'l>| match view.subscriber {
+        Some(_) => view.account,
+        None => &ledger.accounts[view.message],
+    };
+    let is_finished = |view: &SubscriberAccount<'_>, deletion: &Deletion| {
+        let subscribers = || ledger.subscriber_accounts_of(view.message).skip(1);
+        has_finished(view.account, deletion)
+            || (view.is_fanned_out && subscribers().all(|it| has_finished(it.account, deletion)))
+    };
+    let is_early = |view: &SubscriberAccount<'l>, deletion: &Deletion| {
+        let mut subscribers = ledger.subscriber_accounts_of(view.message).skip(1);
+        !is_finished(view, deletion)
+            && (!hops.is_forwarded(view.message, forwarding_account(view), deletion)
+                || view.is_fanned_out
+                    && subscribers
+                        .any(|it| hops.is_fanned_out_late(it, forwarding_account(view), deletion)))
+    };
+    let is_forwarded_late = |view: &SubscriberAccount<'l>, deletion: &Deletion| {
+        hops.is_forwarded_late(view.message, forwarding_account(view), deletion)
+    };
+    // If terminal states cannot be assigned to subscribers, that is reported as an ambiguity
+    // instead.
+    let is_ambiguous = |view: &SubscriberAccount<'l>| {
+        ledger.ambiguous_entry(view.message).is_some()
+            || (view.subscriber.is_none()
+                && Fork::find(evidence, ledger, &hops, view.message).is_some())
+    };
+    let has_early = |view: &SubscriberAccount<'l>| {
+        let mut deletions = view.account.deletions.iter();
+        deletions.any(|delete| is_early(view, delete)) && !is_ambiguous(view)
+    };
+    let mut views: Vec<SubscriberAccount<'l>> =
+        ledger.subscriber_accounts().filter(has_early).collect();
+    // If a delete before the forward actually lost a message, report only that one. The other
+    // messages have the same bug and were lucky.
+    let is_lost =
+        |view: &SubscriberAccount<'_>| view.is_unsettled() && view.account.undeleted().is_empty();
+    if views.iter().any(is_lost) {
+        views.retain(|view| {
+            let mut deletions = view.account.deletions.iter();
+            view.is_unsettled()
+                || !deletions
+                    .all(|delete| is_finished(view, delete) || is_forwarded_late(view, delete))
+        });
+    }
+    let mut violations = Vec::new();
+    for view in &views {
+        let deletions = view.account.deletions.iter();
+        for deletion in deletions.filter(|delete| is_early(view, delete)) {
+            let before = if is_forwarded_late(view, deletion) {
+                "it was forwarded; send the new message before you delete the old one"
+            } else {
+                "it reached a terminal state; commit the result before you delete the message"
+            };
+            violations.push(Violation {
+                rule: Rule::EarlyDelete,
+                text: format!("{view} was deleted from the queue before {before}"),
+                evidence: vec![deletion.began, deletion.at],
+            });
+        }
+    }
+    violations
+}
+
+/// Returns whether the job was finished or parked before the deletion or in the same transaction.
+///
+/// A queue message belongs to the generation in which it was sent, so a terminal state from an
+/// earlier generation does not count.
+fn has_finished(account: &Account, deletion: &Deletion) -> bool {
+    if account.terminal_calls.contains(&deletion.call) {
+        return true;
+    }
+    let message_id = deletion.message_id.as_ref();
+    let sent = message_id.and_then(|message_id| account.sent.get(message_id));
+    let generation = account.generation_at(sent.copied().unwrap_or_default());
+    let terminals = account.terminals.iter().map(|(seq, _)| *seq);
+    terminals
+        .chain(account.parked_at)
+        .any(|seq| seq < deletion.began && account.generation_at(seq) >= generation)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::story::{Story, packer};
+
+    /// Builds a history in which M1 has just been received from `orders`.
+    fn received() -> Story {
+        Story::new()
+            .accepted("M1")
+            .sent("M1", "first")
+            .delivered("M1", "first")
+    }
+
+    fn violation_texts(story: &Story) -> Vec<String> {
+        let result = story.check();
+        let violations = result.violations.into_iter();
+        let matching = violations.filter(|violation| violation.rule == Rule::EarlyDelete);
+        matching.map(|violation| violation.text).collect()
+    }
+
+    fn assert_no_violation(story: &Story) {
+        assert_eq!(violation_texts(story), Vec::<String>::new());
+    }
+
+    fn finished(story: Story, message_id: &str) -> Story {
+        story
+            .reached("tried", "M1")
+            .wrote("M1")
+            .reached("shipped", "M1")
+            .deleted("M1", message_id)
+    }
+
+    #[test]
+    fn accepts_send_before_delete() {
+        let story = received()
+            .sent_by(&packer(1), "second", "M1", "onward")
+            .deleted("M1", "first")
+            .delivered_from("second", "M1", "onward");
+        assert_no_violation(&finished(story.clone(), "onward"));
+        // The job is still in the second queue.
+        assert!(story.idle().violated_rules().is_empty());
+    }
+
+    #[test]
+    fn accepts_delete_only_after_parking() {
+        let mut manifest = crate::check::story::MANIFEST.clone();
+        manifest.parked = vec!["weighing".into()];
+        let violation_count = |story: Story| {
+            let entries = story.entries();
+            let evidence = Evidence {
+                manifest: &manifest,
+                entries: &entries,
+            };
+            check(evidence, &Ledger::new(evidence)).len()
+        };
+        let park = |story: Story| story.reached("weighing", "M1");
+        assert_eq!(
+            violation_count(park(park(received()).deleted("M1", "first"))),
+            0
+        );
+        assert_eq!(violation_count(park(received().deleted("M1", "first"))), 1);
+    }
+
+    #[test]
+    fn accepts_finish_and_delete_in_one_transaction() {
+        let story = received().called(&packer(1), "EXEC orders");
+        let call = story.last_call();
+        let story = story.deleted_by(call, "M1", "first");
+        assert_eq!(violation_texts(&story).len(), 1);
+        let ended = crate::history::Event::Stage {
+            stage: "shipped".into(),
+            incarnation: packer(1),
+            call,
+            message: Some("M1".into()),
+            captured: std::collections::BTreeMap::new().into(),
+            repeats: false,
+        };
+        assert_no_violation(&story.then(ended));
+    }
+
+    #[test]
+    fn rejects_delete_before_send_even_without_loss() {
+        let story = received()
+            .deleted("M1", "first")
+            .sent_by(&packer(1), "second", "M1", "onward")
+            .delivered_from("second", "M1", "onward");
+        let texts = violation_texts(&finished(story, "onward"));
+        insta::assert_snapshot!(texts.join("\n"), @"M1 was deleted from the queue before it was forwarded; send the new message before you \
+         delete the old one");
+    }
+
+    #[test]
+    fn reports_only_the_lost_message() {
+        let survivor = received()
+            .deleted("M1", "first")
+            .sent_by(&packer(1), "second", "M1", "onward")
+            .delivered_from("second", "M1", "onward");
+        let story = finished(survivor, "onward")
+            .accepted("M2")
+            .sent("M2", "other")
+            .delivered("M2", "other")
+            .deleted("M2", "other")
+            .idle();
+        insta::assert_snapshot!(violation_texts(&story).join("\n"), @"M2 was deleted from the queue before it reached a terminal state; commit the result \
+         before you delete the message");
+    }
+
+    #[test]
+    fn accepts_repeated_retries_by_resending() {
+        let mut story = received();
+        for (message_id, next) in [("first", "again"), ("again", "once-more")] {
+            story = story
+                .sent_by(&packer(1), "orders", "M1", next)
+                .deleted("M1", message_id)
+                .delivered("M1", next);
+        }
+        assert_no_violation(&finished(story, "once-more"));
+    }
+
+    #[test]
+    fn last_message_of_chain_needs_terminal_state() {
+        let story = received()
+            .sent_by(&packer(1), "orders", "M1", "again")
+            .deleted("M1", "first")
+            .delivered("M1", "again")
+            .deleted("M1", "again")
+            .idle();
+        assert_eq!(violation_texts(&story).len(), 1);
+        assert!(story.violated_rules().contains(&Rule::MessageLost));
+    }
+
+    #[test]
+    fn publisher_duplicate_is_not_forwarding() {
+        let publisher = rehearsal_core::ids::Incarnation {
+            role: "shop".into(),
+            instance: 1,
+            start: 1,
+        };
+        let story = received()
+            .sent_by(&publisher, "orders", "M1", "twin")
+            .deleted("M1", "first");
+        assert_eq!(violation_texts(&story).len(), 1);
+    }
+
+    #[test]
+    fn send_before_receive_is_not_forwarding() {
+        let story = Story::new()
+            .accepted("M1")
+            .sent("M1", "first")
+            .sent_by(&packer(1), "second", "M1", "early")
+            .delivered("M1", "first")
+            .deleted("M1", "first");
+        assert_eq!(violation_texts(&story).len(), 1);
+    }
+
+    #[test]
+    fn accepts_manual_redrive() {
+        let story = received()
+            .delivered_from("orders-dead", "M1", "first")
+            .sent("M1", "redriven")
+            .deleted("M1", "first")
+            .delivered("M1", "redriven");
+        assert_no_violation(&finished(story, "redriven"));
+    }
+}

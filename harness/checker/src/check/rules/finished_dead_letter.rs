@@ -1,0 +1,160 @@
+//! Rule `finished-dead-letter`: a dead-letter queue holds no message of a finished job. An operator
+//! who found one might run the job again.
+//!
+//! A queue reports how many messages it holds, but not which. The rule therefore fires only if
+//! there are more dead letters than the unfinished jobs can account for.
+
+use rehearsal_core::text::plural;
+use rehearsal_manifest::built_in_totals::DEAD_LETTERS;
+
+use super::super::totals::last_snapshot;
+use crate::check::{Evidence, Ledger, Rule, SubscriberAccount, Violation};
+use crate::history::CountSource;
+
+/// The maximum number of jobs to name in the violation.
+const MAX_NAMED: usize = 5;
+
+pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
+    let snapshot = last_snapshot(evidence);
+    let dead = snapshot
+        .get(DEAD_LETTERS)
+        .and_then(|values| values.get(&CountSource::Reported));
+    let Some((dead, counted)) = dead.and_then(|values| values.get("")).copied() else {
+        return Vec::new();
+    };
+    let is_finished = |view: &SubscriberAccount<'_>| {
+        let subscribers = || ledger.subscriber_accounts_of(view.message).skip(1);
+        let has_received = |name: &str| subscribers().any(|it| it.subscriber == Some(name));
+        let mut required = evidence
+            .manifest
+            .subscribers
+            .iter()
+            .filter(|it| it.every_job);
+        view.account.is_finished()
+            || (view.is_fanned_out
+                && subscribers().all(|it| it.account.is_finished())
+                && required.all(|it| has_received(&it.name)))
+    };
+    let finished: Vec<SubscriberAccount<'_>> = ledger
+        .subscriber_accounts()
+        .filter(|view| is_finished(view) && !view.account.undeleted().is_empty())
+        .collect();
+    let finished_count: usize = finished.iter().map(|it| it.account.undeleted().len()).sum();
+    let finished_count = i64::try_from(finished_count).unwrap_or(i64::MAX);
+    let (_, remaining) = ledger.remaining_queue_messages();
+    let certain = (dead - (remaining - finished_count)).min(finished_count);
+    if certain <= 0 {
+        return Vec::new();
+    }
+    let names: Vec<String> = finished.iter().map(SubscriberAccount::to_string).collect();
+    let more = names.len().saturating_sub(MAX_NAMED);
+    let mut shown = names[..names.len().min(MAX_NAMED)].join(", ");
+    if more > 0 {
+        shown = format!("{shown} and {more} more");
+    }
+    let text = if certain == finished_count {
+        format!(
+            "{shown} finished but ended up in a dead-letter queue; delete messages once their job is done"
+        )
+    } else {
+        format!(
+            "a dead-letter queue holds {} for finished jobs (among {shown}); \
+             delete messages once their job is done",
+            plural(certain, "message")
+        )
+    };
+    let terminals = finished
+        .iter()
+        .filter_map(|view| view.account.terminals.last());
+    vec![Violation {
+        rule: Rule::FinishedDeadLetter,
+        text,
+        evidence: terminals
+            .map(|(at, _)| *at)
+            .take(MAX_NAMED)
+            .chain([counted])
+            .collect(),
+    }]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::story::{MANIFEST, Story};
+
+    fn violation_texts(story: &Story) -> Vec<String> {
+        let entries = story.entries();
+        let evidence = Evidence {
+            manifest: &MANIFEST,
+            entries: &entries,
+        };
+        let found = check(evidence, &Ledger::new(evidence)).into_iter();
+        found.map(|violation| violation.text).collect()
+    }
+
+    fn finished_but_not_deleted(message: &str) -> Story {
+        Story::new()
+            .accepted(message)
+            .sent(message, "copy")
+            .delivered(message, "copy")
+            .reached("tried", message)
+            .wrote(message)
+            .reached("shipped", message)
+    }
+
+    #[test]
+    fn names_finished_job_in_dead_letter_queue() {
+        let story = finished_but_not_deleted("M1").idle();
+        let dead = story
+            .clone()
+            .counted(DEAD_LETTERS, None, CountSource::Reported, 1);
+        insta::assert_snapshot!(violation_texts(&dead).join("\n"), @"M1 finished but ended up in a dead-letter queue; delete messages once their job is done");
+        // The message is still in its source queue, which this rule does not cover.
+        assert!(
+            violation_texts(&story.counted(DEAD_LETTERS, None, CountSource::Reported, 0))
+                .is_empty()
+        );
+    }
+
+    #[test]
+    fn ignores_dead_letters_of_possibly_unfinished_jobs() {
+        let story = finished_but_not_deleted("M1")
+            .accepted("M2")
+            .sent("M2", "other")
+            .delivered("M2", "other")
+            .idle();
+        assert!(
+            violation_texts(
+                &story
+                    .clone()
+                    .counted(DEAD_LETTERS, None, CountSource::Reported, 1)
+            )
+            .is_empty()
+        );
+        let both = violation_texts(&story.counted(DEAD_LETTERS, None, CountSource::Reported, 2));
+        insta::assert_snapshot!(both.join("\n"), @"M1 finished but ended up in a dead-letter queue; delete messages once their job is done");
+    }
+
+    #[test]
+    fn is_warning_by_default() {
+        let story = finished_but_not_deleted("M1").idle().counted(
+            DEAD_LETTERS,
+            None,
+            CountSource::Reported,
+            1,
+        );
+        let result = story.check();
+        assert!(
+            !result
+                .violations
+                .iter()
+                .any(|violation| violation.rule == Rule::FinishedDeadLetter)
+        );
+        assert!(
+            result
+                .warnings
+                .iter()
+                .any(|violation| violation.rule == Rule::FinishedDeadLetter)
+        );
+    }
+}

@@ -1,0 +1,62 @@
+//! Rule `orphaned-attempt`: when the system is idle, every open attempt has a live owner.
+
+use rehearsal_core::text::plural;
+
+use crate::check::{Evidence, Ledger, ORPHANED_ATTEMPTS, Rule, Violation};
+use crate::history::Event;
+
+pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
+    let last = evidence
+        .entries
+        .iter()
+        .rev()
+        .find_map(|entry| match &entry.event {
+            Event::Counted { total, value, .. } if total == ORPHANED_ATTEMPTS => {
+                Some((entry.seq, *value))
+            }
+            _ => None,
+        });
+    match last {
+        Some((seq, count)) if count > 0 => vec![Violation {
+            rule: Rule::OrphanedAttempt,
+            text: format!(
+                "the system became idle with {} that no live process owns",
+                plural(count, "open attempt")
+            ),
+            evidence: vec![seq],
+        }],
+        _ => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::story::{MANIFEST, Story};
+    use crate::history::CountSource;
+
+    fn violation_count(story: &Story) -> usize {
+        let entries = story.entries();
+        let evidence = Evidence {
+            manifest: &MANIFEST,
+            entries: &entries,
+        };
+        check(evidence, &Ledger::new(evidence)).len()
+    }
+
+    #[test]
+    fn rejects_orphaned_attempt() {
+        let story = Story::new()
+            .idle()
+            .counted(ORPHANED_ATTEMPTS, None, CountSource::Reported, 1);
+        assert_eq!(violation_count(&story), 1);
+    }
+
+    #[test]
+    fn uses_last_count() {
+        let story = Story::new()
+            .counted(ORPHANED_ATTEMPTS, None, CountSource::Reported, 1)
+            .counted(ORPHANED_ATTEMPTS, None, CountSource::Reported, 0);
+        assert_eq!(violation_count(&story), 0);
+    }
+}

@@ -1,0 +1,363 @@
+//! Rule `redelivery`: a message is not delivered again while it is in flight, unless a fault
+//! explains it. A violation means that the work takes longer than the visibility timeout.
+//!
+//! Many consumers retry by letting the timeout expire, so an owner counts as having abandoned a
+//! message in two cases:
+//!
+//! - It polled again and has not used the message since.
+//! - Its last action on the message was to set the visibility timeout.
+//!
+//! If the owner later uses the old receipt, it had not abandoned the message after all.
+
+use std::time::Duration;
+
+use rehearsal_core::ids::{CallId, Caller, Incarnation, MessageName};
+use rustc_hash::FxHashMap;
+
+use super::super::disturbance::Disturbance;
+use crate::check::{Evidence, Ledger, Rule, Violation};
+use crate::history::{Entry, Event};
+use crate::model::{Deliveries, DeliveryRecord};
+
+/// An owner's use of one delivery.
+struct Hold<'e> {
+    delivery: &'e DeliveryRecord,
+    owner: &'e Incarnation,
+    at_us: u64,
+    /// The entry at which the receive call started.
+    polled_at: u64,
+    /// The entry at which the owner last used the message.
+    last_used: u64,
+    /// Whether the last use set the visibility timeout. That can be an extension or a release.
+    timeout_set: bool,
+}
+
+impl Hold<'_> {
+    fn mark_used(&mut self, at: u64, timeout_set: bool) {
+        self.last_used = at;
+        self.timeout_set = timeout_set;
+    }
+}
+
+/// A delivery that was followed by another delivery of the same queue message.
+struct Redelivered<'e> {
+    name: &'e str,
+    /// The sequence number and the receiver of the first delivery.
+    earlier: (u64, &'e Incarnation),
+    later: (u64, &'e Incarnation),
+    elapsed: Duration,
+    /// Whether the first owner appeared to have abandoned the message.
+    abandoned: bool,
+}
+
+impl Redelivered<'_> {
+    fn violation(&self) -> Violation {
+        Violation {
+            rule: Rule::Redelivery,
+            text: format!(
+                "{} was redelivered to {} after {:.1} s while {} still held it; raise or extend \
+                 the visibility timeout",
+                self.name,
+                self.later.1,
+                self.elapsed.as_secs_f64(),
+                self.earlier.1
+            ),
+            evidence: vec![self.earlier.0, self.later.0],
+        }
+    }
+}
+
+/// Tracks which process holds which message, one entry at a time.
+#[derive(Default)]
+struct Tracker<'e> {
+    /// The message of each delivery, by sequence number.
+    message_names: FxHashMap<u64, &'e str>,
+    /// The state as of the current entry. It ignores releases by a process other than the owner.
+    table: Deliveries,
+    /// The latest delivery of each queue message. `table` says whether it is still in flight.
+    holds: FxHashMap<&'e str, Hold<'e>>,
+    /// The redeliveries, by the receipt of the earlier delivery.
+    redelivered: FxHashMap<&'e str, Redelivered<'e>>,
+    callers: FxHashMap<CallId, (u64, &'e Incarnation)>,
+    /// The queue messages that were ever held for each message. This avoids scanning `holds`, which
+    /// can have thousands of entries.
+    ids_by_message: FxHashMap<&'e str, Vec<&'e str>>,
+    /// The entry of each owner's latest poll.
+    last_polls: FxHashMap<&'e Incarnation, u64>,
+    disturbance: Disturbance,
+    violations: Vec<Violation>,
+}
+
+pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
+    if !ledger.deliveries().has_redelivery() {
+        return Vec::new();
+    }
+    let message_names = ledger.accounts.iter().flat_map(|(message, account)| {
+        let delivered = account.delivered.iter();
+        delivered.map(move |at| (*at, message.as_str()))
+    });
+    let mut tracker = Tracker {
+        message_names: message_names.collect(),
+        ..Tracker::default()
+    };
+    for entry in evidence.entries {
+        tracker.apply(entry, ledger.deliveries());
+    }
+    let mut violations = tracker.violations;
+    violations.sort_by(|one, other| one.evidence.cmp(&other.evidence));
+    violations
+}
+
+impl<'e> Tracker<'e> {
+    fn apply(&mut self, entry: &'e Entry, all: &'e Deliveries) {
+        self.disturbance.apply(entry);
+        match &entry.event {
+            Event::Called { .. } => self.on_call(entry),
+            Event::Delivered { deliverable, .. } => {
+                if let Some(delivery) = all.at(entry.seq) {
+                    self.on_delivery(entry, delivery, *deliverable);
+                }
+            }
+            Event::Stage {
+                incarnation,
+                message: Some(message),
+                ..
+            } => {
+                self.record_use(message, incarnation, entry.seq, false);
+            }
+            Event::Receiving { incarnation, .. } => {
+                self.last_polls.insert(incarnation, entry.seq);
+            }
+            Event::VisibilityChanged { call, receipt, .. } => {
+                // If another process releases the message, its owner may still be working on it.
+                let by = self.callers.get(call).map(|(_, by)| *by);
+                let owner = self.table.get(receipt).map(|delivery| &delivery.owner);
+                if by.is_some() && by != owner {
+                    return;
+                }
+            }
+            _ => {}
+        }
+        self.table.apply(entry);
+    }
+
+    fn on_call(&mut self, entry: &'e Entry) {
+        let Event::Called {
+            call,
+            caller: Caller::Process(by),
+            messages,
+            receipts,
+            actions,
+            ..
+        } = &entry.event
+        else {
+            return;
+        };
+        self.callers.insert(*call, (entry.seq, by));
+        for receipt in receipts {
+            // The owner used the old receipt, so it had not abandoned the message.
+            if let Some(late) = self.redelivered.remove(receipt.as_str())
+                && late.abandoned
+            {
+                self.violations.push(late.violation());
+            }
+        }
+        if actions.iter().any(|action| action == "ReceiveMessage") {
+            self.last_polls.insert(by, entry.seq);
+        }
+        let sets_timeout = actions
+            .iter()
+            .any(|action| action.starts_with("ChangeMessageVisibility"));
+        for receipt in receipts {
+            let id = self.table.get(receipt).map(|it| it.message_id.as_str());
+            let hold = id.and_then(|id| self.holds.get_mut(id));
+            if let Some(hold) = hold.filter(|hold| hold.owner == by) {
+                hold.mark_used(entry.seq, sets_timeout);
+            }
+        }
+        for message in messages {
+            self.record_use(message, by, entry.seq, sets_timeout);
+        }
+    }
+
+    /// Records that a process used a message. This counts for each of its queue messages that the
+    /// process holds.
+    fn record_use(&mut self, message: &MessageName, by: &Incarnation, at: u64, sets_timeout: bool) {
+        for id in self
+            .ids_by_message
+            .get(message.as_str())
+            .into_iter()
+            .flatten()
+        {
+            if let Some(hold) = self.holds.get_mut(id)
+                && hold.owner == by
+                && self.message_names.get(&hold.delivery.at) == Some(&message.as_str())
+            {
+                hold.mark_used(at, sets_timeout);
+            }
+        }
+    }
+
+    fn on_delivery(&mut self, entry: &Entry, delivery: &'e DeliveryRecord, deliverable: bool) {
+        let Some(owner) = delivery.receiver.incarnation() else {
+            return;
+        };
+        let message_id = &delivery.message_id;
+        if let Some(earlier) = self.holds.remove(message_id.as_str())
+            && self.table.in_flight(message_id).is_some()
+            && earlier.delivery.queue == delivery.queue
+            && !self.disturbance.has_occurred_since(earlier.polled_at)
+        {
+            // An owner that gets the message again must have been polling.
+            let last_poll = self.last_polls.get(earlier.owner);
+            let abandoned = earlier.owner == owner
+                || earlier.timeout_set
+                || last_poll > Some(&earlier.last_used);
+            let redelivered = Redelivered {
+                name: self
+                    .message_names
+                    .get(&entry.seq)
+                    .copied()
+                    .unwrap_or(message_id),
+                earlier: (earlier.delivery.at, earlier.owner),
+                later: (entry.seq, owner),
+                elapsed: Duration::from_micros(entry.at_us.saturating_sub(earlier.at_us)),
+                abandoned,
+            };
+            if !abandoned {
+                self.violations.push(redelivered.violation());
+            }
+            self.redelivered
+                .insert(&earlier.delivery.receipt, redelivered);
+        }
+        if deliverable {
+            let hold = Hold {
+                delivery,
+                owner,
+                at_us: entry.at_us,
+                polled_at: self
+                    .callers
+                    .get(&delivery.call)
+                    .map_or(entry.seq, |(at, _)| *at),
+                last_used: entry.seq,
+                timeout_set: false,
+            };
+            if let Some(message) = self.message_names.get(&entry.seq) {
+                let ids = self.ids_by_message.entry(message).or_default();
+                if !ids.contains(&message_id.as_str()) {
+                    ids.push(message_id);
+                }
+            }
+            self.holds.insert(message_id, hold);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::story::{Story, packer};
+    use crate::history::ExitCause;
+    use rehearsal_core::ids::FaultId;
+
+    fn received() -> Story {
+        Story::new()
+            .accepted("M1")
+            .sent("M1", "copy")
+            .delivered("M1", "copy")
+    }
+
+    fn with_poll(story: Story) -> Story {
+        let call = CallId(story.last_call().0 + 50);
+        story.then(Event::Receiving {
+            call,
+            incarnation: packer(1),
+            max_messages: 1,
+            visibility_timeout: None,
+        })
+    }
+
+    /// Appends a delivery of M1 to another process.
+    fn deliver_to_other(story: &Story) -> Story {
+        let other = Incarnation {
+            instance: 2,
+            ..packer(1)
+        };
+        let delivered = story.clone().delivered("M1", "copy");
+        let mut events = delivered.events().to_vec();
+        for event in events.iter_mut().rev().take(2) {
+            if let Event::Called { caller, .. } | Event::Delivered { caller, .. } = event {
+                *caller = Caller::Process(other.clone());
+            }
+        }
+        Story::from_events(events).with_last_call_id(delivered.last_call().0)
+    }
+
+    fn warning_texts(story: &Story) -> Vec<String> {
+        let violations = story.check().warnings.into_iter();
+        violations
+            .filter(|warning| warning.rule == Rule::Redelivery)
+            .map(|warning| warning.text)
+            .collect()
+    }
+
+    #[test]
+    fn warns_about_redelivery_in_flight() {
+        let story = deliver_to_other(&received().reached("tried", "M1"));
+        let texts = warning_texts(&story);
+        assert_eq!(texts.len(), 1, "{texts:?}");
+        insta::assert_snapshot!(texts[0], @"M1 was redelivered to packer-2#1 after 0.0 s while packer-1#1 still held it; raise or \
+         extend the visibility timeout");
+        assert!(!story.violated_rules().contains(&Rule::Redelivery));
+    }
+
+    #[test]
+    fn polling_abandons_message_unless_receipt_is_reused() {
+        let receipt = format!("copy-{}", received().last_call().0);
+        let story = with_poll(received().reached("tried", "M1")).delivered("M1", "copy");
+        assert!(warning_texts(&story).is_empty());
+        let late = story.called(&packer(1), "DeleteMessage orders");
+        let mut events = late.events().to_vec();
+        if let Some(Event::Called { receipts, .. }) = events.last_mut() {
+            *receipts = vec![receipt].into();
+        }
+        assert_eq!(warning_texts(&Story::from_events(events)).len(), 1);
+    }
+
+    #[test]
+    fn accepts_redelivery_after_release_crash_or_fault() {
+        let receipt = format!("copy-{}", received().last_call().0);
+        let released = received().then(Event::VisibilityChanged {
+            call: CallId(900),
+            receipt: receipt.into(),
+            message: Some("M1".into()),
+            seconds: 0,
+        });
+        let lost = received().exited(ExitCause::Requested, &["M1"]);
+        let faulted = received().triggered(1).confirmed(1);
+        for story in [released, lost, faulted] {
+            assert!(warning_texts(&story.delivered("M1", "copy")).is_empty());
+        }
+    }
+
+    #[test]
+    fn only_active_outage_excuses_redelivery() {
+        let outage = Event::Armed {
+            fault: FaultId(1),
+            text: "the database hangs".to_owned(),
+            expected: 1,
+            outage: Some("database".into()),
+        };
+        let during_outage = Story::new().then(outage).triggered(1).confirmed(1);
+        let redeliver = |story: Story| {
+            let story = story
+                .accepted("M1")
+                .sent("M1", "copy")
+                .delivered("M1", "copy");
+            deliver_to_other(&story)
+        };
+        assert!(warning_texts(&redeliver(during_outage.clone())).is_empty());
+        let after_outage = during_outage.then(Event::Disarmed { fault: FaultId(1) });
+        assert_eq!(warning_texts(&redeliver(after_outage)).len(), 1);
+    }
+}

@@ -1,0 +1,151 @@
+//! Rule `stale-receipt-reused`: a receipt is not used after its message was deleted or released,
+//! even if the queue rejects the call.
+//!
+//! This typically catches a heartbeat that keeps running after the work is done.
+
+use std::collections::BTreeSet;
+
+use rehearsal_core::ids::CallId;
+use rustc_hash::FxHashMap;
+
+use crate::check::{Evidence, Ledger, Rule, Violation};
+use crate::history::Event;
+
+/// The number of late calls to tolerate, because one may race with the delete or release.
+const MAX_RACING_CALLS: usize = 1;
+
+pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
+    let lost_replies = lost_replies(evidence);
+    let table = ledger.deliveries();
+    // By receipt: the entry that settled it, and the owner's later calls with it.
+    let mut late_uses: FxHashMap<&str, (u64, Vec<u64>)> = FxHashMap::default();
+    for entry in evidence.entries {
+        let Event::Called {
+            receipts, caller, ..
+        } = &entry.event
+        else {
+            continue;
+        };
+        for receipt in receipts {
+            let delivery = table.by_receipt(receipt).rfind(|it| it.at < entry.seq);
+            let mut settling = table.settling_calls(receipt);
+            if let Some((settled_at, _)) = settling.find(|(_, call)| !lost_replies.contains(call))
+                && settled_at < entry.seq
+                && delivery.is_some_and(|it| it.receiver == *caller)
+            {
+                let (_, uses) = late_uses.entry(receipt).or_insert((settled_at, Vec::new()));
+                uses.push(entry.seq);
+            }
+        }
+    }
+    let mut violations: Vec<Violation> = late_uses
+        .into_values()
+        .filter(|(_, uses)| uses.len() > MAX_RACING_CALLS)
+        .map(|(settled_at, uses)| Violation {
+            rule: Rule::StaleReceiptReused,
+            text: format!(
+                "a receipt was used {} times after its message was deleted or released; stop \
+                 extending the visibility timeout once the work is done",
+                uses.len()
+            ),
+            evidence: std::iter::once(settled_at)
+                .chain(uses.iter().copied().take(5))
+                .collect(),
+        })
+        .collect();
+    violations.sort_by(|one, other| one.evidence.cmp(&other.evidence));
+    violations
+}
+
+/// Returns the calls whose reply never reached the caller. Retrying them is correct.
+fn lost_replies(evidence: Evidence<'_>) -> BTreeSet<CallId> {
+    let entries = evidence.entries.iter();
+    entries
+        .filter_map(|entry| match &entry.event {
+            Event::Injected { call, .. }
+            | Event::Abandoned { call, .. }
+            | Event::Replied {
+                call,
+                deliverable: false,
+                ..
+            } => Some(*call),
+            _ => None,
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::story::{Story, packer};
+    use rehearsal_core::call::Side;
+    use rehearsal_core::ids::{Caller, Incarnation};
+
+    /// Builds a history in which M1 is received and deleted. Also returns the delete call and the
+    /// receipt.
+    fn deleted() -> (Story, CallId, String) {
+        let story = Story::new().delivered("M1", "copy");
+        let receipt = format!("copy-{}", story.last_call().0);
+        let story = story.called(&packer(1), "DeleteMessage orders");
+        let call = story.last_call();
+        let story = story.then(Event::Deleted {
+            call,
+            caller: Caller::Process(packer(1)),
+            receipt: receipt.as_str().into(),
+            message_id: Some("copy".into()),
+            message: Some("M1".into()),
+            kept: None,
+        });
+        (story, call, receipt)
+    }
+
+    /// Appends a call that extends the visibility timeout with this receipt.
+    fn extend(story: Story, by: &Incarnation, receipt: &str) -> Story {
+        let with_call = story.called(by, "ChangeMessageVisibility orders");
+        let mut events = with_call.events().to_vec();
+        if let Some(Event::Called { receipts, .. }) = events.last_mut() {
+            *receipts = vec![receipt.to_owned()].into();
+        }
+        Story::from_events(events).with_last_call_id(with_call.last_call().0)
+    }
+
+    fn extend_twice(story: Story, by: &Incarnation, receipt: &str) -> Story {
+        extend(extend(story, by, receipt), by, receipt)
+    }
+
+    fn is_violated(story: &Story) -> bool {
+        story.violated_rules().contains(&Rule::StaleReceiptReused)
+    }
+
+    #[test]
+    fn rejects_repeated_use_after_delete() {
+        let (story, _, receipt) = deleted();
+        let once = extend(story, &packer(1), &receipt);
+        assert!(!is_violated(&once), "one call may race with the delete");
+        assert!(is_violated(&extend(once, &packer(1), &receipt)));
+    }
+
+    #[test]
+    fn accepts_retry_after_lost_reply() {
+        let (story, call, receipt) = deleted();
+        let story = story.then(Event::Injected {
+            handling: crate::history::Handling::Dropped,
+            call,
+            side: Side::After,
+            description: "reply dropped".to_owned(),
+            fault: None,
+        });
+        assert!(!is_violated(&extend_twice(story, &packer(1), &receipt)));
+    }
+
+    #[test]
+    fn ignores_other_receipts_and_owners() {
+        let (story, _, receipt) = deleted();
+        assert!(!is_violated(&extend_twice(
+            story.clone(),
+            &packer(1),
+            "another"
+        )));
+        assert!(!is_violated(&extend_twice(story, &packer(2), &receipt)));
+    }
+}

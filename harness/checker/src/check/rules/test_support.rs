@@ -1,0 +1,47 @@
+//! Test helpers for the rules about consumption.
+
+use rehearsal_core::ids::{CallId, Incarnation};
+use rehearsal_manifest::{Consumption, Manifest, SqlQuery, Template};
+
+use crate::check::story::{MANIFEST, Story};
+use crate::history::Event;
+
+/// Returns the test manifest with a `consumption` section: `tried` pauses, `tried-again` resumes
+/// and `put-aside` stops.
+pub(super) fn consumption_manifest() -> Manifest {
+    let mut manifest = MANIFEST.clone();
+    manifest.consumption = Some(Consumption {
+        role: "packer".into(),
+        mode: SqlQuery {
+            dependency: "database".into(),
+            query: String::new(),
+        },
+        orphaned_attempts: None,
+        in_flight: Template { parts: Vec::new() },
+        normal: "open".to_owned(),
+        paused_modes: Vec::new(),
+        paused: Some("tried".into()),
+        resumed: vec!["tried-again".into()],
+        stopped: Some("put-aside".into()),
+        probes: 0,
+    });
+    manifest
+}
+
+pub(super) fn with_poll(story: Story, by: &Incarnation, max_messages: u32) -> Story {
+    story.then(Event::Receiving {
+        call: CallId(99),
+        incarnation: by.clone(),
+        max_messages,
+        visibility_timeout: None,
+    })
+}
+
+pub(super) fn ended_in(story: Story, mode: &str, configured: u32) -> Story {
+    story
+        .then(Event::Consumption {
+            mode: mode.to_owned(),
+            configured: Some(configured),
+        })
+        .idle()
+}

@@ -1,0 +1,329 @@
+//! Rule `two-owners`: two live processes that received a job from the same queue do not both make
+//! changes for it at the same time.
+//!
+//! A queue may deliver a message twice at any time, and an idempotent system still gets the right
+//! result. The rule is therefore a warning by default.
+
+use rehearsal_core::call::Side;
+use rehearsal_core::ids::{CallId, DependencyName, Incarnation, MessageName, StageName};
+use rehearsal_manifest::protocol::http;
+use rehearsal_manifest::{Binding, Manifest, Pattern, RowChange, StageCount};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use crate::check::{Evidence, Ledger, Rule, Violation};
+use crate::history::Event;
+
+/// The period from the delivery of a job to its owner's last change for it.
+struct Ownership<'e> {
+    owner: &'e Incarnation,
+    queue: &'e str,
+    from: u64,
+    last: Option<u64>,
+}
+
+pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
+    if ledger.accounts.values().all(|it| it.delivered.len() < 2) {
+        return Vec::new();
+    }
+    let mut ownerships = Vec::from_iter(ownerships(evidence, ledger));
+    ownerships.retain(|(_, periods)| periods.len() > 1);
+    ownerships.sort_unstable_by_key(|(message, _)| *message);
+    let mut violations = Vec::new();
+    for (message, ownerships) in ownerships {
+        // Subscribers may share a queue for retries or dead letters.
+        let subscriber = |ownership: &Ownership<'_>| {
+            let mut views = ledger.subscriber_accounts_of(message);
+            views.position(|it| it.account.delivered.binary_search(&ownership.from).is_ok())
+        };
+        let overlaps = ownerships.iter().enumerate().find_map(|(index, one)| {
+            let other = ownerships[index + 1..].iter().find(|other| {
+                one.owner != other.owner
+                    && one.queue == other.queue
+                    && one.last.is_some_and(|last| last > other.from)
+                    && other.last.is_some()
+                    && subscriber(one) == subscriber(other)
+            })?;
+            Some((one, other))
+        });
+        if let Some((one, other)) = overlaps {
+            violations.push(Violation {
+                rule: Rule::TwoOwners,
+                text: format!(
+                    "{} and {} processed {message} at the same time; lock the job or make the \
+                     work idempotent",
+                    one.owner, other.owner
+                ),
+                evidence: [Some(one.from), Some(other.from), one.last, other.last]
+                    .into_iter()
+                    .flatten()
+                    .collect(),
+            });
+        }
+    }
+    violations
+}
+
+/// Returns the ownership periods of each job, ordered by their start.
+fn ownerships<'e>(
+    evidence: Evidence<'e>,
+    ledger: &'e Ledger,
+) -> FxHashMap<&'e MessageName, Vec<Ownership<'e>>> {
+    let messages_by_delivery = ledger.messages_by_delivery();
+    let mut ownerships: FxHashMap<&MessageName, Vec<Ownership<'e>>> = FxHashMap::default();
+    for delivery in ledger.deliveries().records() {
+        let Some(owner) = delivery.receiver.incarnation() else {
+            continue;
+        };
+        for message in messages_by_delivery.get(&delivery.at).into_iter().flatten() {
+            ownerships.entry(message).or_default().push(Ownership {
+                owner,
+                queue: &delivery.queue,
+                from: delivery.at,
+                last: None,
+            });
+        }
+    }
+    let mut calls: FxHashMap<CallId, (&Incarnation, &[MessageName])> = FxHashMap::default();
+    let queue_calls = queue_calls(evidence);
+    let work = Work::new(evidence.manifest);
+    for entry in evidence.entries {
+        let (by, about): (&Incarnation, &[MessageName]) = match &entry.event {
+            Event::Called {
+                call,
+                caller,
+                dependency,
+                messages,
+                ..
+            } => {
+                if let Some(by) = caller.incarnation()
+                    && !messages.is_empty()
+                    && work.counts_writes_to(dependency)
+                {
+                    calls.insert(*call, (by, messages));
+                }
+                continue;
+            }
+            Event::Replied {
+                call, wrote: true, ..
+            } if !queue_calls.contains(call) => match calls.get(call) {
+                Some(known) => *known,
+                None => continue,
+            },
+            // An attempt that was undone does not count as work.
+            Event::Stage {
+                stage,
+                incarnation,
+                message: Some(message),
+                ..
+            } if work.is_undone_at(stage) => {
+                if let Some(ownership) = latest(&mut ownerships, message, incarnation, entry.seq) {
+                    ownership.last = None;
+                }
+                continue;
+            }
+            Event::Stage {
+                stage,
+                call,
+                incarnation,
+                message: Some(message),
+                ..
+            } if !queue_calls.contains(call) && work.is_work_stage(stage) => {
+                (incarnation, std::slice::from_ref(message))
+            }
+            _ => continue,
+        };
+        for message in about {
+            if let Some(ownership) = latest(&mut ownerships, message, by, entry.seq) {
+                ownership.last = Some(entry.seq);
+            }
+        }
+    }
+    ownerships
+}
+
+/// Returns this owner's latest ownership period that started before the entry `seq`.
+fn latest<'t, 'e>(
+    ownerships: &'t mut FxHashMap<&'e MessageName, Vec<Ownership<'e>>>,
+    message: &MessageName,
+    by: &Incarnation,
+    seq: u64,
+) -> Option<&'t mut Ownership<'e>> {
+    let periods = ownerships.get_mut(message)?;
+    let started = periods.partition_point(|one| one.from < seq);
+    periods[..started].iter_mut().rfind(|one| one.owner == by)
+}
+
+/// Returns the calls that send, receive, delete or extend messages. These do not count as work.
+fn queue_calls(evidence: Evidence<'_>) -> FxHashSet<CallId> {
+    let entries = evidence.entries.iter();
+    entries
+        .filter_map(|entry| match &entry.event {
+            Event::Sent { call, .. }
+            | Event::Delivered { call, .. }
+            | Event::Deleted { call, .. }
+            | Event::VisibilityChanged { call, .. } => Some(*call),
+            _ => None,
+        })
+        .collect()
+}
+
+/// Decides what counts as work. If the manifest defines attempts, then attempts, checkpoints,
+/// external writes and terminal states count. Otherwise every change does.
+struct Work<'e> {
+    manifest: &'e Manifest,
+    attempts: Option<&'e StageCount>,
+}
+
+impl<'e> Work<'e> {
+    fn new(manifest: &'e Manifest) -> Self {
+        Self {
+            manifest,
+            attempts: manifest.attempts_count(),
+        }
+    }
+
+    fn is_undone_at(&self, stage: &StageName) -> bool {
+        let attempts = self.attempts;
+        attempts.is_some_and(|attempts| attempts.subtract.contains(stage))
+    }
+
+    fn counts_writes_to(&self, dependency: &DependencyName) -> bool {
+        let is_external = || {
+            let known = self.manifest.dependencies.get(dependency);
+            known.is_some_and(|known| known.protocol.is_service())
+        };
+        self.attempts.is_none() || is_external()
+    }
+
+    /// Returns whether reaching a stage shows that the process changed something or is working on
+    /// the job.
+    fn is_work_stage(&self, stage: &StageName) -> bool {
+        if self.manifest.is_terminal(stage) {
+            return true;
+        }
+        let binding = self.manifest.stages.get(stage).map(|stage| &stage.binding);
+        match self.attempts {
+            Some(attempts) => {
+                attempts.add.contains(stage) || matches!(binding, Some(Binding::Checkpoint(_)))
+            }
+            None => is_change(binding),
+        }
+    }
+}
+
+fn is_change(binding: Option<&Binding>) -> bool {
+    match binding {
+        Some(Binding::Checkpoint(_)) => true,
+        Some(Binding::Call { side, pattern, .. }) => {
+            *side == Side::After
+                && match pattern {
+                    Pattern::Transaction(_) | Pattern::Command { .. } => true,
+                    Pattern::Request { method, .. } => method != "*" && !http::is_read_only(method),
+                    Pattern::Row { change, .. } => *change == RowChange::Finished,
+                    Pattern::Statement(_) | Pattern::Action { .. } => false,
+                }
+        }
+        None => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::story::{Story, packer};
+    use crate::history::ExitCause;
+
+    fn second() -> Incarnation {
+        Incarnation {
+            instance: 2,
+            ..packer(1)
+        }
+    }
+
+    /// Builds a history in which the first packer attempts M1 and the second one then receives it.
+    fn received_twice() -> Story {
+        let story = Story::new()
+            .accepted("M1")
+            .sent("M1", "copy")
+            .delivered("M1", "copy")
+            .reached("tried", "M1");
+        by_second(&story.delivered("M1", "copy"))
+    }
+
+    /// Reassigns the last event from the first packer to the second.
+    fn by_second(story: &Story) -> Story {
+        let call = story.last_call().0;
+        let mut events = story.events().to_vec();
+        match events.last_mut() {
+            Some(Event::Delivered { caller, .. }) => {
+                *caller = rehearsal_core::ids::Caller::Process(second());
+            }
+            Some(Event::Stage { incarnation, .. }) => *incarnation = second(),
+            _ => panic!("the last event is not a delivery or a stage hit"),
+        }
+        Story::from_events(events).with_last_call_id(call)
+    }
+
+    fn warning_texts(story: &Story) -> Vec<String> {
+        let found = story.check().warnings.into_iter();
+        found
+            .filter(|one| one.rule == Rule::TwoOwners)
+            .map(|one| one.text)
+            .collect()
+    }
+
+    #[test]
+    fn warns_about_concurrent_owners() {
+        let story = by_second(&received_twice().reached("tried", "M1")).reached("shipped", "M1");
+        let texts = warning_texts(&story);
+        assert_eq!(texts.len(), 1, "{texts:?}");
+        insta::assert_snapshot!(texts[0], @"packer-1#1 and packer-2#1 processed M1 at the same time; lock the job or make the work \
+         idempotent");
+        assert!(!story.violated_rules().contains(&Rule::TwoOwners));
+    }
+
+    #[test]
+    fn accepts_consecutive_owners() {
+        let story = received_twice();
+        let tried = by_second(&story.reached("tried", "M1"));
+        assert!(warning_texts(&by_second(&tried.reached("shipped", "M1"))).is_empty());
+    }
+
+    #[test]
+    fn receiving_alone_is_not_work() {
+        let story = received_twice().reached("shipped", "M1");
+        assert!(warning_texts(&story).is_empty());
+        let deleted = story.deleted("M1", "copy");
+        assert!(warning_texts(&deleted).is_empty());
+    }
+
+    #[test]
+    fn undone_attempt_is_not_work() {
+        let mut manifest = crate::check::story::MANIFEST.clone();
+        let tries = manifest.totals.get_mut("tries");
+        let counter = tries.and_then(|tries| tries.observed.as_mut());
+        let undone = vec!["weighing".into()];
+        counter.expect("the total is observed").subtract = undone;
+        let story = by_second(&received_twice().reached("tried", "M1"));
+        let undone = by_second(&story.reached("weighing", "M1")).reached("shipped", "M1");
+        let entries = undone.entries();
+        let evidence = Evidence {
+            manifest: &manifest,
+            entries: &entries,
+        };
+        assert_eq!(check(evidence, &Ledger::new(evidence)), []);
+    }
+
+    #[test]
+    fn ignores_crashed_owner() {
+        let crashed = Story::new()
+            .accepted("M1")
+            .sent("M1", "copy")
+            .delivered("M1", "copy")
+            .reached("tried", "M1")
+            .exited(ExitCause::Requested, &["M1"]);
+        let again = by_second(&crashed.delivered("M1", "copy"));
+        let tried = by_second(&again.reached("tried", "M1"));
+        assert!(warning_texts(&by_second(&tried.reached("shipped", "M1"))).is_empty());
+    }
+}

@@ -1,0 +1,66 @@
+//! Rule `unexpected-stop`: consumption stops only if the scenario expects it.
+
+use crate::check::{Evidence, Ledger, Rule, Violation};
+use crate::history::Event;
+
+pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
+    let stopped = evidence
+        .manifest
+        .consumption
+        .as_ref()
+        .and_then(|consumption| consumption.stopped.as_ref());
+    let Some(stopped) = stopped else {
+        return Vec::new();
+    };
+    let expected = evidence
+        .entries
+        .iter()
+        .any(|entry| matches!(entry.event, Event::StopExpected));
+    if expected {
+        return Vec::new();
+    }
+    evidence
+        .entries
+        .iter()
+        .filter_map(|entry| match &entry.event {
+            Event::Stage {
+                stage, incarnation, ..
+            } if stage == stopped => Some(Violation {
+                rule: Rule::UnexpectedStop,
+                text: format!("{incarnation} stopped consumption unexpectedly"),
+                evidence: vec![entry.seq],
+            }),
+            _ => None,
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::test_support::consumption_manifest;
+    use super::*;
+    use crate::check::story::Story;
+
+    fn violation_count(story: &Story) -> usize {
+        let manifest = consumption_manifest();
+        let entries = story.entries();
+        let evidence = Evidence {
+            manifest: &manifest,
+            entries: &entries,
+        };
+        check(evidence, &Ledger::new(evidence)).len()
+    }
+
+    #[test]
+    fn rejects_unexpected_stop() {
+        assert_eq!(violation_count(&Story::new().reached("put-aside", "M1")), 1);
+    }
+
+    #[test]
+    fn accepts_expected_stop() {
+        let story = Story::new()
+            .then(Event::StopExpected)
+            .reached("put-aside", "M1");
+        assert_eq!(violation_count(&story), 0);
+    }
+}

@@ -1,0 +1,169 @@
+//! Rule `visibility-too-long`: after its owner exits, a message becomes visible again within the
+//! queue's visibility timeout.
+//!
+//! The harness expires such messages immediately to save time, so this rule computes how long they
+//! would have stayed invisible.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use rehearsal_core::ids::{CallId, Incarnation};
+use rustc_hash::FxHashMap;
+
+use crate::check::{Evidence, Ledger, Rule, Violation};
+use crate::history::Event;
+
+pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
+    // By call: the timeout that a receive requested, and the timeout that a fault substituted.
+    let mut receives: FxHashMap<CallId, u64> = FxHashMap::default();
+    let mut extended: FxHashMap<CallId, u64> = FxHashMap::default();
+    // By receipt: the time at which the timeout was set, and its length in seconds.
+    let mut timeouts: FxHashMap<&str, (u64, u64)> = FxHashMap::default();
+    let mut exited: BTreeSet<&Incarnation> = BTreeSet::new();
+    let mut violations = Vec::new();
+    for entry in evidence.entries {
+        match &entry.event {
+            Event::Receiving {
+                call,
+                visibility_timeout: Some(seconds),
+                ..
+            } => {
+                receives.insert(*call, *seconds);
+            }
+            Event::VisibilityExtended { call, seconds } => {
+                extended.insert(*call, *seconds);
+            }
+            Event::Delivered { call, receipt, .. } => {
+                if let Some(seconds) = extended.get(call).or(receives.get(call)) {
+                    timeouts.insert(receipt, (entry.at_us, *seconds));
+                }
+            }
+            Event::VisibilityChanged {
+                call,
+                receipt,
+                seconds,
+                ..
+            } => {
+                let requested = u64::try_from(*seconds).unwrap_or_default();
+                let seconds = extended.get(call).copied().unwrap_or(requested);
+                timeouts.insert(receipt, (entry.at_us, seconds));
+            }
+            Event::Exited { incarnation, .. } | Event::ChildKilled { incarnation, .. } => {
+                exited.insert(incarnation);
+            }
+            Event::Expired {
+                receipt,
+                message_id,
+                message,
+                owner,
+                allowed: Some(allowed),
+            } if exited.contains(owner) => {
+                let Some((requested, seconds)) = timeouts.get(receipt.as_str()) else {
+                    continue;
+                };
+                let elapsed = Duration::from_micros(entry.at_us.saturating_sub(*requested));
+                let remaining = Duration::from_secs(*seconds).saturating_sub(elapsed);
+                if remaining > Duration::from_secs(*allowed) {
+                    let name = message.as_ref().map_or(message_id.as_str(), |m| m.as_str());
+                    violations.push(Violation {
+                        rule: Rule::VisibilityTooLong,
+                        text: format!(
+                            "{name} would have stayed invisible for {} s after {owner} exited, \
+                             but the limit for its queue is {allowed} s",
+                            remaining.as_secs()
+                        ),
+                        evidence: vec![entry.seq],
+                    });
+                }
+            }
+            _ => {}
+        }
+    }
+    violations
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::story::{Story, packer};
+    use crate::history::ExitCause;
+
+    /// Builds a history in which the owner of M1 sets this visibility timeout and optionally
+    /// crashes.
+    fn with_timeout(seconds: i64, crashes: bool) -> Story {
+        let story = Story::new()
+            .accepted("M1")
+            .sent("M1", "copy")
+            .delivered("M1", "copy");
+        let receipt = format!("copy-{}", story.last_call().0);
+        let story = story.then(Event::VisibilityChanged {
+            call: CallId(90),
+            receipt: receipt.as_str().into(),
+            message: Some("M1".into()),
+            seconds,
+        });
+        let story = if crashes {
+            story.exited(ExitCause::Requested, &["M1"])
+        } else {
+            story
+        };
+        story.then(Event::Expired {
+            receipt: receipt.into(),
+            message_id: "copy".into(),
+            message: Some("M1".into()),
+            owner: packer(1),
+            allowed: Some(30),
+        })
+    }
+
+    #[test]
+    fn rejects_ten_hour_timeout_after_crash() {
+        let violations = with_timeout(36_000, true).check().violations;
+        assert_eq!(violations[0].rule, Rule::VisibilityTooLong);
+        insta::assert_snapshot!(violations[0].text, @"M1 would have stayed invisible for 35999 s after packer-1#1 exited, but the limit for \
+         its queue is 30 s");
+    }
+
+    #[test]
+    fn accepts_queue_timeout_or_live_owner() {
+        assert!(with_timeout(30, true).violated_rules().is_empty());
+        assert!(with_timeout(36_000, false).violated_rules().is_empty());
+    }
+
+    #[test]
+    fn uses_timeout_set_by_fault() {
+        let mut events = with_timeout(30, true).events().to_vec();
+        let (call, seconds) = (CallId(90), 43_200);
+        events.insert(1, Event::VisibilityExtended { call, seconds });
+        assert_eq!(
+            Story::from_events(events).violated_rules(),
+            [Rule::VisibilityTooLong]
+        );
+    }
+
+    #[test]
+    fn rejects_long_timeout_on_receive() {
+        let sent = Story::new().accepted("M1").sent("M1", "copy");
+        let received = sent.delivered("M1", "copy");
+        let call = received.last_call();
+        let mut events = received.events().to_vec();
+        let delivered = events.pop().expect("the last event is the delivery");
+        let story = Story::from_events(events)
+            .then(Event::Receiving {
+                call,
+                incarnation: packer(1),
+                max_messages: 1,
+                visibility_timeout: Some(43_200),
+            })
+            .then(delivered)
+            .exited(ExitCause::Requested, &["M1"])
+            .then(Event::Expired {
+                receipt: format!("copy-{}", call.0).into(),
+                message_id: "copy".into(),
+                message: Some("M1".into()),
+                owner: packer(1),
+                allowed: Some(30),
+            });
+        assert_eq!(story.violated_rules(), [Rule::VisibilityTooLong]);
+    }
+}

@@ -1,0 +1,119 @@
+//! Rule `wrong-job-id`: a client receives the ID of its own job, and only after that job is
+//! durable.
+
+use rehearsal_core::call::JOB;
+use rehearsal_core::ids::MessageName;
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use crate::check::{Evidence, Ledger, Rule, Violation};
+use crate::history::Event;
+
+pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
+    let created = created_jobs(evidence);
+    let with_jobs: FxHashSet<&MessageName> = created.values().flatten().copied().collect();
+    let durable = Durable::new(evidence);
+    let mut recipients: FxHashMap<&str, &MessageName> = FxHashMap::default();
+    let mut violations = Vec::new();
+    for entry in evidence.entries {
+        let Event::Accepted { message, job } = &entry.event else {
+            continue;
+        };
+        let first = *recipients.entry(job).or_insert(message);
+        let owners = created.get(job.as_str());
+        let problem = if owners.is_some_and(|owners| !owners.contains(&message)) {
+            Some(format!(
+                "the client of {message} received job ID {job}, which belongs to another message"
+            ))
+        } else if first != message {
+            Some(format!(
+                "the clients of {first} and {message} received the same job ID {job}"
+            ))
+        } else if owners.is_none() && with_jobs.contains(message) {
+            Some(format!(
+                "the client of {message} received job ID {job}, but its job was created with a \
+                 different ID"
+            ))
+        } else {
+            None
+        };
+        let mut report = |text, evidence| {
+            violations.push(Violation {
+                rule: Rule::WrongJobId,
+                text,
+                evidence,
+            });
+        };
+        if let Some(text) = problem {
+            report(text, vec![entry.seq]);
+        }
+        if let Some(later) = durable.only_after(message, entry.seq) {
+            report(
+                format!(
+                    "the client of {message} received job ID {job} before the job was durable; \
+                 commit before you reply"
+                ),
+                vec![entry.seq, later],
+            );
+        }
+    }
+    violations
+}
+
+/// The entries at which jobs became durable, according to the manifest's `durable` stage.
+///
+/// A job that never reaches the stage does not violate this rule, because the reply to its commit
+/// may have been lost. If it really was never stored, `message-lost` reports it.
+struct Durable<'e> {
+    by_message: FxHashMap<&'e MessageName, u64>,
+    /// The first unattributed hit. An ID may be unknown until a client receives it, so this hit
+    /// could belong to any message.
+    unattributed: Option<u64>,
+}
+
+impl<'e> Durable<'e> {
+    fn new(evidence: Evidence<'e>) -> Self {
+        let wanted = evidence.manifest.messages.submit.durable();
+        let (mut by_message, mut unattributed) = (FxHashMap::default(), None);
+        for entry in evidence.entries {
+            match &entry.event {
+                Event::Stage { stage, message, .. } if Some(stage) == wanted => match message {
+                    Some(message) => {
+                        by_message.entry(message).or_insert(entry.seq);
+                    }
+                    None => {
+                        unattributed.get_or_insert(entry.seq);
+                    }
+                },
+                _ => {}
+            }
+        }
+        Self {
+            by_message,
+            unattributed,
+        }
+    }
+
+    /// Returns the message's first hit, if every hit that could belong to it comes after `seq`.
+    fn only_after(&self, message: &MessageName, seq: u64) -> Option<u64> {
+        let own = *self.by_message.get(message)?;
+        let has_earlier_unattributed = self.unattributed.is_some_and(|hit| hit < seq);
+        (own > seq && !has_earlier_unattributed).then_some(own)
+    }
+}
+
+/// Returns the messages that each job was created for, as far as stages capture job IDs.
+fn created_jobs(evidence: Evidence<'_>) -> FxHashMap<&str, Vec<&MessageName>> {
+    let mut created: FxHashMap<&str, Vec<&MessageName>> = FxHashMap::default();
+    for entry in evidence.entries {
+        if let Event::Stage {
+            message: Some(message),
+            captured,
+            ..
+        } = &entry.event
+            && let Some(job) = captured.get(JOB)
+        {
+            created.entry(job).or_default().push(message);
+        }
+    }
+    created
+}

@@ -1,0 +1,598 @@
+//! Tests for a job with two subscribers, a packer and an auditor.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use rehearsal_core::ids::{Caller, Incarnation, MessageName};
+use rehearsal_manifest::built_in_totals::DEAD_LETTERS;
+use rehearsal_manifest::{Manifest, ManifestError};
+
+use crate::check::story::Story;
+use crate::check::{
+    CheckResult, Evidence, Finding, FindingKind, Ledger, Rule, Verdict, check_history,
+};
+use crate::history::{CountSource, Event};
+
+type Edits<'a> = &'a [(&'a str, &'a str)];
+
+const NO_SUBSCRIBERS: Edits<'_> = &[
+    (", subscriber: queue/orders", ""),
+    (", subscriber: queue/audit", ""),
+];
+const ONE_TERMINAL: Edits<'_> = &[
+    (", subscriber: queue/orders", ""),
+    (
+        "  audited: { stage: audited, subscriber: queue/audit }\n",
+        "",
+    ),
+];
+const ALLOW_EARLY_DELETE: (&str, &str) = ("replay:", "findings: { early_delete: off }\nreplay:");
+
+fn manifest(edits: Edits<'_>) -> Result<Manifest, ManifestError> {
+    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../fixtures/judge/subscribers.yaml");
+    let mut text = std::fs::read_to_string(&path).unwrap();
+    for (from, to) in edits {
+        assert!(text.contains(from), "{from}");
+        text = text.replace(from, to);
+    }
+    Manifest::parse(&path, &text)
+}
+
+fn without_directory(text: &str) -> String {
+    text.replace(
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../fixtures/judge/"),
+        "",
+    )
+}
+
+fn process(role: &str) -> Incarnation {
+    Incarnation {
+        role: role.into(),
+        instance: 1,
+        start: 1,
+    }
+}
+
+/// Helpers for events about M1. A queue message's ID is the name of its first queue, optionally
+/// followed by a space and a suffix.
+impl Story {
+    fn sends(self, role: &str, message_ids: &[&str]) -> Self {
+        let with_call = self.called(&process(role), "SendMessage");
+        let call = with_call.last_call();
+        message_ids.iter().fold(with_call, |story, id| {
+            story.then(Event::Sent {
+                call,
+                queue: format!("run-1-{}", id.split(' ').next().unwrap()).into(),
+                message_id: (*id).into(),
+                message: Some("M1".into()),
+                ids: Vec::new(),
+            })
+        })
+    }
+
+    fn receives(self, role: &str, id: &str) -> Self {
+        self.receives_from(role, id.split(' ').next().unwrap(), id)
+    }
+
+    fn receives_from(self, role: &str, queue: &str, id: &str) -> Self {
+        let with_call = self.called(&process(role), "ReceiveMessage");
+        let call = with_call.last_call();
+        with_call.then(Event::Delivered {
+            via: (rehearsal_core::ids::ConnectionId(1), "queue".into()),
+            call,
+            caller: Caller::Process(process(role)),
+            queue: format!("run-1-{queue}").into(),
+            message_id: id.into(),
+            receipt: format!("{id}-{}", call.0).into(),
+            message: Some("M1".into()),
+            deliverable: true,
+            body: None,
+        })
+    }
+
+    fn reaches(self, role: &str, stage: &str) -> Self {
+        let with_call = self.called(&process(role), "Announce");
+        let call = with_call.last_call();
+        with_call.then(Event::Stage {
+            stage: stage.into(),
+            incarnation: process(role),
+            call,
+            message: Some("M1".into()),
+            captured: BTreeMap::new().into(),
+            repeats: false,
+        })
+    }
+
+    fn deletes(self, role: &str, id: &str) -> Self {
+        let with_call = self.called(&process(role), "DeleteMessage");
+        let call = with_call.last_call();
+        with_call.then(Event::Deleted {
+            call,
+            caller: Caller::Process(process(role)),
+            receipt: "current".into(),
+            message_id: Some(id.into()),
+            message: Some("M1".into()),
+            kept: None,
+        })
+    }
+
+    fn processes(self, role: &str, id: &str, stage: &str) -> Self {
+        self.receives(role, id)
+            .reaches(role, stage)
+            .deletes(role, id)
+    }
+
+    fn packs(self) -> Self {
+        self.processes("packer", "orders", "shipped")
+    }
+
+    fn audits(self) -> Self {
+        self.processes("auditor", "audit", "audited")
+    }
+
+    fn drops(self, role: &str, id: &str) -> Self {
+        self.receives(role, id).deletes(role, id)
+    }
+}
+
+fn accepted() -> Story {
+    Story::new().accepted("M1")
+}
+
+fn fanned_out_in_one_call() -> Story {
+    accepted().sends("shop", &["orders", "audit"])
+}
+
+fn fanned_out_in_two_calls() -> Story {
+    let first = accepted().sends("shop", &["orders"]);
+    first.sends("shop", &["audit"])
+}
+
+/// Checks the history. Also asserts that an incrementally built ledger matches a full read.
+fn check_story(edits: Edits<'_>, story: &Story) -> CheckResult {
+    let (manifest, entries) = (manifest(edits).unwrap(), story.entries());
+    let up_to = |end: usize| Evidence {
+        manifest: &manifest,
+        entries: &entries[..end],
+    };
+    let accounts =
+        |ledger: &Ledger| format!("{:?}", ledger.subscriber_accounts().collect::<Vec<_>>());
+    let mut incremental = Ledger::default();
+    for end in 1..=entries.len() {
+        incremental.catch_up(up_to(end));
+        assert_eq!(accounts(&incremental), accounts(&Ledger::new(up_to(end))));
+    }
+    check_history(up_to(entries.len()))
+}
+
+/// Returns the IDs of all violations, warnings and errors once the system is idle.
+fn ids(edits: Edits<'_>, story: Story) -> Vec<&'static str> {
+    let result = check_story(edits, &story.idle());
+    let found = result.violations.iter().chain(&result.warnings);
+    let errors = result.errors.iter().map(|it| it.kind.id());
+    found.map(|it| it.rule.id()).chain(errors).collect()
+}
+
+/// Like [`ids`], but includes the texts, because only they name the subscriber.
+fn report(edits: Edits<'_>, story: Story) -> String {
+    let result = check_story(edits, &story.idle());
+    let found = result.violations.iter().chain(&result.warnings);
+    let lines = found.map(|it| format!("{}: {}", it.rule, it.text));
+    let errors = result.errors.iter().map(ToString::to_string);
+    lines.chain(errors).collect::<Vec<_>>().join("\n")
+}
+
+#[track_caller]
+fn assert_clean(edits: Edits<'_>, story: Story) {
+    assert_eq!(report(edits, story), "");
+}
+
+/// Asserts that the verdict is `error` and that the first ambiguity has this kind, and returns it.
+#[track_caller]
+fn assert_ambiguous(edits: Edits<'_>, story: Story, kind: FindingKind) -> Finding {
+    let mut result = check_story(edits, &story.idle());
+    assert_eq!(result.verdict, Verdict::Error, "{result:?}");
+    assert_eq!(result.ambiguities[0].kind, kind, "{result:?}");
+    let rules: Vec<Rule> = result.violations.iter().map(|it| it.rule).collect();
+    assert!(rules.iter().all(|it| *it == Rule::MessageLost), "{rules:?}");
+    result.ambiguities.remove(0)
+}
+
+/// Returns the queue without a declared subscriber, from the first entry that the finding cites.
+#[track_caller]
+fn undeclared(edits: Edits<'_>, story: Story) -> String {
+    let entries = story.entries();
+    let finding = assert_ambiguous(edits, story, FindingKind::UndeclaredSubscriber);
+    let cited = entries.iter().find(|it| it.seq == finding.evidence[0]);
+    let Event::Sent { message_id, .. } = &cited.unwrap().event else {
+        panic!("{finding:?}");
+    };
+    message_id.to_string()
+}
+
+/// Asserts that the findings match those for an auditor that deletes its message without finishing.
+#[track_caller]
+fn assert_audit_lost(story: Story) {
+    let dropped = fanned_out_in_one_call().packs().drops("auditor", "audit");
+    assert_eq!(report(&[], story), report(&[], dropped));
+}
+
+#[test]
+fn subscribers_finish_independently() {
+    for fan_out in [fanned_out_in_one_call, fanned_out_in_two_calls] {
+        assert_clean(&[], fan_out().packs().audits());
+        assert_clean(&[], fan_out().audits().packs());
+        assert_clean(&[], fan_out().packs());
+    }
+}
+
+#[test]
+fn terminal_state_covers_only_its_subscriber() {
+    let dropped = fanned_out_in_one_call().packs().drops("auditor", "audit");
+    insta::assert_snapshot!(report(&[], dropped), @r"
+    early-delete: M1 (subscriber `queue/audit`) was deleted from the queue before it reached a terminal state; commit the result before you delete the message
+    message-lost: M1 (subscriber `queue/audit`) was accepted, but was deleted from the queue and never reached a terminal state
+    ");
+    for fan_out in [fanned_out_in_one_call, fanned_out_in_two_calls] {
+        let story = fan_out().packs().drops("auditor", "audit");
+        assert_audit_lost(story.clone());
+        let late = story.reaches("auditor", "audited");
+        assert_eq!(ids(&[], late), [Rule::EarlyDelete.id()]);
+    }
+}
+
+#[test]
+fn parking_and_retry_cover_only_their_subscriber() {
+    let parked = fanned_out_in_one_call().processes("packer", "orders", "parked");
+    assert_audit_lost(parked.drops("auditor", "audit"));
+    let story = fanned_out_in_one_call()
+        .receives("auditor", "audit")
+        .receives("packer", "orders")
+        .sends("packer", &["later"])
+        .deletes("packer", "orders")
+        .deletes("auditor", "audit");
+    assert_audit_lost(story);
+}
+
+#[test]
+fn rejects_subscriber_finishing_twice() {
+    let story = fanned_out_in_one_call()
+        .packs()
+        .audits()
+        .reaches("auditor", "audited");
+    insta::assert_snapshot!(report(&[], story), @"duplicate-terminal-state: M1 (subscriber `queue/audit`) reached a terminal state 2 times: \
+     audited, audited");
+}
+
+#[test]
+fn skipped_subscriber_loses_job_unless_optional() {
+    let story = accepted().sends("shop", &["orders"]).packs();
+    insta::assert_snapshot!(report(&[], story.clone()), @"message-lost: M1 was sent to another subscriber but never to `queue/audit`; if this \
+     subscriber gets only some jobs, set `every_job: false`");
+    let some = [(
+        "subscriber: queue/audit",
+        "subscriber: queue/audit, every_job: false",
+    )];
+    assert_clean(&some, story);
+    insta::assert_snapshot!(report(&some, accepted().called(&process("shop"), "Ask")), @"message-lost: M1 was accepted but never sent to a queue");
+}
+
+#[test]
+fn shared_retry_queue_keeps_subscribers_apart() {
+    let retries = |story: Story, role, id, next| {
+        story
+            .receives(role, id)
+            .sends(role, &[next])
+            .deletes(role, id)
+    };
+    let story = retries(fanned_out_in_one_call(), "packer", "orders", "later 1");
+    let story = retries(story, "auditor", "audit", "later 2")
+        .receives("packer", "later 1")
+        .receives("auditor", "later 2")
+        .reaches("packer", "shipped")
+        .deletes("packer", "later 1");
+    let audited = story.clone().reaches("auditor", "audited");
+    assert_clean(&[], audited.deletes("auditor", "later 2"));
+    assert_audit_lost(story.deletes("auditor", "later 2"));
+}
+
+#[test]
+fn dead_letter_handler_finishes_job_for_its_subscriber() {
+    let aside = |story: Story, id| {
+        let received = story.receives_from("clerk", "dead", id);
+        received.reaches("clerk", "put-aside").deletes("clerk", id)
+    };
+    assert_clean(&[], aside(fanned_out_in_one_call().packs(), "audit"));
+    assert_clean(
+        &[],
+        aside(aside(fanned_out_in_one_call(), "orders"), "audit"),
+    );
+    let lost = aside(fanned_out_in_one_call(), "orders").drops("auditor", "audit");
+    assert_audit_lost(lost);
+}
+
+#[test]
+fn event_for_either_subscriber_is_ambiguous() {
+    let both = fanned_out_in_one_call()
+        .receives_from("clerk", "dead", "orders")
+        .receives_from("clerk", "dead", "audit");
+    let aside = both.clone().reaches("clerk", "put-aside");
+    let ambiguous = |story| assert_ambiguous(&[], story, FindingKind::AmbiguousSubscriber).text;
+    let with_both = ambiguous(aside.deletes("clerk", "audit"));
+    insta::assert_snapshot!(with_both, @"cannot determine the subscriber for which clerk-1#1 reached stage `put-aside` with M1; \
+     give each subscriber its own stage under `terminal`, and set its `subscriber`");
+    assert_eq!(
+        ambiguous(fanned_out_in_one_call().reaches("clerk", "put-aside")),
+        with_both
+    );
+    let later = both.sends("clerk", &["later"]).deletes("clerk", "audit");
+    insta::assert_snapshot!(ambiguous(later.clone()), @"cannot determine the subscriber for which M1 was sent to `queue/later`, because the sender \
+     held messages of several; add this queue to the right `subscriber` under `terminal`");
+    let declared = [(
+        "subscriber: queue/audit",
+        "subscriber: [queue/audit, queue/later]",
+    )];
+    assert_clean(&declared, later);
+}
+
+#[test]
+fn replay_affects_only_its_subscriber() {
+    let again = fanned_out_in_one_call()
+        .packs()
+        .audits()
+        .reaches("clerk", "again");
+    assert_eq!(ids(&[], again.clone()).len(), 1);
+    let sent = again.sends("clerk", &["audit 2"]);
+    assert_clean(&[], sent.clone().processes("auditor", "audit 2", "audited"));
+    assert_audit_lost(sent.drops("auditor", "audit 2"));
+}
+
+#[test]
+fn finished_dead_letter_is_per_subscriber() {
+    let warnings = |story: Story| {
+        let counted = story
+            .idle()
+            .counted(DEAD_LETTERS, None, CountSource::Reported, 1);
+        check_story(&[], &counted).warnings.len()
+    };
+    let received = fanned_out_in_one_call()
+        .packs()
+        .receives("auditor", "audit");
+    assert_eq!(warnings(received.clone()), 0);
+    assert_eq!(warnings(received.reaches("auditor", "audited")), 1);
+}
+
+#[test]
+fn activity_after_idle_is_per_subscriber() {
+    let observing = fanned_out_in_one_call()
+        .packs()
+        .idle()
+        .then(Event::Observing);
+    let late = |story: Story| check_story(&[], &story).violations.len();
+    assert_eq!(late(observing.clone().audits()), 0);
+    assert_eq!(late(observing.reaches("packer", "parked")), 1);
+}
+
+#[test]
+fn ledger_tracks_terminal_states_per_subscriber() {
+    let (manifest, entries) = (
+        manifest(&[]).unwrap(),
+        fanned_out_in_one_call().packs().entries(),
+    );
+    let ledger = Ledger::new(Evidence {
+        manifest: &manifest,
+        entries: &entries,
+    });
+    let job = MessageName::new("M1");
+    assert!(
+        ledger.finished_as("shipped").contains(&job) && ledger.finished_as("audited").is_empty()
+    );
+    assert_eq!(ledger.unsettled(None), [&job]);
+    assert!(ledger.unsettled(Some("queue/orders")).is_empty());
+}
+
+#[test]
+fn undeclared_subscriber_is_an_error() {
+    for fan_out in [fanned_out_in_one_call, fanned_out_in_two_calls] {
+        undeclared(ONE_TERMINAL, fan_out().packs().drops("auditor", "audit"));
+        undeclared(ONE_TERMINAL, fan_out().audits().packs());
+        let third = (
+            "stage: put-aside",
+            "stage: put-aside, subscriber: queue/dead, every_job: false",
+        );
+        assert_eq!(
+            undeclared(&[ONE_TERMINAL[1], third], fan_out().packs().audits()),
+            "audit"
+        );
+        assert_eq!(
+            undeclared(&[ONE_TERMINAL[0], third], fan_out().packs().audits()),
+            "orders"
+        );
+    }
+    assert_eq!(
+        undeclared(ONE_TERMINAL, fanned_out_in_one_call().audits()),
+        "audit"
+    );
+    insta::assert_snapshot!(report(ONE_TERMINAL, fanned_out_in_one_call().audits()), @"undeclared-subscriber: M1 was sent to both `queue/audit` and `queue/orders` and deleted \
+     from `queue/audit`, which has no terminal state; add one for each subscriber under \
+     `terminal`, such as `NAME: { stage: STAGE, subscriber: queue/audit }` (see \
+     docs/reference/queues.md)");
+    let both = fanned_out_in_one_call().packs().audits();
+    undeclared(NO_SUBSCRIBERS, both.clone());
+    undeclared(NO_SUBSCRIBERS, both.packs());
+}
+
+#[test]
+fn one_terminal_state_suffices_if_early_delete_is_off() {
+    let story = fanned_out_in_one_call().audits().packs();
+    assert_clean(
+        &[ONE_TERMINAL[0], ONE_TERMINAL[1], ALLOW_EARLY_DELETE],
+        story.clone(),
+    );
+    let two_terminals = [NO_SUBSCRIBERS[0], NO_SUBSCRIBERS[1], ALLOW_EARLY_DELETE];
+    undeclared(&two_terminals, story);
+}
+
+#[test]
+fn duplicate_terminal_state_overrides_ambiguity() {
+    let story = fanned_out_in_one_call()
+        .packs()
+        .reaches("packer", "shipped")
+        .audits();
+    assert_eq!(check_story(ONE_TERMINAL, &story).verdict, Verdict::Failed);
+}
+
+#[test]
+fn job_without_subscribers_finishes_once() {
+    let unrelated = fanned_out_in_two_calls().packs().audits();
+    insta::assert_snapshot!(report(NO_SUBSCRIBERS, unrelated), @"duplicate-terminal-state: M1 reached a terminal state 2 times: shipped, audited; if each \
+     queue has its own work, give each a terminal state with `subscriber` (see \
+     docs/reference/queues.md)");
+    let in_steps = accepted()
+        .sends("shop", &["audit"])
+        .receives("auditor", "audit")
+        .sends("shop", &["orders"])
+        .deletes("auditor", "audit");
+    assert_clean(ONE_TERMINAL, in_steps.packs());
+    assert_clean(ONE_TERMINAL, fanned_out_in_one_call().packs());
+}
+
+#[test]
+fn rejects_invalid_subscriber_declarations() {
+    let errors = [
+        (
+            "subscriber: queue/audit",
+            "subscriber: [queue/audit, queue/orders]",
+        ),
+        ("stage: audited", "stage: shipped"),
+        ("subscriber: queue/audit", "every_job: false"),
+        ONE_TERMINAL[0],
+    ]
+    .map(|edits| manifest(&[edits]).unwrap_err().to_plain_text());
+    insta::assert_snapshot!(without_directory(&errors.join("\n")), @r"
+    `subscribers.yaml` has a mistake
+    subscribers.yaml:31:30: queue `queue/orders` is named for two subscribers; ends are of one subscriber if `of` begins with the same queue; give each subscriber stages of its own, and leave a queue that they share out of `of`
+    `subscribers.yaml` has a mistake
+    subscribers.yaml:31:3: stage `shipped` is named for two subscribers; ends are of one subscriber if `of` begins with the same queue; give each subscriber stages of its own, and leave a queue that they share out of `of`
+    `subscribers.yaml` has 2 mistakes
+    subscribers.yaml:29:1: `queue/orders` is the only subscriber, so its end would answer for the whole job; give the ends of the job's other queue an `of` too, or leave `of` out
+    subscribers.yaml:31:30: `every_job` means nothing in end `audited`: it belongs to an end with `of`; remove `every_job`, or make this an end with `of`
+    `subscribers.yaml` has a mistake
+    subscribers.yaml:29:1: `queue/audit` is the only subscriber, so its end would answer for the whole job; give the ends of the job's other queue an `of` too, or leave `of` out
+    ");
+}
+
+#[test]
+fn warns_about_subscriber_queue_not_consumed() {
+    let warnings = |edits| without_directory(&manifest(edits).unwrap().warnings.join("\n"));
+    insta::assert_snapshot!(warnings(&[]), @"subscribers.yaml:7:3: no process is given the address of `queue`, so nothing of it is seen: put `${queue.url}` into an environment, or remove it");
+    let swapped = [
+        (
+            "shipped, subscriber: queue/orders",
+            "shipped, subscriber: queue/audit",
+        ),
+        (
+            "audited, subscriber: queue/audit",
+            "audited, subscriber: queue/orders",
+        ),
+    ];
+    insta::assert_snapshot!(warnings(&swapped), @r"
+    subscribers.yaml:7:3: no process is given the address of `queue`, so nothing of it is seen: put `${queue.url}` into an environment, or remove it
+    subscribers.yaml:30:3: the end `shipped` is of `queue/audit`, and whoever passes its stage consumes `queue/orders` instead: look at its `of`
+    subscribers.yaml:31:3: the end `audited` is of `queue/orders`, and whoever passes its stage consumes `queue/audit` instead: look at its `of`
+    ");
+}
+
+/// Builds a history in which the shop has received the job from a queue and will relay it to the
+/// subscribers.
+fn received() -> Story {
+    let sent = accepted().sent_by(&process("gateway"), "intake", "M1", "intake");
+    sent.receives("shop", "intake")
+}
+
+#[test]
+fn relay_fans_out_or_finishes_job() {
+    let received = accepted().sent_by(&process("gateway"), "intake", "M1", "intake");
+    assert_clean(
+        &[],
+        received.clone().processes("shop", "intake", "put-aside"),
+    );
+    let half = received
+        .receives("shop", "intake")
+        .sends("shop", &["orders"]);
+    assert_clean(&[], half.clone().packs());
+    assert_eq!(ids(&[], half.clone().deletes("shop", "intake")).len(), 1);
+    let whole = half.sends("shop", &["audit"]).deletes("shop", "intake");
+    let done = whole.packs().audits();
+    assert_clean(
+        &[],
+        done.sends("gateway", &["intake 2"])
+            .drops("shop", "intake 2"),
+    );
+}
+
+#[test]
+fn relay_may_skip_subscriber_only_by_finishing_midway() {
+    let gave_up = received()
+        .sends("shop", &["orders"])
+        .reaches("shop", "put-aside");
+    assert_clean(&[], gave_up.deletes("shop", "intake").packs());
+    let continued = received()
+        .reaches("shop", "put-aside")
+        .sends("shop", &["orders"]);
+    let result = check_story(&[], &continued.deletes("shop", "intake").packs().idle());
+    let [lost] = &result.violations[..] else {
+        panic!("{result:?}");
+    };
+    assert_eq!(lost.rule, Rule::MessageLost);
+    insta::assert_snapshot!(lost.text, @"M1 was sent to another subscriber but never to `queue/audit`; if this subscriber gets only \
+     some jobs, set `every_job: false`");
+    // The submission, the send to the other subscriber, and the deletion.
+    assert_eq!(lost.evidence.len(), 3);
+}
+
+#[test]
+fn relay_must_delete_after_last_send() {
+    let half = || {
+        received()
+            .sends("shop", &["orders"])
+            .deletes("shop", "intake")
+    };
+    let late = half().sends("shop", &["audit"]).packs().audits();
+    insta::assert_snapshot!(report(&[], late), @"early-delete: M1 was deleted from the queue before it was forwarded; send the new message \
+     before you delete the old one");
+    let packed = || {
+        half()
+            .receives("packer", "orders")
+            .reaches("packer", "shipped")
+    };
+    let chain = packed()
+        .sends("packer", &["audit"])
+        .deletes("packer", "orders");
+    assert_clean(&[], chain.audits());
+    let requeued = packed()
+        .sends("packer", &["intake 2"])
+        .deletes("packer", "orders")
+        .receives("shop", "intake 2")
+        .sends("shop", &["audit"])
+        .deletes("shop", "intake 2");
+    assert_clean(&[], requeued.audits());
+}
+
+#[test]
+fn relay_dead_letter_is_unfinished_until_fully_fanned_out() {
+    let warnings = |message_ids| {
+        let story = received().sends("shop", message_ids).packs();
+        let story = if message_ids.len() > 1 {
+            story.audits()
+        } else {
+            story
+        };
+        let counted = story
+            .idle()
+            .counted(DEAD_LETTERS, None, CountSource::Reported, 1);
+        check_story(&[], &counted).warnings.len()
+    };
+    assert_eq!(warnings(&["orders"]), 0);
+    assert_eq!(warnings(&["orders", "audit"]), 1);
+}

@@ -1,0 +1,350 @@
+//! Runs all checks on a history and derives the verdict.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::resume_unwind;
+use std::sync::OnceLock;
+
+use rehearsal_core::ids::{FaultId, MessageName};
+use rehearsal_manifest::Level;
+use rustc_hash::FxHashSet;
+
+use super::rules::{total_mismatch, unexpected_exit};
+use super::{Evidence, Finding, FindingKind, Ledger, Violation, ambiguity, rules};
+use crate::history::{Entry, Event, ExitCause};
+
+/// The outcome of checking a rehearsal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The system satisfied every rule.
+    Passed,
+    /// The system violated a rule.
+    Failed,
+    /// The harness or its environment failed, or an observation was ambiguous.
+    Error,
+    /// The scenario did not test what it intended, for example because a fault was not confirmed.
+    Inconclusive,
+}
+
+impl Verdict {
+    /// Returns the most severe outcome. An ambiguous observation overrides only violations that
+    /// rest on a missing event.
+    pub(super) fn from_result(result: &CheckResult) -> Self {
+        let CheckResult {
+            violations,
+            errors,
+            inconclusive,
+            ..
+        } = result;
+        if violations.iter().any(|it| !result.is_ambiguous(it)) {
+            Self::Failed
+        } else if !errors.is_empty() {
+            Self::Error
+        } else if inconclusive.is_empty() {
+            Self::Passed
+        } else {
+            Self::Inconclusive
+        }
+    }
+}
+
+/// The history of one fault.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Fault {
+    /// The description of the fault.
+    pub text: String,
+    /// How often the fault must be confirmed.
+    pub expected: u32,
+    /// How often the fault was confirmed.
+    pub confirmed: u32,
+    /// The reason for each time that the fault was not confirmed.
+    pub unconfirmed: Vec<String>,
+    /// How often the fault was triggered.
+    pub triggered: u32,
+    /// The entries at which the fault was armed, triggered or reported as unconfirmed.
+    pub entries: Vec<u64>,
+}
+
+impl Fault {
+    /// Returns whether the fault took effect every time that it should have.
+    fn is_confirmed(&self) -> bool {
+        self.confirmed >= self.expected
+            && self.confirmed >= self.triggered
+            && self.unconfirmed.is_empty()
+    }
+}
+
+/// A verdict with its reasons.
+#[derive(Clone, Debug)]
+pub struct CheckResult {
+    pub verdict: Verdict,
+    pub violations: Vec<Violation>,
+    /// Harness errors and ambiguous observations.
+    pub errors: Vec<Finding>,
+    /// The errors that are ambiguous observations: an event cannot be attributed, or the manifest
+    /// contradicts the observed traffic.
+    pub ambiguities: Vec<Finding>,
+    /// The reasons why the scenario is inconclusive.
+    pub inconclusive: Vec<Finding>,
+    /// Violations of rules that are set to `warn`. They do not affect the verdict.
+    pub warnings: Vec<Violation>,
+    pub faults: BTreeMap<FaultId, Fault>,
+}
+
+impl CheckResult {
+    /// Returns whether a violation may be caused by a gap in the harness's observations. Such a
+    /// violation does not make the verdict `Failed`.
+    pub fn is_ambiguous(&self, violation: &Violation) -> bool {
+        !self.ambiguities.is_empty() && violation.rule.rests_on_absence()
+    }
+}
+
+/// Checks a complete history.
+///
+/// A violation takes precedence over an error, and an error over an inconclusive result. The
+/// exception is a violation that rests on a missing event: if any observation was ambiguous, the
+/// verdict is an error.
+pub fn check_history(evidence: Evidence<'_>) -> CheckResult {
+    check_with_ledger(evidence, &Ledger::new(evidence))
+}
+
+/// Like [`check_history`], but reuses a ledger that has read the whole history.
+pub fn check_with_ledger(evidence: Evidence<'_>, ledger: &Ledger) -> CheckResult {
+    // The thread that finishes first runs the remaining checks.
+    let remaining = OnceLock::new();
+    let check_remaining = || {
+        let faults = faults(evidence);
+        (
+            unexpected_exit::check(evidence, ledger),
+            inconclusive(evidence, &faults),
+            faults,
+        )
+    };
+    let (mut violations, (warnings, detected)) = run_both(
+        evidence,
+        || {
+            let violations = rules::check(evidence, ledger, Level::Fail);
+            remaining.get_or_init(check_remaining);
+            violations
+        },
+        || {
+            let warnings = rules::check(evidence, ledger, Level::Warn);
+            let detected = ambiguity::ambiguities(evidence, ledger);
+            remaining.get_or_init(check_remaining);
+            (warnings, detected)
+        },
+    );
+    let (exits, inconclusive, faults) = remaining
+        .into_inner()
+        .expect("one of the two threads has run the remaining checks");
+    violations.extend(exits.violations);
+    violations.extend(total_mismatch::check(evidence, &violations));
+    let ambiguities = recorded_errors(evidence, true)
+        .chain(detected.iter().cloned())
+        .collect();
+    let mut errors: Vec<Finding> = recorded_errors(evidence, false).chain(detected).collect();
+    errors.extend(exits.errors);
+    let mut result = CheckResult {
+        verdict: Verdict::Passed,
+        violations,
+        errors,
+        ambiguities,
+        inconclusive,
+        warnings,
+        faults,
+    };
+    result.verdict = Verdict::from_result(&result);
+    result
+}
+
+fn inconclusive(evidence: Evidence<'_>, faults: &BTreeMap<FaultId, Fault>) -> Vec<Finding> {
+    let mut inconclusive: Vec<Finding> = faults
+        .values()
+        .filter(|fault| !fault.is_confirmed())
+        .map(|fault| {
+            let mut text = format!(
+                "fault `{}` was confirmed {} of {} times",
+                fault.text,
+                fault.confirmed,
+                fault.expected.max(fault.triggered)
+            );
+            for reason in &fault.unconfirmed {
+                text.push_str("; ");
+                text.push_str(reason);
+            }
+            Finding::new(FindingKind::FaultNotConfirmed, text, fault.entries.clone())
+        })
+        .collect();
+    inconclusive.extend(missing_crashes(evidence));
+    let has_calls = evidence.entries.iter().any(|entry| {
+        matches!(&entry.event, Event::Called { caller, .. } if caller.incarnation().is_some())
+    });
+    if !has_calls {
+        inconclusive.push(Finding::new(
+            FindingKind::NoCallsObserved,
+            "no calls by the system were observed; check that its processes use the addresses \
+             that the harness gives them",
+            Vec::new(),
+        ));
+    }
+    inconclusive.extend(never_submitted(evidence));
+    inconclusive
+}
+
+/// Runs two passes over a history, in parallel if it is long enough to be worth a thread.
+fn run_both<A, B: Send>(
+    evidence: Evidence<'_>,
+    one: impl FnOnce() -> A,
+    other: impl Fn() -> B + Sync,
+) -> (A, B) {
+    const MIN_PARALLEL_ENTRIES: usize = 50_000;
+    std::thread::scope(|scope| {
+        let spawn = || std::thread::Builder::new().spawn_scoped(scope, &other).ok();
+        let handle = (evidence.entries.len() >= MIN_PARALLEL_ENTRIES)
+            .then(spawn)
+            .flatten();
+        let first = one();
+        let second = match handle {
+            Some(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+            None => other(),
+        };
+        (first, second)
+    })
+}
+
+/// Reports declared messages that never entered the system.
+fn never_submitted(evidence: Evidence<'_>) -> Vec<Finding> {
+    let submitted: FxHashSet<&MessageName> = evidence
+        .entries
+        .iter()
+        .filter_map(submitted_message)
+        .collect();
+    if submitted.is_empty() {
+        return vec![Finding::new(
+            FindingKind::MessageNotSubmitted,
+            "no message was submitted",
+            Vec::new(),
+        )];
+    }
+    let declared: BTreeMap<&MessageName, u64> = evidence
+        .entries
+        .iter()
+        .filter_map(|entry| match &entry.event {
+            Event::Declared { message, .. } if !submitted.contains(message) => {
+                Some((message, entry.seq))
+            }
+            _ => None,
+        })
+        .collect();
+    declared
+        .into_iter()
+        .map(|(message, seq)| {
+            Finding::new(
+                FindingKind::MessageNotSubmitted,
+                format!("{message} was declared but never submitted"),
+                vec![seq],
+            )
+        })
+        .collect()
+}
+
+/// Returns the messages that entered the system, through the client or directly through a queue.
+pub fn submitted(entries: &[Entry]) -> BTreeSet<&MessageName> {
+    entries.iter().filter_map(submitted_message).collect()
+}
+
+fn submitted_message(entry: &Entry) -> Option<&MessageName> {
+    match &entry.event {
+        Event::Submitting { message, .. } => Some(message),
+        Event::Sent { message, .. } | Event::Delivered { message, .. } => message.as_ref(),
+        _ => None,
+    }
+}
+
+/// Returns the ambiguous observations that were recorded during the run. Includes harness errors
+/// unless `only_ambiguous` is set.
+fn recorded_errors(evidence: Evidence<'_>, only_ambiguous: bool) -> impl Iterator<Item = Finding> {
+    evidence
+        .entries
+        .iter()
+        .filter_map(move |entry| match &entry.event {
+            Event::Ambiguous { reason } => Some(Finding::new(
+                FindingKind::AmbiguousObservation,
+                reason,
+                vec![entry.seq],
+            )),
+            Event::HarnessError { reason } if !only_ambiguous => Some(Finding::new(
+                FindingKind::HarnessError,
+                reason,
+                vec![entry.seq],
+            )),
+            _ => None,
+        })
+}
+
+fn faults(evidence: Evidence<'_>) -> BTreeMap<FaultId, Fault> {
+    let mut faults: BTreeMap<FaultId, Fault> = BTreeMap::new();
+    for entry in evidence.entries {
+        match &entry.event {
+            Event::Armed {
+                fault,
+                text,
+                expected,
+                ..
+            } => {
+                let record = faults.entry(*fault).or_default();
+                record.text.clone_from(text);
+                record.expected = *expected;
+                record.entries.push(entry.seq);
+            }
+            Event::Triggered { fault, .. } => {
+                let record = faults.entry(*fault).or_default();
+                record.triggered += 1;
+                record.entries.push(entry.seq);
+            }
+            Event::Confirmed { fault, .. } => faults.entry(*fault).or_default().confirmed += 1,
+            Event::Unconfirmed { fault, reason } => {
+                let record = faults.entry(*fault).or_default();
+                record.unconfirmed.push(reason.clone());
+                record.entries.push(entry.seq);
+            }
+            _ => {}
+        }
+    }
+    faults
+}
+
+/// Reports messages that were expected to crash a process but did not.
+fn missing_crashes(evidence: Evidence<'_>) -> Vec<Finding> {
+    let mut expected: BTreeMap<&MessageName, (u64, &str)> = BTreeMap::new();
+    for entry in evidence.entries {
+        match &entry.event {
+            Event::Declared {
+                message,
+                kills: Some(role),
+                ..
+            } => {
+                expected.insert(message, (entry.seq, role));
+            }
+            Event::Exited {
+                cause: ExitCause::Expected,
+                in_flight,
+                ..
+            } => {
+                for message in in_flight {
+                    expected.remove(message);
+                }
+            }
+            _ => {}
+        }
+    }
+    expected
+        .into_iter()
+        .map(|(message, (seq, role))| {
+            let text = format!("{message} was expected to crash `{role}`, but did not");
+            Finding::new(FindingKind::AnnouncedCrashMissing, text, vec![seq])
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests;

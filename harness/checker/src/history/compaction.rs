@@ -1,0 +1,431 @@
+//! Compacts the in-memory copy of a long history. The file always keeps every entry.
+//!
+//! Compaction drops only routine calls: those whose successful reply reached the caller, and
+//! checkpoints whose stage was recorded. The [`Tally`](super::Tally) still counts them. It keeps:
+//!
+//! - calls that another entry refers to;
+//! - the first call of each normalized form by each caller;
+//! - a call that is the only evidence that the system used a message's ID;
+//! - calls for a message that is in flight or was redelivered.
+//!
+//! It also drops closed connections, except the first one from each caller to each dependency.
+
+use rehearsal_core::call::CHECKPOINT;
+use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName, MessageName};
+use rehearsal_core::normalized::NormalizedCall;
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::late_attribution::index_of;
+use super::retention::{Retention, RetentionTracker};
+use super::{Attribution, Entry, Event, List, Shared};
+
+/// Drops entries that are no longer needed. It reads each entry once, however long the history
+/// grows.
+#[derive(Default)]
+pub(crate) struct Compactor {
+    /// The sequence number of the last entry that was read.
+    last_read: u64,
+    /// The sequence number of the latest `Exhausted` entry. Its rule needs the calls that were open
+    /// at that point.
+    last_exhausted: u64,
+    calls: FxHashMap<CallId, RoutineCall>,
+    seen_calls: FxHashSet<(Caller, Option<Shared<NormalizedCall>>)>,
+    /// The messages for which a retained entry shows that the system used their ID.
+    ids_used: FxHashSet<MessageName>,
+    retention: RetentionTracker,
+    /// The open connections that can be dropped later, with the sequence number of their start.
+    connections: FxHashMap<ConnectionId, u64>,
+    seen_routes: FxHashSet<(Caller, DependencyName)>,
+}
+
+/// A call that is routine so far.
+struct RoutineCall {
+    at: u64,
+    /// The sequence number of its reply.
+    answered: Option<u64>,
+    /// The sequence number of its stage hit.
+    stage_hit: Option<u64>,
+    is_checkpoint: bool,
+    wrote: bool,
+    /// The messages that the call belongs to. Empty for calls by the client.
+    messages: List<MessageName>,
+    attribution: Attribution,
+}
+
+impl RoutineCall {
+    /// Returns the sequence number of the call's last entry, if the call is complete.
+    fn completed_at(&self) -> Option<u64> {
+        let checkpoint_hit = self.stage_hit.filter(|_| self.is_checkpoint);
+        self.answered.or(checkpoint_hit)
+    }
+
+    /// Returns whether the call wrote for a message without reaching a stage.
+    fn is_unstaged_write(&self) -> bool {
+        self.wrote && !self.messages.is_empty() && self.stage_hit.is_none()
+    }
+}
+
+impl Compactor {
+    /// Drops the entries that are no longer needed. A call that completed after `until` is left for
+    /// the next pass, because entries that refer to it may still follow.
+    pub(crate) fn compact(&mut self, entries: &mut Vec<Entry>, until: u64) {
+        let mut first = u64::MAX;
+        let mut closed = FxHashSet::default();
+        for entry in &entries[index_of(entries, self.last_read + 1)..] {
+            self.last_read = entry.seq;
+            self.apply(entry);
+            self.retention.apply(entry, entries);
+            if let Some((connection, at)) = self.track_connection(entry) {
+                closed.insert(connection);
+                first = first.min(at);
+            }
+        }
+        let mut droppable = FxHashSet::default();
+        let is_complete = |_: &CallId, call: &mut RoutineCall| {
+            call.completed_at().is_some_and(|at| at <= until)
+                && self.retention.strongest(&call.messages) != Retention::InFlight
+        };
+        let mut calls: Vec<_> = self.calls.extract_if(is_complete).collect();
+        calls.sort_unstable_by_key(|(_, call)| call.at);
+        for (id, call) in calls {
+            let by_id = call.attribution == Attribution::Id;
+            let mut names = call.messages.iter();
+            if by_id && names.any(|message| !self.ids_used.contains(message)) {
+                self.ids_used.extend(call.messages.iter().cloned());
+            } else if !call.is_unstaged_write()
+                && self.retention.strongest(&call.messages) == Retention::None
+            {
+                droppable.insert(id);
+                first = first.min(call.at);
+            }
+        }
+        self.calls.shrink_to_fit();
+        let should_drop = |entry: &mut Entry| match &entry.event {
+            Event::Called { call, .. } | Event::Replied { call, .. } => droppable.contains(call),
+            Event::Connected { connection, .. } | Event::Disconnected { connection, .. } => {
+                closed.contains(connection)
+            }
+            _ => false,
+        };
+        let first = index_of(entries, first);
+        entries.extract_if(first.., should_drop).for_each(drop);
+    }
+
+    /// Tracks connections. If `entry` closes one that can be dropped, returns it with the sequence
+    /// number of its start.
+    fn track_connection(&mut self, entry: &Entry) -> Option<(ConnectionId, u64)> {
+        match &entry.event {
+            Event::Connected {
+                connection,
+                caller,
+                dependency,
+            } if !self
+                .seen_routes
+                .insert((caller.clone(), dependency.clone())) =>
+            {
+                self.connections.insert(*connection, entry.seq);
+                None
+            }
+            Event::Disconnected { connection, .. } => self.connections.remove_entry(connection),
+            _ => None,
+        }
+    }
+
+    fn apply(&mut self, entry: &Entry) {
+        match &entry.event {
+            Event::Called { .. } => self.on_call(entry),
+            Event::Replied {
+                call,
+                wrote,
+                deliverable,
+                ok,
+                ..
+            } => {
+                let Some(open) = self.calls.get_mut(call) else {
+                    return;
+                };
+                if *ok && *deliverable && open.at > self.last_exhausted && open.answered.is_none() {
+                    (open.answered, open.wrote) = (Some(entry.seq), *wrote);
+                } else {
+                    self.calls.remove(call);
+                }
+            }
+            Event::Exhausted { .. } => self.last_exhausted = entry.seq,
+            Event::Stage { call, message, .. } => {
+                self.ids_used.extend(message.clone());
+                if let Some(open) = self.calls.get_mut(call) {
+                    open.stage_hit = Some(entry.seq);
+                }
+            }
+            Event::Alias { message, .. } => {
+                self.ids_used.insert(message.clone());
+            }
+            Event::NotForwarded { call, .. }
+            | Event::Injected { call, .. }
+            | Event::Abandoned { call, .. }
+            | Event::Sent { call, .. }
+            | Event::Sequenced { call, .. }
+            | Event::Delivered { call, .. }
+            | Event::Deleted { call, .. }
+            | Event::VisibilityChanged { call, .. }
+            | Event::Streamed { call, .. }
+            | Event::UnattributedStage { call, .. }
+            | Event::Created { call, .. }
+            | Event::Triggered {
+                call: Some(call), ..
+            } => {
+                self.calls.remove(call);
+            }
+            _ => {}
+        }
+    }
+
+    fn on_call(&mut self, entry: &Entry) {
+        let Event::Called {
+            call,
+            caller,
+            dependency,
+            normalized,
+            messages,
+            attribution,
+            receipts,
+            ..
+        } = &entry.event
+        else {
+            return;
+        };
+        if self.seen_calls.insert((caller.clone(), normalized.clone())) || !receipts.is_empty() {
+            return;
+        }
+        let process_messages = caller.incarnation().map(|_| messages.clone());
+        let routine = RoutineCall {
+            at: entry.seq,
+            answered: None,
+            stage_hit: None,
+            is_checkpoint: dependency.as_str() == CHECKPOINT,
+            wrote: false,
+            messages: process_messages.unwrap_or_default(),
+            attribution: *attribution,
+        };
+        self.calls.insert(*call, routine);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::Rule;
+    use crate::check::story::{Story, packer};
+    use crate::history::Text;
+
+    fn answered(story: Story, wrote: bool, ok: bool) -> Story {
+        let call = story.last_call();
+        story.then(Event::Replied {
+            transaction: None,
+            call,
+            summary: Text::default(),
+            status: None,
+            wrote,
+            deliverable: true,
+            ok,
+            content: None,
+        })
+    }
+
+    fn sequence_numbers(entries: &[Entry]) -> Vec<u64> {
+        entries.iter().map(|entry| entry.seq).collect()
+    }
+
+    /// Returns the retained sequence numbers. Asserts that they are the same for one pass and for a
+    /// pass after each entry.
+    fn kept(story: &Story) -> Vec<u64> {
+        let mut once = story.entries();
+        Compactor::default().compact(&mut once, u64::MAX);
+        let (mut compactor, mut grown) = (Compactor::default(), Vec::new());
+        for entry in story.entries() {
+            let until = entry.seq - 1;
+            grown.push(entry);
+            compactor.compact(&mut grown, until);
+        }
+        compactor.compact(&mut grown, u64::MAX);
+        assert_eq!(sequence_numbers(&grown), sequence_numbers(&once));
+        sequence_numbers(&once)
+    }
+
+    /// Rewrites the last call so that it is about M1 and has this caller and dependency.
+    fn with_last_call(story: &Story, by: &Caller, to: &str) -> Story {
+        let mut events = story.events().to_vec();
+        if let Some(Event::Called {
+            caller,
+            dependency,
+            messages,
+            attribution,
+            ..
+        }) = events.last_mut()
+        {
+            (*caller, *dependency) = (by.clone(), to.into());
+            (*messages, *attribution) = (vec!["M1".into()].into(), Attribution::Id);
+        }
+        Story::from_events(events).with_last_call_id(story.last_call().0)
+    }
+
+    /// Makes the last call reach a stage for M1.
+    fn with_stage_hit(story: Story) -> Story {
+        let call = story.last_call();
+        story.with_last_call_id(call.0 - 1).reached("tried", "M1")
+    }
+
+    fn called(story: Story) -> Story {
+        story.called(&packer(1), "Look")
+    }
+
+    #[test]
+    fn drops_answered_routine_call() {
+        let first = answered(called(Story::new()), false, true);
+        let story = answered(called(first), true, true);
+        assert_eq!(kept(&story), [1, 2, 3]);
+    }
+
+    #[test]
+    fn keeps_open_failed_and_referenced_calls() {
+        let first = || called(Story::new());
+        let open = called(first());
+        assert_eq!(kept(&open).len(), 3);
+        let failed = answered(called(first()), false, false);
+        assert_eq!(kept(&failed).len(), 4);
+        let story = called(first());
+        let call = story.last_call();
+        let referenced = answered(story, false, true).then(Event::Abandoned {
+            call,
+            side: rehearsal_core::call::Side::After,
+        });
+        assert_eq!(kept(&referenced).len(), 5);
+    }
+
+    #[test]
+    fn keeps_calls_open_at_exhaustion_record() {
+        let story = called(called(Story::new())).then(Event::Exhausted {
+            message: "M1".into(),
+            limit: 1,
+            counted: None,
+            content: None,
+            last_stage: None,
+        });
+        assert_eq!(kept(&answered(story, false, true)).len(), 5);
+    }
+
+    #[test]
+    fn keeps_first_and_open_connections() {
+        let connected = |number| Event::Connected {
+            connection: ConnectionId(number),
+            caller: Caller::Process(packer(1)),
+            dependency: "queue".into(),
+        };
+        let disconnected = |number| Event::Disconnected {
+            connection: ConnectionId(number),
+            reason: String::new(),
+        };
+        let story = Story::new().then(connected(1)).then(disconnected(1));
+        let story = story.then(connected(2)).then(connected(3));
+        assert_eq!(kept(&story.then(disconnected(2))), [1, 2, 3, 5]);
+    }
+
+    #[test]
+    fn keeps_first_call_of_each_form() {
+        let other = called(Story::new()).called(&packer(1), "Other");
+        assert_eq!(kept(&answered(other, false, true)).len(), 4);
+    }
+
+    #[test]
+    fn keeps_sole_id_use_and_unstaged_writes() {
+        let by = Caller::Process(packer(1));
+        let query = |story| with_last_call(&called(story), &by, "database");
+        let first = answered(query(called(Story::new())), false, true);
+        assert_eq!(kept(&first).len(), 4);
+        let again = |wrote| answered(query(first.clone()), wrote, true);
+        assert_eq!(kept(&again(false)).len(), 4);
+        assert_eq!(kept(&again(true)).len(), 6);
+        let with_stage = with_stage_hit(answered(query(called(Story::new())), true, true));
+        assert_eq!(kept(&with_stage), [1, 2, 5]);
+    }
+
+    /// Builds a history that ends with the owner of M1 querying the database about it.
+    fn used_by_owner() -> Story {
+        let story = Story::new().sent("M1", "copy").delivered("M1", "copy");
+        let story = called(called(story.reached("tried", "M1")));
+        let story = with_last_call(&story, &Caller::Process(packer(1)), "database");
+        answered(story, false, true)
+    }
+
+    #[test]
+    fn drops_calls_of_deleted_message_unless_redelivered() {
+        let last_use = used_by_owner().entries().len() as u64 - 1;
+        let is_kept = |story: Story| kept(&story).contains(&last_use);
+        assert!(is_kept(used_by_owner()));
+        assert!(!is_kept(used_by_owner().deleted("M1", "copy")));
+        assert!(is_kept(
+            used_by_owner()
+                .delivered("M1", "copy")
+                .deleted("M1", "copy")
+        ));
+        let forwarded = used_by_owner().delivered_from("parcels", "M1", "next");
+        assert!(!is_kept(
+            forwarded.deleted("M1", "next").deleted("M1", "copy")
+        ));
+    }
+
+    #[test]
+    fn redelivery_is_reported_after_compaction() {
+        let mut events = used_by_owner().events().to_vec();
+        let poll = Event::Receiving {
+            call: CallId(99),
+            incarnation: packer(1),
+            max_messages: 1,
+            visibility_timeout: None,
+        };
+        events.insert(events.len() - 2, poll);
+        let other = rehearsal_core::ids::Incarnation {
+            instance: 2,
+            ..packer(1)
+        };
+        let again = Story::new().with_last_call_id(100).delivered("M1", "copy");
+        let mut delivered = again.events().last().unwrap().clone();
+        if let Event::Delivered { caller, .. } = &mut delivered {
+            *caller = Caller::Process(other);
+        }
+        let full = Story::from_events(events).then(delivered);
+        let mut compacted = full.entries();
+        Compactor::default().compact(&mut compacted, u64::MAX);
+        let compacted =
+            Story::from_events(compacted.into_iter().map(|entry| entry.event).collect());
+        let rule = Rule::Redelivery;
+        let reports_rule = |story: &Story| {
+            let result = story.check();
+            let mut found = result.violations.iter().chain(&result.warnings);
+            found.any(|it| it.rule == rule)
+        };
+        assert!(reports_rule(&full) && reports_rule(&compacted));
+    }
+
+    #[test]
+    fn drops_checkpoint_after_its_stage_hit() {
+        let by = Caller::Process(packer(1));
+        let query = |to| with_last_call(&called(called(Story::new())), &by, to);
+        assert_eq!(kept(&query(CHECKPOINT)), [1, 2, 3]);
+        assert_eq!(kept(&with_stage_hit(query(CHECKPOINT))), [1, 2, 4]);
+        assert_eq!(kept(&with_stage_hit(query("database"))), [1, 2, 3, 4]);
+    }
+
+    #[test]
+    fn keeps_first_and_failed_client_calls() {
+        let query = |story, ok| {
+            answered(
+                with_last_call(&called(story), &Caller::Client, "shop"),
+                true,
+                ok,
+            )
+        };
+        let story = query(query(query(Story::new(), true), true), false);
+        assert_eq!(kept(&story), [1, 2, 3, 6, 7]);
+    }
+}

@@ -1,0 +1,156 @@
+//! Attributes earlier entries to a message after the fact.
+//!
+//! The harness learns a job ID from the reply to the client, but the system may start working on
+//! the job before it replies.
+
+use rehearsal_core::ids::MessageName;
+use rustc_hash::FxHashMap;
+
+use super::{Entry, Event, ExitCause};
+
+/// The effect of an entry on an earlier one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Change {
+    Nothing,
+    /// The entry with this sequence number had no message and now has one.
+    Attributed(u64),
+    /// The entry with this sequence number was moved from this message to another one.
+    Reattributed(u64, MessageName),
+}
+
+/// The role that each message is expected to crash.
+pub(super) type CrashedRoles = FxHashMap<MessageName, String>;
+
+/// If `entry` attributes an earlier entry to a message, updates that entry.
+pub(super) fn apply(entries: &mut [Entry], entry: &Entry, kills: &mut CrashedRoles) -> Change {
+    if let Event::Declared {
+        message,
+        kills: Some(role),
+        ..
+    } = &entry.event
+    {
+        kills.entry(message.clone()).or_insert_with(|| role.clone());
+    }
+    let Event::Attributed {
+        entry: seq,
+        message,
+    } = &entry.event
+    else {
+        return Change::Nothing;
+    };
+    let index = index_of(entries, *seq);
+    let Some(earlier) = entries.get_mut(index).filter(|earlier| earlier.seq == *seq) else {
+        return Change::Nothing;
+    };
+    attribute(earlier, message, kills.get(message).map(String::as_str))
+}
+
+/// Returns the index of the first entry at or after `seq`. Compaction may have dropped `seq`
+/// itself.
+pub(super) fn index_of(entries: &[Entry], seq: u64) -> usize {
+    entries.partition_point(|entry| entry.seq < seq)
+}
+
+fn attribute(earlier: &mut Entry, message: &MessageName, crashed_role: Option<&str>) -> Change {
+    let seq = earlier.seq;
+    if let Event::UnattributedStage {
+        stage,
+        incarnation,
+        call,
+        captured,
+    } = &earlier.event
+    {
+        earlier.event = Event::Stage {
+            stage: stage.clone(),
+            incarnation: incarnation.clone(),
+            call: *call,
+            message: Some(message.clone()),
+            captured: captured.clone(),
+            repeats: false,
+        };
+        return Change::Attributed(seq);
+    }
+    let slot = match &mut earlier.event {
+        Event::Stage { message, .. }
+        | Event::Sent { message, .. }
+        | Event::Delivered { message, .. }
+        | Event::Deleted { message, .. }
+        | Event::VisibilityChanged { message, .. }
+        | Event::Expired { message, .. }
+        | Event::Performed { message, .. } => message,
+        Event::Exited {
+            incarnation,
+            cause,
+            in_flight,
+            ..
+        } => {
+            if !in_flight.contains(message) {
+                in_flight.push(message.clone());
+            }
+            // The exit was expected after all, because this message crashes the role.
+            if *cause == ExitCause::Unexpected && crashed_role == Some(incarnation.role.as_str()) {
+                *cause = ExitCause::Expected;
+            }
+            return Change::Nothing;
+        }
+        _ => return Change::Nothing,
+    };
+    match slot.replace(message.clone()) {
+        None => Change::Attributed(seq),
+        Some(before) if before == *message => Change::Nothing,
+        Some(before) => Change::Reattributed(seq, before),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Tally;
+    use super::*;
+    use crate::check::story::{Story, packer};
+
+    fn attributed_entries(story: &Story) -> Vec<Entry> {
+        let mut entries: Vec<Entry> = Vec::new();
+        let mut kills = CrashedRoles::default();
+        for entry in story.entries() {
+            apply(&mut entries, &entry, &mut kills);
+            entries.push(entry);
+        }
+        entries
+    }
+
+    fn attribution(entry: u64) -> Event {
+        Event::Attributed {
+            entry,
+            message: "M1".into(),
+        }
+    }
+
+    #[test]
+    fn unattributed_stage_counts_once_attributed() {
+        let unattributed = Event::UnattributedStage {
+            stage: "tried".into(),
+            incarnation: packer(1),
+            call: rehearsal_core::ids::CallId(1),
+            captured: std::collections::BTreeMap::new().into(),
+        };
+        let story = Story::new().accepted("M1").then(unattributed);
+        let at = story.entries().len() as u64;
+        let hits = |story: &Story| {
+            Tally::from_entries(&attributed_entries(story)).hit_count(&"M1".into(), &"tried".into())
+        };
+        assert_eq!(hits(&story), 0);
+        assert_eq!(hits(&story.then(attribution(at))), 1);
+    }
+
+    #[test]
+    fn attribution_sets_message_of_stage_hit() {
+        let story = Story::new().accepted("M1").reached_unattributed("shipped");
+        let at = story.entries().len() as u64;
+        let entries = attributed_entries(&story.then(attribution(at)));
+        let index = usize::try_from(at - 1).unwrap();
+        assert!(matches!(
+            &entries[index].event,
+            Event::Stage { message: Some(message), .. } if message.as_str() == "M1"
+        ));
+    }
+}

@@ -1,0 +1,109 @@
+//! Decides whether compaction must keep the calls that belong to a message.
+//!
+//! If a queue delivers a message twice, the checker needs these calls to see who kept working on
+//! it.
+
+use rehearsal_core::ids::MessageName;
+use rustc_hash::FxHashMap;
+
+use super::late_attribution::index_of;
+use super::{Entry, Event, Text};
+
+/// The number of deliveries to compare per message. A message that reaches it counts as
+/// redelivered.
+const MAX_DELIVERIES: usize = 16;
+
+/// The reason to keep a message's calls, from weakest to strongest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Retention {
+    /// The message is not in flight and was never redelivered.
+    None,
+    /// The message was received but not deleted, so it may still be redelivered.
+    InFlight,
+    Redelivered,
+}
+
+/// The deliveries of each message, updated one entry at a time.
+#[derive(Default)]
+pub(super) struct RetentionTracker {
+    deliveries: FxHashMap<MessageName, Vec<Delivery>>,
+    /// Whether any queue message carries several jobs. A delivery names only one of them, so every
+    /// message then counts as redelivered.
+    has_multi_job_messages: bool,
+}
+
+struct Delivery {
+    seq: u64,
+    queue: Text,
+    /// The queue's message ID, or `None` after the message is deleted.
+    message_id: Option<Text>,
+}
+
+impl RetentionTracker {
+    /// Processes `entry`, which must be an element of `entries`.
+    pub(super) fn apply(&mut self, entry: &Entry, entries: &[Entry]) {
+        match &entry.event {
+            Event::Sent { ids, .. } => self.has_multi_job_messages |= ids.len() > 1,
+            Event::Attributed { entry: seq, .. } if *seq < entry.seq => {
+                if let Some(earlier) = entries.get(index_of(entries, *seq)) {
+                    self.record(earlier);
+                }
+            }
+            _ => self.record(entry),
+        }
+    }
+
+    /// Records a delivery or a deletion. Recording the same entry twice has no effect.
+    fn record(&mut self, entry: &Entry) {
+        match &entry.event {
+            Event::Delivered {
+                queue,
+                message_id,
+                message: Some(message),
+                ..
+            } => {
+                let known = self.deliveries.entry(message.clone()).or_default();
+                if known.len() < MAX_DELIVERIES && known.iter().all(|it| it.seq != entry.seq) {
+                    known.push(Delivery {
+                        seq: entry.seq,
+                        queue: queue.clone(),
+                        message_id: Some(message_id.clone()),
+                    });
+                }
+            }
+            Event::Deleted {
+                message_id: Some(deleted_id),
+                message: Some(message),
+                ..
+            } => {
+                for delivery in self.deliveries.get_mut(message).into_iter().flatten() {
+                    delivery.message_id.take_if(|id| id == deleted_id);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the strongest reason that applies to any of `messages`.
+    pub(super) fn strongest(&self, messages: &[MessageName]) -> Retention {
+        let reasons = messages.iter().map(|message| self.for_message(message));
+        reasons.max().unwrap_or(Retention::None)
+    }
+
+    fn for_message(&self, message: &MessageName) -> Retention {
+        let known = self.deliveries.get(message).map_or(&[][..], Vec::as_slice);
+        let is_redelivery = |(index, delivery): (usize, &Delivery)| {
+            known[..index].iter().any(|it| it.queue == delivery.queue)
+        };
+        if self.has_multi_job_messages
+            || known.len() == MAX_DELIVERIES
+            || known.iter().enumerate().any(is_redelivery)
+        {
+            Retention::Redelivered
+        } else if known.iter().any(|it| it.message_id.is_some()) {
+            Retention::InFlight
+        } else {
+            Retention::None
+        }
+    }
+}

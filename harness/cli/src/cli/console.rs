@@ -1,0 +1,109 @@
+//! A command's output streams, terminal settings and signals. Tests substitute their own.
+
+use std::env;
+use std::io::{self, IsTerminal as _, Write};
+
+use miette::Report;
+use rehearsal_core::redact::printable;
+use rehearsal_gherkin::Interrupt;
+use rehearsal_gherkin::report::Ci;
+use rehearsal_gherkin::report::diagnostic::diagnostic;
+
+/// Returns the current width of stdout, if it is a terminal.
+pub(super) fn columns() -> Option<usize> {
+    let (_, columns) = console::Term::stdout().size_checked()?;
+    Some(usize::from(columns))
+}
+
+/// The output streams and terminal settings of a command.
+pub struct Console {
+    /// The stream for results.
+    pub out: Box<dyn Write + Send>,
+    /// The stream for errors and warnings.
+    pub err: Box<dyn Write + Send>,
+    /// Whether `out` is a terminal.
+    pub out_is_terminal: bool,
+    /// Whether to show live progress that is redrawn in place.
+    pub live: bool,
+    /// Whether `err` is a terminal.
+    pub err_is_terminal: bool,
+    /// Whether to use color. `None` enables it for terminals only.
+    pub color: Option<bool>,
+    /// The terminal width in columns.
+    pub width: Option<usize>,
+    /// Raised by Ctrl-C or SIGTERM.
+    pub interrupt: Interrupt,
+    /// The detected CI system.
+    pub ci: Ci,
+}
+
+impl Console {
+    /// Connects to the standard streams and signals of this process. Respects `NO_COLOR`,
+    /// `CLICOLOR` and `CLICOLOR_FORCE`.
+    ///
+    /// # Errors
+    /// If the signal handlers cannot be installed.
+    pub fn from_process() -> io::Result<Self> {
+        let interrupt = Interrupt::new();
+        interrupt.listen()?;
+        let is_set = |name: &str| env::var_os(name).filter(|value| !value.is_empty());
+        let color = if is_set("NO_COLOR").is_some() {
+            Some(false)
+        } else if is_set("CLICOLOR_FORCE").is_some_and(|value| value != "0") {
+            Some(true)
+        } else if is_set("CLICOLOR").is_some_and(|value| value == "0") {
+            Some(false)
+        } else {
+            None
+        };
+        let dumb = env::var_os("TERM").is_none_or(|term| term == "dumb");
+        // CI logs should not contain live progress, even if the job has a terminal.
+        let ci = is_set("CI").is_some_and(|value| value != "false" && value != "0");
+        let out_is_terminal = io::stdout().is_terminal() && !dumb;
+        Ok(Self {
+            out: Box::new(io::stdout()),
+            err: Box::new(io::stderr()),
+            out_is_terminal,
+            live: out_is_terminal && !ci,
+            err_is_terminal: io::stderr().is_terminal() && !dumb,
+            color,
+            width: columns().filter(|_| out_is_terminal),
+            interrupt,
+            ci: Ci::from_env(),
+        })
+    }
+
+    pub(super) fn use_color_on_out(&self) -> bool {
+        self.color.unwrap_or(self.out_is_terminal)
+    }
+
+    pub(super) fn use_color_on_err(&self) -> bool {
+        self.color.unwrap_or(self.err_is_terminal)
+    }
+
+    /// Writes results, masked and escaped. Write errors are ignored.
+    pub(super) fn print(&mut self, text: &str) {
+        self.print_styled(&printable(text));
+    }
+
+    /// Writes the harness's own text, which may contain colors.
+    pub(super) fn print_styled(&mut self, text: &str) {
+        let _ = self
+            .out
+            .write_all(text.as_bytes())
+            .and_then(|()| self.out.flush());
+    }
+
+    pub(super) fn eprint(&mut self, text: &str) {
+        let _ = self
+            .err
+            .write_all(text.as_bytes())
+            .and_then(|()| self.err.flush());
+    }
+
+    /// Prints an error with its source locations.
+    pub(super) fn report(&mut self, report: &Report) {
+        let text = diagnostic(report, self.use_color_on_err(), self.width);
+        self.eprint(&text);
+    }
+}

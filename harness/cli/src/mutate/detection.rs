@@ -1,0 +1,154 @@
+//! Determines whether one scenario run caught a mutant.
+
+use std::fmt::Write as _;
+
+use rehearsal_gherkin::{Exit, ScenarioOutcome};
+use serde::{Deserialize, Serialize};
+
+use super::mutant::Mark;
+
+/// The way in which a scenario failed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", tag = "by")]
+pub enum Detection {
+    Rule {
+        rule: String,
+        message: String,
+    },
+    /// An expectation in the scenario failed.
+    Scenario {
+        message: String,
+    },
+    /// The only failure was a timeout.
+    Timeout {
+        message: String,
+    },
+}
+
+/// The result of one scenario run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RunOutcome {
+    pub verdict: Exit,
+    /// The cause, if the scenario failed.
+    pub detection: Option<Detection>,
+    /// The cause, if the scenario neither passed nor failed.
+    pub error: Option<String>,
+}
+
+impl RunOutcome {
+    pub fn from_outcome(outcome: &ScenarioOutcome) -> Self {
+        let verdict = if outcome.ran {
+            outcome.verdict
+        } else {
+            Exit::Interrupted
+        };
+        let first_line = |text: &str| text.lines().next().unwrap_or_default().to_owned();
+        let failures = || {
+            let evidence = outcome.evidence.iter();
+            evidence.filter(|one| one.verdict == Exit::Failed)
+        };
+        let rule = failures().find_map(|one| {
+            Some(Detection::Rule {
+                rule: one.rule.clone()?,
+                message: first_line(&one.message),
+            })
+        });
+        let expectation = || {
+            let one = failures().find(|one| !one.timed_out)?;
+            let mut message = first_line(&one.message);
+            for row in one.rows.iter().filter(|row| !row.is_match()) {
+                let _ = write!(
+                    message,
+                    "; {}: expected {}, found {}",
+                    row.name, row.expected, row.actual
+                );
+            }
+            Some(Detection::Scenario { message })
+        };
+        let timeout = || {
+            let message = first_line(&failures().next()?.message);
+            Some(Detection::Timeout { message })
+        };
+        let detection = (verdict == Exit::Failed)
+            .then(|| rule.or_else(expectation).or_else(timeout))
+            .flatten();
+        let message = outcome.cause().map(|one| first_line(&one.message));
+        Self {
+            verdict,
+            detection,
+            error: message.filter(|_| has_no_verdict(verdict)),
+        }
+    }
+
+    /// Classifies the run for a mutant.
+    pub fn mark(&self) -> Mark {
+        match (&self.detection, self.verdict) {
+            (Some(Detection::Rule { .. }), _) => Mark::CaughtByRule,
+            (Some(Detection::Scenario { .. }), _) => Mark::Caught,
+            (Some(Detection::Timeout { .. }), _) => Mark::TimedOut,
+            (None, Exit::Invalid | Exit::Interrupted) => Mark::Untested,
+            (None, _) => Mark::Missed,
+        }
+    }
+
+    /// Classifies the run for a control.
+    pub fn control_mark(&self) -> Mark {
+        match self.verdict {
+            Exit::Passed => Mark::Vacuous,
+            Exit::Failed | Exit::Inconclusive => Mark::Effective,
+            // The harness failed or the run was interrupted.
+            _ => Mark::Untested,
+        }
+    }
+}
+
+fn has_no_verdict(verdict: Exit) -> bool {
+    !matches!(verdict, Exit::Passed | Exit::Failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rehearsal_gherkin::Evidence;
+
+    fn found(evidence: &[Evidence]) -> RunOutcome {
+        let mut outcome = ScenarioOutcome {
+            ran: true,
+            ..ScenarioOutcome::skipped()
+        };
+        let verdicts = evidence.iter().map(|one| one.verdict);
+        outcome.verdict = verdicts.max().unwrap_or(Exit::Passed);
+        outcome.evidence = evidence.to_vec();
+        RunOutcome::from_outcome(&outcome)
+    }
+
+    fn timeout() -> Evidence {
+        Evidence {
+            timed_out: true,
+            ..Evidence::new(Exit::Failed, "not idle")
+        }
+    }
+
+    #[test]
+    fn prefers_rule_then_expectation_then_timeout() {
+        let differs = Evidence::new(Exit::Failed, "the totals differ");
+        let broken = Evidence::new(Exit::Failed, "twice").with_rule("once");
+        assert_eq!(found(&[timeout()]).mark(), Mark::TimedOut);
+        assert_eq!(found(&[timeout(), differs.clone()]).mark(), Mark::Caught);
+        let all = found(&[timeout(), differs, broken]);
+        assert_eq!(all.mark(), Mark::CaughtByRule);
+        assert!(matches!(all.detection, Some(Detection::Rule { rule, .. }) if rule == "once"));
+    }
+
+    #[test]
+    fn passing_and_inconclusive_runs_miss_the_mutant() {
+        assert_eq!(found(&[]).mark(), Mark::Missed);
+        let inconclusive = Evidence::new(Exit::Inconclusive, "not confirmed");
+        assert_eq!(found(&[inconclusive]).mark(), Mark::Missed);
+        let broken = Evidence::new(Exit::HarnessError, "no disk");
+        assert_eq!(found(std::slice::from_ref(&broken)).mark(), Mark::Missed);
+        assert_eq!(found(&[broken]).control_mark(), Mark::Untested);
+        assert_eq!(found(&[]).control_mark(), Mark::Vacuous);
+        assert_eq!(found(&[timeout()]).control_mark(), Mark::Effective);
+    }
+}

@@ -1,0 +1,262 @@
+//! Runs mutation testing: generates the mutants, tests them and collects the results.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rehearsal::internal::steps::ScenarioWorld;
+use rehearsal::internal::suite::Suite;
+use rehearsal_gherkin::{
+    CompiledLibrary, Interrupt, Project as _, RunInfo, Scenario, ScenarioOutcome, Shard,
+};
+use rehearsal_manifest::{Manifest, ManifestError};
+
+use super::code::code_mutant;
+use super::control::controls;
+use super::fingerprint::fingerprint;
+use super::gate::{self, AcceptedMutants};
+use super::mutant::{Mark, Mutant, MutantKind};
+use super::results::MutantResult;
+use super::rounds::test_all;
+use super::runner::Runner;
+use super::setting::setting_mutants;
+use super::total::total_mutants;
+
+/// The options of a mutation run.
+pub struct Request {
+    pub kinds: Vec<MutantKind>,
+    /// Selects the mutants whose name contains one of these strings. Empty selects all.
+    pub names: Vec<String>,
+    /// The number of scenarios to run in parallel.
+    pub jobs: NonZeroUsize,
+    /// How long a mutated scenario waits for the system. Must be positive. Slow scenarios get
+    /// longer, and explicit timeouts in steps still apply.
+    pub idle_timeout: Duration,
+    pub shard: Option<Shard>,
+    /// Whether to run other scenarios if the targeted ones miss a mutant.
+    pub try_other_scenarios: bool,
+    /// If set, skips the mutants that have an up-to-date result in this list.
+    pub skip_current: Option<AcceptedMutants>,
+}
+
+/// The reason that a mutation run produced no results.
+#[derive(Debug, thiserror::Error)]
+pub enum MutateError {
+    /// The code mutants cannot be loaded.
+    #[error(transparent)]
+    Manifest(Box<ManifestError>),
+    /// A code mutant targets a scenario that does not exist.
+    #[error("mutant `{name}` targets `{selector}`, which matches no scenario")]
+    UnknownScenario { name: String, selector: String },
+    /// A code mutant has no way to be enabled.
+    #[error("mutant `{name}` has no effect: it sets neither `environment` nor `build`")]
+    NoEffect { name: String },
+    #[error("found no mutants to test")]
+    NoMutants,
+    /// The step library or the original scenarios are invalid.
+    #[error("{0}")]
+    Invalid(String),
+    /// The system could not be built or started.
+    #[error("{reason}")]
+    Harness { reason: String },
+    /// The run was interrupted before it had any results.
+    #[error("interrupted")]
+    Interrupted,
+}
+
+/// A progress event.
+pub enum Progress<'a> {
+    /// Scenarios are about to run without mutations.
+    Baseline { scenarios: usize },
+    /// A scenario does not pass without mutations, so it cannot be used.
+    BaselineFailed {
+        scenario: &'a Scenario,
+        outcome: &'a ScenarioOutcome,
+    },
+    /// A round of mutants is about to run.
+    RoundStarted {
+        /// The number of scenario runs in the round.
+        runs: usize,
+        /// The number of mutants in the round.
+        mutants: usize,
+    },
+    /// A scenario has finished running with a mutant.
+    Tested {
+        mutant: &'a Mutant,
+        scenario: &'a Scenario,
+        mark: Mark,
+        /// The number of finished runs in this round, and the total.
+        done: (usize, usize),
+    },
+}
+
+/// The results of a mutation run.
+pub struct MutationRun {
+    /// The number of scenarios that pass without mutations, and the number that ran.
+    pub passing: (usize, usize),
+    pub results: Vec<MutantResult>,
+    /// The protocol mutants that do not apply, because their call has no text to corrupt.
+    pub not_applicable: Vec<String>,
+    /// The keys of all mutants of the requested kinds, including untested ones.
+    pub all_keys: BTreeSet<String>,
+    pub duration: Duration,
+    pub interrupted: bool,
+}
+
+/// Tests the scenarios against the requested mutants.
+///
+/// # Errors
+/// If a mutant is invalid, or the system cannot be built.
+pub fn mutate(
+    suite: &Suite,
+    scenarios: &[Arc<Scenario>],
+    info: &RunInfo,
+    request: &Request,
+    interrupt: &Interrupt,
+    on_progress: &mut dyn FnMut(Progress<'_>),
+) -> Result<MutationRun, MutateError> {
+    let started = Instant::now();
+    let library = suite.step_library().compile();
+    let library = library.map_err(|errors| MutateError::Invalid(errors.to_string()))?;
+    let mut mutants = generate(suite.manifest(), scenarios, &library, &request.kinds)?;
+    let mut runner = Runner {
+        suite,
+        library,
+        scenarios: scenarios.to_vec(),
+        info,
+        jobs: request.jobs,
+        idle_timeout: request.idle_timeout,
+        interrupt,
+        on_progress,
+        runs: 0,
+        baseline: BTreeMap::new(),
+    };
+    if request.kinds.contains(&MutantKind::Protocol) {
+        let (scenario, protocol_mutants) = runner.protocol_mutants()?;
+        mutants.extend(protocol_mutants);
+        runner.scenarios.push(scenario);
+    }
+    let all_keys = mutants.iter().map(Mutant::key).collect();
+    mutants.retain(|mutant| request.names(mutant));
+    if let Some(shard) = request.shard {
+        mutants = for_shard(mutants, shard);
+    }
+    if mutants.is_empty() {
+        return Err(MutateError::NoMutants);
+    }
+    if let Some(list) = &request.skip_current {
+        let current = runner.scenarios.iter().map(|it| fingerprint(it)).collect();
+        mutants.retain(|mutant| !gate::is_up_to_date(list, mutant, &current));
+    }
+    let results = test_all(&mut runner, &mutants, request.try_other_scenarios)?;
+    let is_not_applicable = |(mutant, result): &(&Mutant, MutantResult)| {
+        mutant.needs_text && result.mark == Mark::Untested && !result.runs.is_empty()
+    };
+    let (skipped, results): (Vec<_>, Vec<_>) =
+        mutants.iter().zip(results).partition(is_not_applicable);
+    let passing = runner.baseline.values().flatten().count();
+    Ok(MutationRun {
+        passing: (passing, runner.baseline.len()),
+        results: results.into_iter().map(|(_, result)| result).collect(),
+        not_applicable: skipped.into_iter().map(|(_, result)| result.name).collect(),
+        all_keys,
+        duration: started.elapsed(),
+        interrupted: interrupt.is_raised(),
+    })
+}
+
+/// Returns the mutants of one shard. Mutants that target the same scenario stay together, so that a
+/// shard does not have to run the whole suite unmutated. Protocol mutants all target one scenario,
+/// so they are spread evenly.
+fn for_shard(mutants: Vec<Mutant>, shard: Shard) -> Vec<Mutant> {
+    let is_in_shard = |(index, mutant): &(usize, Mutant)| {
+        let first = mutant
+            .targeted
+            .first()
+            .filter(|_| mutant.kind != MutantKind::Protocol);
+        first.unwrap_or(index) % shard.of == shard.number - 1
+    };
+    let numbered = mutants.into_iter().enumerate();
+    numbered.filter(is_in_shard).map(|(_, it)| it).collect()
+}
+
+/// Returns the mutants that are known without running the system. This excludes protocol mutants,
+/// which are derived from observed calls.
+///
+/// # Errors
+/// If a mutant is invalid.
+pub fn static_mutants(
+    suite: &Suite,
+    scenarios: &[Arc<Scenario>],
+) -> Result<Vec<Mutant>, MutateError> {
+    let library = suite.step_library().compile();
+    let library = library.map_err(|errors| MutateError::Invalid(errors.to_string()))?;
+    generate(suite.manifest(), scenarios, &library, &MutantKind::ALL)
+}
+
+/// Generates the mutants of these kinds, except protocol mutants.
+fn generate(
+    manifest: &Manifest,
+    scenarios: &[Arc<Scenario>],
+    library: &CompiledLibrary<ScenarioWorld>,
+    kinds: &[MutantKind],
+) -> Result<Vec<Mutant>, MutateError> {
+    let wants = |kind| kinds.contains(&kind);
+    let mut mutants = Vec::new();
+    if wants(MutantKind::Control) || wants(MutantKind::Line) {
+        let controls = controls(scenarios, library).into_iter();
+        mutants.extend(controls.filter(|mutant| wants(mutant.kind)));
+    }
+    if wants(MutantKind::Code) {
+        let definitions = manifest
+            .all_mutants()
+            .map_err(|error| MutateError::Manifest(Box::new(error)))?;
+        for (name, definition) in &definitions {
+            mutants.push(code_mutant(manifest, scenarios, name, definition)?);
+        }
+    }
+    if wants(MutantKind::Setting) {
+        mutants.extend(setting_mutants(manifest, scenarios));
+    }
+    if wants(MutantKind::Total) {
+        mutants.extend(total_mutants(manifest, scenarios));
+    }
+    Ok(mutants)
+}
+
+impl Request {
+    /// Returns whether the name filter selects this mutant.
+    fn names(&self, mutant: &Mutant) -> bool {
+        let mut names = self.names.iter();
+        self.names.is_empty() || names.any(|name| mutant.name.contains(name.as_str()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shards_keep_mutants_of_a_scenario_together() {
+        let mutant = |(kind, scenario): (MutantKind, usize)| Mutant {
+            targeted: vec![scenario],
+            ..Mutant::new(kind)
+        };
+        let (code, control, protocol) =
+            (MutantKind::Code, MutantKind::Control, MutantKind::Protocol);
+        let all = [
+            (code, 4),
+            (control, 4),
+            (protocol, 9),
+            (protocol, 9),
+            (code, 7),
+        ]
+        .map(mutant);
+        let targets_in = |number| -> Vec<usize> {
+            let for_shard = for_shard(all.to_vec(), Shard { number, of: 2 });
+            for_shard.iter().map(|it| it.targeted[0]).collect()
+        };
+        assert_eq!((targets_in(1), targets_in(2)), (vec![4, 4, 9], vec![9, 7]));
+    }
+}

@@ -1,0 +1,222 @@
+//! Runs mutants with scenarios in rounds, until each mutant is caught or has no scenarios left.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use rehearsal_gherkin::{Exit, Scenario, ScenarioOutcome};
+
+use super::detection::RunOutcome;
+use super::driver::{MutateError, Progress};
+use super::fingerprint::fingerprint;
+use super::mutant::{BuildChange, Mark, Mutant, MutantKind};
+use super::protocol;
+use super::results::{MutantResult, MutantRun};
+use super::runner::{OnFinished, Runner};
+use super::schedule::{Batch, Schedule};
+
+/// The factor by which the timeout grows when a timed-out run is retried.
+const RETRY_TIMEOUT_FACTOR: u32 = 3;
+
+/// Tests each mutant with its targeted scenarios. If `others` is set, mutants that survive are then
+/// tested with the remaining scenarios.
+pub(super) fn test_all(
+    runner: &mut Runner<'_>,
+    mutants: &[Mutant],
+    others: bool,
+) -> Result<Vec<MutantResult>, MutateError> {
+    let mut state = Rounds {
+        runner,
+        mutants,
+        schedule: Schedule::new(mutants),
+        results: mutants.iter().map(MutantResult::new).collect(),
+        retried: BTreeSet::new(),
+    };
+    let targeted = mutants.iter().flat_map(|mutant| &mutant.targeted);
+    let passing = state.runner.passing(&targeted.copied().collect())?;
+    for (index, mutant) in mutants.iter().enumerate() {
+        let fastest_first = passing.iter().filter(|it| mutant.targeted.contains(it));
+        state.schedule.add(index, fastest_first.copied());
+    }
+    state.run_all()?;
+    for (index, mutant) in mutants.iter().enumerate() {
+        if others || mutant.targeted.is_empty() {
+            state.schedule.add(index, mutant.others.iter().copied());
+        }
+    }
+    state.run_all()?;
+    let mut results = state.results;
+    results.iter_mut().for_each(MutantResult::conclude);
+    Ok(results)
+}
+
+struct Rounds<'t, 'r> {
+    runner: &'t mut Runner<'r>,
+    mutants: &'t [Mutant],
+    schedule: Schedule<'t>,
+    results: Vec<MutantResult>,
+    /// The (mutant, scenario) pairs that have already timed out once.
+    retried: BTreeSet<(usize, usize)>,
+}
+
+impl Rounds<'_, '_> {
+    /// Runs rounds until no work is left. Each scenario first runs once without mutations.
+    fn run_all(&mut self) -> Result<(), MutateError> {
+        while !self.runner.interrupt.is_raised() {
+            let results = &self.results;
+            let mut round = self.schedule.round(|index| !results[index].is_settled());
+            if round.is_empty() {
+                break;
+            }
+            let wanted = round.iter().map(|batch| batch.scenario).collect();
+            let passing = match self.runner.passing(&wanted) {
+                Err(MutateError::Interrupted) => break,
+                passing => passing?,
+            };
+            round.retain(|batch| passing.contains(&batch.scenario));
+            self.run_round(round)?;
+        }
+        Ok(())
+    }
+
+    /// Runs one round. Batches with the same build and timeout share an environment.
+    fn run_round(&mut self, round: Vec<Batch>) -> Result<(), MutateError> {
+        let mut groups: BTreeMap<(Option<BuildChange>, Duration), Vec<_>> = BTreeMap::new();
+        let mut involved = BTreeSet::<usize>::new();
+        for batch in round {
+            let altered = Arc::new(self.mutated_scenario(&batch));
+            let first = batch.mutants[0];
+            if self.runner.is_valid(&altered) {
+                involved.extend(&batch.mutants);
+                let build_change = self.mutants[first].build_change.clone();
+                let mut idle_timeout = self.runner.idle_timeout_for(batch.scenario);
+                if self.retried.contains(&(first, batch.scenario)) {
+                    idle_timeout *= RETRY_TIMEOUT_FACTOR;
+                }
+                groups
+                    .entry((build_change, idle_timeout))
+                    .or_default()
+                    .push((batch, altered));
+            } else if batch.mutants.len() > 1 {
+                self.schedule.split(&batch);
+            } else {
+                self.results[first].mark_untested("the scenario is invalid with this mutation");
+            }
+        }
+        let total = groups.values().map(Vec::len).sum();
+        (self.runner.on_progress)(Progress::RoundStarted {
+            runs: total,
+            mutants: involved.len(),
+        });
+        let mut done = (0, total);
+        for ((build_change, idle_timeout), group) in groups {
+            self.run_group(group, build_change, idle_timeout, &mut done)?;
+        }
+        Ok(())
+    }
+
+    /// Runs batches in one environment. `done` holds the number of finished runs and the total.
+    fn run_group(
+        &mut self,
+        group: Vec<(Batch, Arc<Scenario>)>,
+        build_change: Option<BuildChange>,
+        idle_timeout: Duration,
+        done: &mut (usize, usize),
+    ) -> Result<(), MutateError> {
+        let (batches, altered): (Vec<Batch>, Vec<Arc<Scenario>>) = group.into_iter().unzip();
+        let (mutants, scenarios) = (self.mutants, self.runner.scenarios.clone());
+        let name = self.runner.next_name("batch");
+        let on_finished: &mut OnFinished<'_> = &mut |on_progress, index, outcome| {
+            let batch = &batches[index];
+            let scenario = &scenarios[batch.scenario];
+            done.0 += 1;
+            // Any mutant in the batch could have caused the failure, so split it to find out which.
+            if batch.mutants.len() > 1 && outcome.verdict != Exit::Passed {
+                self.schedule.split(batch);
+                return;
+            }
+            for (mutant, run) in classify_run(batch, mutants, scenario, outcome) {
+                on_progress(Progress::Tested {
+                    mutant: &mutants[mutant],
+                    scenario,
+                    mark: run.mark,
+                    done: *done,
+                });
+                // At the timeout, a system that is still working gives a harness error, and a stuck
+                // one fails.
+                let timed_out = run.mark == Mark::TimedOut || outcome.verdict == Exit::HarnessError;
+                if timed_out && self.retried.insert((mutant, batch.scenario)) {
+                    self.schedule.split(batch);
+                    continue;
+                }
+                // This scenario makes the call, so if the mutation did not apply here, it never
+                // will.
+                let Mutant { kind, targeted, .. } = &mutants[mutant];
+                let is_plain = *kind == MutantKind::Protocol && targeted.contains(&batch.scenario);
+                if is_plain && run.mark == Mark::Untested {
+                    self.results[mutant]
+                        .mark_untested("this mutation cannot be applied to this call");
+                }
+                self.results[mutant].runs.push(run);
+            }
+        };
+        self.runner.run(
+            &name,
+            &altered,
+            build_change,
+            Some(idle_timeout),
+            on_finished,
+        )?;
+        Ok(())
+    }
+
+    fn mutated_scenario(&self, batch: &Batch) -> Scenario {
+        let changes = || batch.mutants.iter().map(|index| &self.mutants[*index]);
+        let indexes: Vec<String> = batch.mutants.iter().map(usize::to_string).collect();
+        let kind = self.mutants[batch.mutants[0]].kind;
+        let given: Vec<String> = changes().flat_map(|it| it.given.clone()).collect();
+        self.runner.scenarios[batch.scenario].altered(
+            &format!("{kind}{}", indexes.join("+")),
+            |step, _| changes().all(|it| !it.removed_steps.contains(&step)),
+            &given,
+        )
+    }
+}
+
+/// Classifies a run for each of its mutants. A protocol mutant that was never applied is untested,
+/// even if the scenario failed.
+fn classify_run(
+    batch: &Batch,
+    mutants: &[Mutant],
+    scenario: &Scenario,
+    outcome: &ScenarioOutcome,
+) -> Vec<(usize, MutantRun)> {
+    let kind = mutants[batch.mutants[0]].kind;
+    let confirmed = (kind == MutantKind::Protocol)
+        .then(|| protocol::confirmed_faults(outcome.history.as_deref()));
+    let classify_one = |(position, mutant): (usize, &usize)| {
+        let mut result = RunOutcome::from_outcome(outcome);
+        let is_unconfirmed = |confirmed: &Vec<bool>| confirmed.get(position) != Some(&true);
+        let mark = if confirmed.as_ref().is_some_and(is_unconfirmed) {
+            result.detection = None;
+            result.error = Some("the mutation was not applied in this scenario".to_owned());
+            Mark::Untested
+        } else if kind.is_control() {
+            result.control_mark()
+        } else {
+            result.mark()
+        };
+        let run = MutantRun {
+            scenario: scenario.selector(),
+            name: scenario.name.clone(),
+            fingerprint: fingerprint(scenario),
+            mark,
+            verdict: result.verdict.to_string(),
+            detection: result.detection,
+            error: result.error,
+            duration: outcome.duration,
+        };
+        (*mutant, run)
+    };
+    batch.mutants.iter().enumerate().map(classify_one).collect()
+}

@@ -1,0 +1,28 @@
+//! Finds the scenarios that a code mutant targets.
+
+use std::sync::Arc;
+
+use regex::Regex;
+use rehearsal_gherkin::Scenario;
+
+use super::control::stem;
+
+/// Returns the indexes of the scenarios that match a selector: `features/a.feature`,
+/// `features/a.feature:12`, or `a: PATTERN`. The pattern is a regular expression, as for `--name`.
+pub(super) fn matching_scenarios(selector: &str, scenarios: &[Arc<Scenario>]) -> Vec<usize> {
+    let is_match = |scenario: &Scenario| {
+        if let Some((feature, name)) = selector.split_once(": ") {
+            let named = || match Regex::new(name) {
+                Ok(name) => name.is_match(&scenario.name),
+                Err(_) => scenario.name.contains(name),
+            };
+            return stem(scenario) == feature && named();
+        }
+        scenario.text.path == selector || scenario.selector() == selector
+    };
+    let scenarios = scenarios.iter().enumerate();
+    scenarios
+        .filter(|(_, scenario)| is_match(scenario))
+        .map(|(index, _)| index)
+        .collect()
+}

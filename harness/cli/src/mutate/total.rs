@@ -1,0 +1,105 @@
+//! Total mutants, which add 1 to a total that the system reports.
+
+use std::sync::Arc;
+
+use rehearsal_gherkin::{Scenario, StepText};
+use rehearsal_manifest::{Manifest, SqlQuery};
+
+use super::mutant::{BuildChange, Mutant, MutantKind};
+
+const ORPHANED_ATTEMPTS: &str = "consumption.orphaned_attempts";
+
+/// Returns a mutant for each reported total that is read with an SQL query.
+pub(super) fn total_mutants(manifest: &Manifest, scenarios: &[Arc<Scenario>]) -> Vec<Mutant> {
+    let totals = manifest.totals.iter().filter_map(|(name, total)| {
+        let is_checked_by_rule = total.observed.is_some() || total.always.is_some();
+        Some((name.as_str(), total.reported.as_ref()?, is_checked_by_rule))
+    });
+    let orphaned = manifest.consumption.iter();
+    let orphaned =
+        orphaned.filter_map(|it| Some((ORPHANED_ATTEMPTS, it.orphaned_attempts.as_ref()?, true)));
+    totals
+        .chain(orphaned)
+        .filter(|(_, reported, _)| is_select(&reported.query))
+        .map(|(name, _, is_checked_by_rule)| mutant(name, is_checked_by_rule, scenarios))
+        .collect()
+}
+
+/// Creates a mutant that targets the shortest scenario that mentions the total. Other scenarios can
+/// only catch it through a rule.
+fn mutant(name: &str, is_checked_by_rule: bool, scenarios: &[Arc<Scenario>]) -> Mutant {
+    let mentions_total =
+        |index: &usize| scenarios[*index].steps.iter().any(|it| mentions(it, name));
+    let mut others: Vec<usize> = (0..scenarios.len())
+        .filter(|index| is_checked_by_rule || mentions_total(index))
+        .collect();
+    if others.is_empty() {
+        // No scenario can catch it, and one passing run is enough to show that.
+        others.extend((0..scenarios.len()).next());
+    }
+    others.sort_by_key(|index| (!mentions_total(index), scenarios[*index].steps.len()));
+    Mutant {
+        name: format!("{name} is 1 too high"),
+        description: format!("the system reports a value for `{name}` that is 1 too high"),
+        targeted: others.drain(..others.len().min(1)).collect(),
+        others,
+        build_change: Some(BuildChange::Total(name.to_owned())),
+        ..Mutant::new(MutantKind::Total)
+    }
+}
+
+fn mentions(step: &StepText, total: &str) -> bool {
+    let rows = step.table.iter().flat_map(|table| &table.rows);
+    rows.flatten().any(|cell| cell.contains(total))
+}
+
+fn is_select(query: &str) -> bool {
+    let first = query.split_whitespace().next().unwrap_or_default();
+    first.eq_ignore_ascii_case("select") || first.eq_ignore_ascii_case("with")
+}
+
+/// Adds 1 to the reported total `name`, for each of its labels.
+pub(super) fn increment(manifest: &mut Manifest, name: &str) {
+    let (reported, has_labels) = if let Some(total) = manifest.totals.get_mut(name) {
+        (total.reported.as_mut(), !total.labels.is_empty())
+    } else {
+        let consumption = manifest.consumption.as_mut();
+        (
+            consumption.and_then(|it| it.orphaned_attempts.as_mut()),
+            false,
+        )
+    };
+    if let Some(SqlQuery { query, .. }) = reported {
+        *query = add_one(query, has_labels);
+    }
+}
+
+fn add_one(query: &str, has_labels: bool) -> String {
+    let query = query.trim_end().trim_end_matches(';');
+    let label = if has_labels { "label, " } else { "" };
+    // The line break ends any trailing comment in the query.
+    format!("select {label}amount + 1 from ({query}\n) as reported ({label}amount)")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wraps_query_with_trailing_semicolon_or_comment() {
+        assert_eq!(
+            add_one("select count(*) from parcels; ", false),
+            "select amount + 1 from (select count(*) from parcels\n) as reported (amount)"
+        );
+        assert_eq!(
+            add_one("select why, 2 -- by label", true),
+            "select label, amount + 1 from (select why, 2 -- by label\n) as reported (label, amount)"
+        );
+    }
+
+    #[test]
+    fn detects_select_queries() {
+        assert!(is_select(" SELECT 1") && is_select("with a as (select 1) table a"));
+        assert!(!is_select("LLEN jobs"));
+    }
+}

@@ -1,0 +1,99 @@
+//! Renders the observed calls of each process as a table.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use comfy_table::Table;
+use comfy_table::presets::UTF8_FULL_CONDENSED;
+use rehearsal_core::ids::{MessageName, RoleName};
+use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_manifest::Manifest;
+
+use super::observed::{IdLocation, ObservedRun};
+
+/// The maximum width of a call in a table, in characters.
+const MAX_WIDTH: usize = 72;
+
+/// Renders one table per process, with its calls, their number per message and the location of the
+/// ID.
+pub fn table(manifest: &Manifest, runs: &[ObservedRun], messages: &[MessageName]) -> String {
+    let mut text = String::new();
+    for role in manifest.processes.keys() {
+        let rows = rows(role, runs, messages);
+        if rows.is_empty() {
+            let _ = writeln!(text, "{role} made no calls");
+            continue;
+        }
+        let mut table = Table::new();
+        table.load_style(UTF8_FULL_CONDENSED);
+        table.set_header([role.as_str(), "calls per message", "ID location"]);
+        for row in rows {
+            table.add_row(row);
+        }
+        let _ = writeln!(text, "{table}");
+    }
+    text
+}
+
+fn rows(role: &RoleName, runs: &[ObservedRun], messages: &[MessageName]) -> Vec<[String; 3]> {
+    let mut distinct_calls: Vec<&NormalizedCall> = Vec::new();
+    for recorded in runs.iter().flat_map(|run| &run.calls) {
+        let own =
+            ObservedRun::role(recorded) == Some(role) && !ObservedRun::is_checkpoint(recorded);
+        if own && !distinct_calls.contains(&&recorded.normalized) {
+            distinct_calls.push(&recorded.normalized);
+        }
+    }
+    let rows = distinct_calls.into_iter().map(|normalized| {
+        let mut counts: BTreeSet<usize> = BTreeSet::new();
+        let mut locations: BTreeSet<String> = BTreeSet::new();
+        for run in runs {
+            let calls = || {
+                let calls = run.calls.iter();
+                calls.filter(|one| {
+                    ObservedRun::role(one) == Some(role) && one.normalized == *normalized
+                })
+            };
+            for message in messages {
+                counts.insert(
+                    calls()
+                        .filter(|one| run.messages(one).contains(message))
+                        .count(),
+                );
+            }
+            for occurrence in calls().flat_map(|one| run.occurrences(one)) {
+                locations.insert(describe_location(&occurrence.location));
+            }
+        }
+        let frequency = match (counts.first(), counts.last()) {
+            (Some(0), Some(0)) | (None, _) | (_, None) => "-".to_owned(),
+            (Some(min), Some(max)) if min == max => format!("{min} ×"),
+            (Some(min), Some(max)) => format!("{min} to {max} ×"),
+        };
+        let locations: Vec<String> = locations.into_iter().collect();
+        [
+            truncate(&normalized.to_string()),
+            frequency,
+            locations.join(", "),
+        ]
+    });
+    rows.collect()
+}
+
+fn describe_location(location: &IdLocation) -> String {
+    match location {
+        IdLocation::Selector(selector) => selector.clone(),
+        IdLocation::Segment(index) => format!("path segment {index}"),
+        IdLocation::Bind(position) => format!("${position}"),
+        IdLocation::Literal => "a literal".to_owned(),
+        IdLocation::Receipt => "the receipt handle".to_owned(),
+        IdLocation::Value => "an argument".to_owned(),
+    }
+}
+
+fn truncate(text: &str) -> String {
+    match text.char_indices().nth(MAX_WIDTH) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}

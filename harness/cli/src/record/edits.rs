@@ -1,0 +1,355 @@
+//! Adds the proposed entries to the text of a manifest.
+
+use std::collections::BTreeSet;
+
+use rehearsal_core::ids::MessageName;
+use rehearsal_manifest::{Editor, Entry, Manifest, NewValue, Submit};
+use rehearsal_proxy::http::{HttpReply, HttpRequest};
+use rehearsal_proxy::intercept::Reply;
+
+use super::observed::ObservedRun;
+use super::{jobs, names, routes, selectors, stages, timers};
+
+/// A placeholder route, because a stub must have at least one.
+const PLACEHOLDER_ROUTE: &str = "{ on: OPTIONS /placeholder }";
+const COMMENTED_TERMINAL: &str = "# terminal:";
+
+/// Returns a copy of the manifest with placeholders for required entries that are missing.
+pub(super) fn with_placeholders(editor: &Editor) -> Editor {
+    let mut text = editor.clone();
+    let submits_by_request = editor.has(&["messages", "submit", "process"]);
+    if submits_by_request && !editor.has(&["messages", "submit", "job"]) {
+        let whole_body = NewValue::Line("{ body: $ }".to_owned());
+        let _ = text.insert(&["messages", "submit"], "job", &whole_body, &[]);
+    }
+    for service in stubs(editor) {
+        let path = ["dependencies", &service];
+        let list = ["dependencies", service.as_str(), "routes"];
+        if editor.is_empty_list(&list) {
+            let _ = text.append(&list, PLACEHOLDER_ROUTE);
+        } else if !editor.has(&list) {
+            let _ = text.insert(
+                &path,
+                "routes",
+                &NewValue::Line(format!("[{PLACEHOLDER_ROUTE}]")),
+                &[],
+            );
+        }
+    }
+    text
+}
+
+fn stubs(editor: &Editor) -> Vec<String> {
+    let mut services = editor.keys(&["dependencies"]);
+    services.retain(|name| {
+        editor
+            .text_at(&["dependencies", name, "provide"])
+            .as_deref()
+            == Some("stub")
+    });
+    services
+}
+
+/// Adds ID selectors, stub routes, consumers and background polls. Returns descriptions of the
+/// additions.
+pub(super) fn put_correlation(
+    editor: &mut Editor,
+    manifest: &Manifest,
+    runs: &[ObservedRun],
+) -> Vec<String> {
+    let mut added = Vec::new();
+    put_job(editor, manifest, runs, &mut added);
+    if !added.is_empty() {
+        // The other entries need the job IDs, which are only known after another round.
+        return added;
+    }
+    put_routes(editor, manifest, runs, &mut added);
+    put_selectors(editor, manifest, runs, &mut added);
+    put_timers(editor, manifest, runs, &mut added);
+    added
+}
+
+fn put_job(
+    editor: &mut Editor,
+    manifest: &Manifest,
+    runs: &[ObservedRun],
+    added: &mut Vec<String>,
+) {
+    let submit = ["messages", "submit"];
+    let missing = matches!(manifest.messages.submit, Submit::Request(_))
+        && !editor.has(&["messages", "submit", "job"]);
+    if !missing {
+        return;
+    }
+    let Some(selector) = jobs::job_id_selector(manifest, runs) else {
+        return;
+    };
+    let value = format!("{{ body: {} }}", names::yaml(&selector));
+    let comment = "The job ID in the response. This field differed for each submission.".to_owned();
+    if editor
+        .insert(&submit, "job", &NewValue::Line(value.clone()), &[comment])
+        .is_ok()
+    {
+        added.push(format!("messages.submit.job: {value}"));
+    }
+}
+
+fn put_routes(
+    editor: &mut Editor,
+    manifest: &Manifest,
+    runs: &[ObservedRun],
+    added: &mut Vec<String>,
+) {
+    for (service, elements) in routes::missing(manifest, runs) {
+        let list = ["dependencies", service.as_str(), "routes"];
+        for element in elements {
+            let put = if editor.has(&list) {
+                editor.append(&list, &element)
+            } else {
+                let path = ["dependencies", service.as_str()];
+                editor.insert(
+                    &path,
+                    "routes",
+                    &NewValue::Line(format!("[{element}]")),
+                    &[],
+                )
+            };
+            if put.is_ok() {
+                added.push(format!("dependencies.{service}.routes: {element}"));
+            }
+        }
+    }
+}
+
+fn put_selectors(
+    editor: &mut Editor,
+    manifest: &Manifest,
+    runs: &[ObservedRun],
+    added: &mut Vec<String>,
+) {
+    for dependency in manifest.dependencies.keys() {
+        if editor.has(&["messages", "correlate", dependency.as_str()]) {
+            continue;
+        }
+        let Some(proposal) = selectors::propose(manifest, dependency, runs) else {
+            continue;
+        };
+        let put = if editor.has(&["messages", "correlate"]) {
+            let line = NewValue::Line(proposal.value.clone());
+            let path = ["messages", "correlate"];
+            editor.insert(&path, dependency.as_str(), &line, &[proposal.comment])
+        } else {
+            let entry = Entry {
+                key: dependency.to_string(),
+                value: proposal.value.clone(),
+                comment: Some(proposal.comment),
+            };
+            editor.insert(
+                &["messages"],
+                "correlate",
+                &NewValue::Table(vec![entry]),
+                &[],
+            )
+        };
+        if put.is_ok() {
+            added.push(format!(
+                "messages.correlate.{dependency}: {}",
+                proposal.value
+            ));
+        }
+    }
+}
+
+fn put_timers(
+    editor: &mut Editor,
+    manifest: &Manifest,
+    runs: &[ObservedRun],
+    added: &mut Vec<String>,
+) {
+    for (role, queues) in timers::consumers(manifest, runs) {
+        let queues: Vec<String> = queues.into_iter().collect();
+        let value = match queues.as_slice() {
+            [only] => only.clone(),
+            many => format!("[{}]", many.join(", ")),
+        };
+        let path = ["processes", role.as_str()];
+        if editor
+            .insert(&path, "consumes", &NewValue::Line(value.clone()), &[])
+            .is_ok()
+        {
+            added.push(format!("processes.{role}.consumes: {value}"));
+        }
+    }
+    if editor.has(&["background"]) {
+        return;
+    }
+    let polls = timers::polls(manifest, runs);
+    if polls.is_empty() {
+        return;
+    }
+    let comment = "Background polls. Each must run once more before the system counts as idle.";
+    let value = NewValue::Line(format!("[{}]", polls.join(", ")));
+    if editor
+        .insert(&[], "background", &value, &[comment.to_owned()])
+        .is_ok()
+    {
+        added.extend(polls.into_iter().map(|poll| format!("background: {poll}")));
+    }
+}
+
+/// Adds stages and a terminal state. Returns descriptions of the additions, and whether a terminal
+/// state was added.
+pub(super) fn put_stages(
+    editor: &mut Editor,
+    manifest: &Manifest,
+    runs: &[ObservedRun],
+    messages: &[MessageName],
+) -> (Vec<String>, bool) {
+    let mut added = Vec::new();
+    let proposed = stages::propose(manifest, runs, messages);
+    let has_no_stages = !editor.has(&["stages"]);
+    if has_no_stages && !put_names(editor, &proposed, &mut added) {
+        return (added, false);
+    }
+    if !has_no_stages || editor.has(&["terminal"]) || editor.text().contains(COMMENTED_TERMINAL) {
+        return (added, false);
+    }
+    let Some(terminal) = proposed.terminal else {
+        return (added, false);
+    };
+    if !proposed.is_reached_once {
+        let comment = "a retry could reach this stage again, and a message must finish only once";
+        added.push(put_candidate(editor, &terminal, comment));
+        return (added, false);
+    }
+    let comment =
+        "The last durable write for each message. Check that it means the message is done."
+            .to_owned();
+    let value = format!("{}: {}", terminal.key, terminal.value);
+    if editor
+        .insert(
+            &[],
+            "terminal",
+            &NewValue::Table(vec![terminal]),
+            &[comment],
+        )
+        .is_err()
+    {
+        return (added, false);
+    }
+    added.push(format!("terminal: {value}"));
+    if let Some(total) = proposed.total.filter(|_| !editor.has(&["totals"])) {
+        let comment =
+            "Checks that the database agrees with the calls that the proxy observed.".to_owned();
+        let value = format!("{}: {}", total.key, total.value);
+        if editor
+            .insert(&[], "totals", &NewValue::Table(vec![total]), &[comment])
+            .is_ok()
+        {
+            added.push(format!("totals: {value}"));
+        }
+    }
+    (added, true)
+}
+
+fn put_names(editor: &mut Editor, proposed: &stages::Stages, added: &mut Vec<String>) -> bool {
+    if proposed.names.is_empty() {
+        return false;
+    }
+    let comment = "Calls that were made for every message during the recording.".to_owned();
+    let put = NewValue::Table(proposed.names.clone());
+    if editor.insert(&[], "stages", &put, &[comment]).is_err() {
+        return false;
+    }
+    let stages = proposed.names.iter();
+    added.extend(stages.map(|stage| format!("stages: {}: {}", stage.key, stage.value)));
+    true
+}
+
+/// Like [`put_stages`], but adds the terminal state as a comment for the user to review.
+pub(super) fn put_candidates(
+    editor: &mut Editor,
+    manifest: &Manifest,
+    runs: &[ObservedRun],
+    messages: &[MessageName],
+) -> Vec<String> {
+    let mut added = Vec::new();
+    let proposed = stages::propose(manifest, runs, messages);
+    if !editor.has(&["stages"]) && !put_names(editor, &proposed, &mut added) {
+        return Vec::new();
+    }
+    // These stages were already reported in an earlier round.
+    added.clear();
+    if let Some(terminal) = proposed.terminal {
+        let comment = "it failed a trial run without faults";
+        added.push(put_candidate(editor, &terminal, comment));
+    }
+    added
+}
+
+fn put_candidate(editor: &mut Editor, terminal: &Entry, reason: &str) -> String {
+    let line = format!("{}: {}", terminal.key, terminal.value);
+    editor.add_lines(&format!(
+        "\n# Suggested terminal state. It is disabled because {reason}.\n{COMMENTED_TERMINAL}\n#   {line}\n"
+    ));
+    format!("terminal (commented out, please review): {line}")
+}
+
+/// Describes the missing entries that could not be inferred.
+pub(super) fn problems(
+    editor: &Editor,
+    manifest: &Manifest,
+    runs: &[ObservedRun],
+    messages: &[MessageName],
+) -> Vec<String> {
+    let mut problems: BTreeSet<String> = BTreeSet::new();
+    let submits_by_request = matches!(manifest.messages.submit, Submit::Request(_));
+    if submits_by_request && !editor.has(&["messages", "submit", "job"]) {
+        problems.insert(format!(
+            "cannot find a job ID in the submission responses; set `messages.submit.job` to its \
+             location{}",
+            describe_response(runs)
+        ));
+    }
+    for dependency in manifest.dependencies.keys() {
+        problems.extend(selectors::describe_uncorrelated(dependency, runs));
+    }
+    let observed_stages = || stages::propose(manifest, runs, messages).names;
+    if !editor.has(&["stages"]) && problems.is_empty() && !observed_stages().is_empty() {
+        problems.insert(
+            "cannot add the observed stages without changing existing text; add a `stages:` \
+             mapping with one of them"
+                .to_owned(),
+        );
+    }
+    problems.into_iter().collect()
+}
+
+/// Describes the first response that the client received, or why it received none.
+fn describe_response(runs: &[ObservedRun]) -> String {
+    let calls = runs.iter().flat_map(|run| &run.calls);
+    let mut client_calls = calls.filter(|recorded| ObservedRun::role(recorded).is_none());
+    let description = client_calls.find_map(|recorded| {
+        match (
+            recorded.call.request.get::<HttpRequest>(),
+            recorded.reply.as_deref(),
+        ) {
+            (Some(request), Some(reply)) if let Some(reply) = reply.get::<HttpReply>() => {
+                let body: String = String::from_utf8_lossy(&reply.body)
+                    .chars()
+                    .take(200)
+                    .collect();
+                Some(format!(
+                    "; {} {} returned {} {body}",
+                    request.method, request.path, reply.status
+                ))
+            }
+            (Some(request), Some(Reply::Broken { reason })) => Some(format!(
+                "; {} {} got no response: {reason}",
+                request.method, request.path
+            )),
+            _ => None,
+        }
+    });
+    description.unwrap_or_default()
+}

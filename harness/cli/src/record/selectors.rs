@@ -1,0 +1,251 @@
+//! Proposes the ID selectors for `messages.correlate`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rehearsal_core::ids::{DependencyName, MessageName};
+use rehearsal_core::url::match_path;
+use rehearsal_engine::rehearsal::search;
+use rehearsal_engine::rehearsal::search::{IdMatch, KnownIds};
+use rehearsal_manifest::{Manifest, SelectorTarget};
+use rehearsal_postgres::proxy::{PgRequest, Statement};
+use rehearsal_proxy::http::HttpRequest;
+use rehearsal_sqs::proxy as sqs;
+
+use super::names;
+use super::observed::{IdLocation, ObservedRun, delivered, sent};
+
+/// The proposed selectors for one dependency.
+pub(super) struct Proposal {
+    /// The YAML value.
+    pub(super) value: String,
+    /// A comment to write next to it.
+    pub(super) comment: String,
+}
+
+/// Numeric IDs with fewer digits may match unrelated values by chance.
+const MIN_UNIQUE_DIGITS: usize = 12;
+
+/// Proposes selectors for a dependency. Returns `None` if its calls contained no known ID.
+pub(super) fn propose(
+    manifest: &Manifest,
+    dependency: &DependencyName,
+    runs: &[ObservedRun],
+) -> Option<Proposal> {
+    let protocol = manifest.dependencies.get(dependency)?.protocol;
+    match protocol.grammar().selector_target {
+        None => in_binds(dependency, runs),
+        Some(SelectorTarget::Request) => in_requests(manifest, dependency, runs),
+        Some(_) if protocol == sqs::SQS => in_messages(dependency, runs),
+        Some(_) => {
+            let mut sightings = runs.iter().flat_map(|run| {
+                let calls = run.calls_to(dependency);
+                calls.flat_map(|recorded| run.occurrences(recorded))
+            });
+            sightings.next().map(|sighting| Proposal {
+                value: "any-value".to_owned(),
+                comment: format!(
+                    "For example, {:?} identifies {}.",
+                    sighting.id, sighting.message
+                ),
+            })
+        }
+    }
+}
+
+fn in_messages(dependency: &DependencyName, runs: &[ObservedRun]) -> Option<Proposal> {
+    let mut payloads = Vec::new();
+    for run in runs {
+        for recorded in run.calls_to(dependency) {
+            let messages = delivered(recorded).chain(sent(recorded));
+            payloads.extend(messages.map(|message| run.finds_in_message(message)));
+        }
+    }
+    covering_selectors(payloads)
+}
+
+fn in_requests(
+    manifest: &Manifest,
+    dependency: &DependencyName,
+    runs: &[ObservedRun],
+) -> Option<Proposal> {
+    let routes = manifest.dependencies.get(dependency)?.routes();
+    let mut payloads = Vec::new();
+    for run in runs {
+        for recorded in run.calls_to(dependency) {
+            let Some(request) = recorded.call.request.get::<HttpRequest>() else {
+                continue;
+            };
+            let mut finds = run.finds_in_request(request);
+            for route in routes {
+                let Some(captures) = match_path(&route.path, &request.path) else {
+                    continue;
+                };
+                finds.extend(["job", "message"].into_iter().filter_map(|name| {
+                    let id = captures.get(name)?;
+                    Some(IdMatch {
+                        selector: format!("{{ path: {name} }}"),
+                        id: id.to_owned(),
+                        message: run.known.get(id)?.clone(),
+                        exact: true,
+                    })
+                }));
+            }
+            payloads.push(finds);
+        }
+    }
+    covering_selectors(payloads)
+}
+
+/// Returns a small set of selectors that identifies a message in every payload that contains an ID.
+fn covering_selectors(mut payloads: Vec<Vec<IdMatch>>) -> Option<Proposal> {
+    payloads.retain(|finds| finds.iter().any(|find| find.exact));
+    let mut selectors: Vec<IdMatch> = Vec::new();
+    while !payloads.is_empty() {
+        let best = best(payloads.iter().flatten())?;
+        payloads.retain(|finds| !finds.iter().any(|find| find.selector == best.selector));
+        selectors.push(best);
+    }
+    let first = selectors.first()?;
+    let written: Vec<&str> = selectors
+        .iter()
+        .map(|find| find.selector.as_str())
+        .collect();
+    Some(Proposal {
+        value: format!("[{}]", written.join(", ")),
+        comment: format!("For example, {:?} identifies {}.", first.id, first.message),
+    })
+}
+
+/// Returns the selector that identifies the most messages. Prefers IDs to message names, and other
+/// locations to headers.
+fn best<'f>(finds: impl Iterator<Item = &'f IdMatch>) -> Option<IdMatch> {
+    let mut selectors: BTreeMap<&str, (BTreeSet<&MessageName>, &IdMatch)> = BTreeMap::new();
+    for find in finds.filter(|find| find.exact) {
+        let selector = selectors
+            .entry(&find.selector)
+            .or_insert_with(|| (BTreeSet::new(), find));
+        selector.0.insert(&find.message);
+    }
+    let best = selectors.into_values().min_by_key(|(messages, find)| {
+        (
+            std::cmp::Reverse(messages.len()),
+            find.id == find.message.as_str(),
+            find.selector.starts_with("{ header"),
+            std::cmp::Reverse(find.id.len()),
+            find.selector.len(),
+        )
+    });
+    best.map(|(_, find)| find.clone())
+}
+
+fn in_binds(dependency: &DependencyName, runs: &[ObservedRun]) -> Option<Proposal> {
+    let mut statements: Vec<(&Statement, usize, String, MessageName)> = Vec::new();
+    let mut literal = None;
+    for run in runs {
+        for recorded in run.calls_to(dependency) {
+            let Some(request) = recorded.call.request.get::<PgRequest>() else {
+                continue;
+            };
+            for statement in &request.statements {
+                for sighting in run.in_statement(statement) {
+                    match sighting.location {
+                        IdLocation::Bind(bind) => {
+                            statements.push((statement, bind, sighting.id, sighting.message));
+                        }
+                        _ => literal = Some((sighting.id, sighting.message)),
+                    }
+                }
+            }
+        }
+    }
+    let example =
+        |id: &str, message: &MessageName| format!("For example, {id:?} identifies {message}.");
+    let Some((_, _, id, message)) = statements.first() else {
+        let (id, message) = literal?;
+        return Some(Proposal {
+            value: "any-bind".to_owned(),
+            comment: example(&id, &message),
+        });
+    };
+    let comment = example(id, message);
+    let is_plain_number =
+        |id: &String| id.len() < MIN_UNIQUE_DIGITS && id.chars().all(|c| c.is_ascii_digit());
+    if !statements.iter().any(|(_, _, id, _)| is_plain_number(id)) {
+        return Some(Proposal {
+            value: "any-bind".to_owned(),
+            comment,
+        });
+    }
+    Some(Proposal {
+        value: list_binds(&statements, runs, dependency)?,
+        comment: format!(
+            "{comment} Other numbers could match by chance, so the statements are listed."
+        ),
+    })
+}
+
+/// Lists the bind parameters that held IDs, by statement. A parameter is included only if it held
+/// the ID of every message, which rules out coincidences.
+fn list_binds(
+    statements: &[(&Statement, usize, String, MessageName)],
+    runs: &[ObservedRun],
+    dependency: &DependencyName,
+) -> Option<String> {
+    let all = all_statements(runs, dependency);
+    let mut binds: BTreeMap<(String, usize), BTreeSet<&MessageName>> = BTreeMap::new();
+    // A value that equals the message's name is its content, not its ID.
+    let is_id = |id: &str, message: &MessageName| id != message.as_str();
+    let any_id = statements
+        .iter()
+        .any(|(_, _, id, message)| is_id(id, message));
+    for (statement, bind, id, message) in statements {
+        if any_id && !is_id(id, message) {
+            continue;
+        }
+        let others = names::others(statement, all.iter().copied());
+        let Some(name) =
+            names::statement(statement, &others).or_else(|| names::statement(statement, &[]))
+        else {
+            continue;
+        };
+        binds.entry((name, *bind)).or_default().insert(message);
+    }
+    let messages: BTreeSet<&MessageName> = binds.values().flatten().copied().collect();
+    let written: Vec<String> = binds
+        .iter()
+        .filter(|(_, named)| named.len() == messages.len())
+        .map(|((name, bind), _)| format!("{{ statement: {}, bind: {bind} }}", names::yaml(name)))
+        .collect();
+    (!written.is_empty()).then(|| format!("[{}]", written.join(", ")))
+}
+
+pub(super) fn all_statements<'s>(
+    runs: &'s [ObservedRun],
+    dependency: &'s DependencyName,
+) -> Vec<&'s Statement> {
+    let calls = runs.iter().flat_map(|run| run.calls_to(dependency));
+    let requests = calls.filter_map(|recorded| recorded.call.request.get::<PgRequest>());
+    requests.flat_map(|request| &request.statements).collect()
+}
+
+/// Describes the first delivered queue message that contains no known ID.
+pub(super) fn describe_uncorrelated(
+    dependency: &DependencyName,
+    runs: &[ObservedRun],
+) -> Option<String> {
+    for run in runs {
+        for recorded in run.calls_to(dependency) {
+            let mut messages = delivered(recorded);
+            let unknown = messages.find(|message| run.finds_in_message(message).is_empty());
+            if let Some(message) = unknown {
+                let body = rehearsal_manifest::lookup::message_body(message).unwrap_or_default();
+                let outline = search::describe_structure(&KnownIds::new(), body.as_bytes());
+                return Some(format!(
+                    "{dependency} delivered a message with no known ID: {outline}; include the \
+                     job ID or the request key in the message"
+                ));
+            }
+        }
+    }
+    None
+}

@@ -1,0 +1,79 @@
+//! Checks that every test cited in `docs/taps.md` exists.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Returns the files of the module at `module`, a path without an extension.
+fn module_files(module: &Path) -> Vec<PathBuf> {
+    let mut found = vec![module.with_extension("rs")];
+    if let Ok(entries) = fs::read_dir(module) {
+        for entry in entries {
+            let path = entry.unwrap().path();
+            if path.is_dir() {
+                found.extend(module_files(&path));
+            } else {
+                found.push(path);
+            }
+        }
+    }
+    found.retain(|path| path.is_file());
+    found
+}
+
+/// Returns the files that `word` refers to, or `None` if it is not a path.
+fn resolve_path(word: &str) -> Option<Vec<PathBuf>> {
+    let cli = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let module = if word.contains("/src/") || word.starts_with("fixtures/") {
+        cli.join("..").join(word.trim_end_matches(".rs"))
+    } else if word.starts_with("acceptance/") {
+        cli.join("tests").join(word)
+    } else {
+        cli.join("tests/it").join(word)
+    };
+    let is_path = word.contains('/') || !word.contains(' ');
+    let found = module_files(&module);
+    (is_path && !found.is_empty()).then_some(found)
+}
+
+fn is_test_name(word: &str) -> bool {
+    let is_name_char = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
+    word.matches('_').count() >= 2 && word.trim_start_matches('…').chars().all(is_name_char)
+}
+
+fn defines_test(text: &str, name: &str) -> bool {
+    match name.strip_prefix('…') {
+        Some(suffix) => text.contains(&format!("{suffix}(")),
+        None => text.contains(&format!("fn {name}(")),
+    }
+}
+
+#[test]
+fn cited_tests_exist() {
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/taps.md");
+    let page = fs::read_to_string(page).unwrap();
+    let mut cited = 0;
+    let mut missing = Vec::new();
+    for line in page.lines().filter(|line| line.starts_with('|')) {
+        let mut text = String::new();
+        for word in line.split('`').skip(1).step_by(2) {
+            if let Some(module_files) = resolve_path(word) {
+                let texts = module_files
+                    .iter()
+                    .map(|path| fs::read_to_string(path).unwrap());
+                text = texts.collect();
+            } else if is_test_name(word) {
+                cited += 1;
+                if !defines_test(&text, word) {
+                    missing.push(word.to_owned());
+                }
+            } else if word.contains('/') && !word.contains([' ', '{', ':']) {
+                missing.push(word.to_owned());
+            }
+        }
+    }
+    assert_eq!(
+        missing, [""; 0],
+        "docs/taps.md cites tests or files that do not exist"
+    );
+    assert!(cited > 60, "the page cites only {cited} tests");
+}

@@ -1,0 +1,59 @@
+//! The HTTP proxy and the checkpoint endpoint, tested with plain sockets on both sides.
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
+
+mod checkpoint;
+mod framing;
+mod gate;
+mod interception;
+mod property;
+mod streams;
+pub(crate) mod support;
+
+use std::sync::Arc;
+
+use rehearsal_proxy::http;
+use rehearsal_proxy::intercept::{Gate, Proxy, Recorder};
+
+use support::{Dependency, Peer, context};
+
+const GET: &str = "GET /a HTTP/1.1\r\nHost: service.example\r\n\r\n";
+const REPLY: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nhi";
+
+/// A proxy in front of a dependency that the test controls.
+struct Fixture {
+    recorder: Arc<Recorder>,
+    gate: Arc<Gate>,
+    dependency: Dependency,
+    proxy: Proxy,
+}
+
+impl Fixture {
+    async fn new() -> Self {
+        let dependency = Dependency::start().await;
+        let recorder = Recorder::new();
+        let context = context(dependency.address(), &recorder);
+        let gate = Arc::clone(&context.gate);
+        let proxy = http::open(context).await.unwrap();
+        Self {
+            recorder,
+            gate,
+            dependency,
+            proxy,
+        }
+    }
+
+    async fn client(&self) -> Peer {
+        Peer::connect(self.proxy.address()).await
+    }
+
+    /// Completes one request, then returns the client and the dependency's end of the connection.
+    async fn warm_connection(&self) -> (Peer, Peer) {
+        let mut client = self.client().await;
+        client.send(GET).await;
+        let mut peer = self.dependency.accept().await;
+        peer.read_message().await;
+        peer.send(REPLY).await;
+        client.read_message().await;
+        (client, peer)
+    }
+}

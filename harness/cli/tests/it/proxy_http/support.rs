@@ -1,0 +1,182 @@
+//! Plain-socket clients and dependencies, and HTTP accessors for `Recorder`.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use rehearsal_core::call::Side;
+use rehearsal_core::ids::{Caller, Incarnation};
+use rehearsal_proxy::http::HttpRequest;
+use rehearsal_proxy::intercept::{Call, Gate, Interceptor, ProxyContext, ProxyEvent, Recorder};
+use rehearsal_proxy::tls::Tls;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+/// Timeout for a single wait. It only guards against hangs.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(crate) async fn with_timeout<F: Future>(future: F) -> F::Output {
+    tokio::time::timeout(TIMEOUT, future)
+        .await
+        .expect("timed out")
+}
+
+pub(crate) trait HttpRecorderExt {
+    fn requests(&self) -> Vec<HttpRequest>;
+    fn streams(&self) -> Vec<(Side, u64, Vec<u8>, bool)>;
+    fn invalid_announcements(&self) -> Vec<String>;
+}
+
+impl HttpRecorderExt for Recorder {
+    fn requests(&self) -> Vec<HttpRequest> {
+        let request = |call: &Arc<Call>| call.request.get::<HttpRequest>().unwrap().clone();
+        self.calls().iter().map(request).collect()
+    }
+
+    fn streams(&self) -> Vec<(Side, u64, Vec<u8>, bool)> {
+        self.filter_events(|event| match event {
+            ProxyEvent::Streamed(side, len, sha256, complete) => {
+                Some((side, len, sha256, complete))
+            }
+            _ => None,
+        })
+    }
+
+    fn invalid_announcements(&self) -> Vec<String> {
+        self.filter_events(|event| match event {
+            ProxyEvent::InvalidAnnouncement(reason) => Some(reason),
+            _ => None,
+        })
+    }
+}
+
+pub(crate) fn caller() -> Caller {
+    Caller::Process(Incarnation {
+        role: "worker".into(),
+        instance: 1,
+        start: 1,
+    })
+}
+
+pub(crate) fn context(upstream: SocketAddr, interceptor: &Arc<Recorder>) -> ProxyContext {
+    let interceptor: Arc<dyn Interceptor> = interceptor.clone();
+    ProxyContext {
+        caller: caller(),
+        dependency: "service".into(),
+        upstream,
+        listen_ip: std::net::Ipv4Addr::LOCALHOST.into(),
+        interceptor,
+        gate: Arc::new(Gate::new()),
+        tls: Tls::default(),
+    }
+}
+
+/// A listening socket that the test uses to play the dependency.
+pub(crate) struct Dependency {
+    listener: TcpListener,
+}
+
+impl Dependency {
+    pub(crate) async fn start() -> Self {
+        Self {
+            listener: TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap(),
+        }
+    }
+
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.listener.local_addr().unwrap()
+    }
+
+    pub(crate) async fn accept(&self) -> Peer {
+        Peer {
+            stream: with_timeout(self.listener.accept()).await.unwrap().0,
+        }
+    }
+
+    /// Returns whether no connection has arrived since the last accept.
+    pub(crate) fn has_no_connection(&self) -> bool {
+        futures::FutureExt::now_or_never(self.listener.accept()).is_none()
+    }
+}
+
+/// One end of a plain connection.
+pub(crate) struct Peer {
+    pub(crate) stream: TcpStream,
+}
+
+impl Peer {
+    pub(crate) async fn connect(address: SocketAddr) -> Self {
+        let stream = TcpStream::connect(address).await.unwrap();
+        stream.set_nodelay(true).unwrap();
+        Self { stream }
+    }
+
+    pub(crate) async fn send(&mut self, bytes: impl AsRef<[u8]>) {
+        with_timeout(self.stream.write_all(bytes.as_ref()))
+            .await
+            .unwrap();
+    }
+
+    /// Reads up to and including `end`.
+    pub(crate) async fn read_until(&mut self, end: &str) -> String {
+        let mut read = Vec::new();
+        while !read.ends_with(end.as_bytes()) {
+            match with_timeout(self.stream.read_u8()).await {
+                Ok(byte) => read.push(byte),
+                Err(error) => {
+                    panic!("{error} after {:?}", String::from_utf8_lossy(&read));
+                }
+            }
+        }
+        String::from_utf8(read).unwrap()
+    }
+
+    /// Reads an HTTP message that is framed by `content-length`, and returns its head and body.
+    pub(crate) async fn read_message(&mut self) -> (String, Vec<u8>) {
+        let head = self.read_until("\r\n\r\n").await;
+        let length = head
+            .lines()
+            .find_map(|line| {
+                line.to_ascii_lowercase()
+                    .strip_prefix("content-length: ")?
+                    .parse()
+                    .ok()
+            })
+            .unwrap_or(0);
+        let mut body = vec![0; length];
+        with_timeout(self.stream.read_exact(&mut body))
+            .await
+            .unwrap();
+        (head, body)
+    }
+
+    /// Reads until the connection closes.
+    pub(crate) async fn read_to_end(&mut self) -> std::io::Result<Vec<u8>> {
+        let mut rest = Vec::new();
+        with_timeout(self.stream.read_to_end(&mut rest)).await?;
+        Ok(rest)
+    }
+
+    /// Asserts that the connection closes without further data.
+    pub(crate) async fn assert_closed(&mut self) {
+        assert_eq!(self.read_to_end().await.unwrap(), b"");
+    }
+
+    pub(crate) async fn assert_reset(&mut self) {
+        let error = self
+            .read_to_end()
+            .await
+            .expect_err("expected a connection reset");
+        assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
+    }
+
+    /// Returns whether the connection is open and has no data to read.
+    pub(crate) fn is_silent(&self) -> bool {
+        let read = self.stream.try_read(&mut [0; 1]);
+        matches!(read, Err(error) if error.kind() == std::io::ErrorKind::WouldBlock)
+    }
+
+    pub(crate) async fn half_close(&mut self) {
+        self.stream.shutdown().await.unwrap();
+    }
+}

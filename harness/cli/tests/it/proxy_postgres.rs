@@ -1,0 +1,17 @@
+//! The PostgreSQL proxy, tested with real clients and a real server.
+
+#![allow(unreachable_pub)]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
+
+mod copy;
+mod disconnect;
+mod durable;
+mod fixture;
+mod injection;
+mod interception;
+mod mutation;
+mod protocol;
+mod raw;
+mod recorder;
+pub(crate) mod server;
+mod transactions;

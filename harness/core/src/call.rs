@@ -1,0 +1,57 @@
+//! Types that the proxies and the checker share to describe a call.
+
+/// The dependency name under which checkpoints are recorded as calls.
+pub const CHECKPOINT: &str = "checkpoint";
+
+/// The capture name for a job ID. It lets the harness learn the ID before a client receives it, or
+/// even if none does.
+pub const JOB: &str = "job";
+
+/// The side of a call on which a fault or a stage applies.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum Side {
+    /// No byte of the call has reached the dependency.
+    Before,
+    /// The call has taken effect, but no byte of the reply has reached the caller.
+    After,
+}
+
+/// The part of a call that reached the dependency.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Extent {
+    Full,
+    /// Some bytes or possibly all. The write was in progress when the gate closed or the connection
+    /// broke.
+    Partial,
+    Nothing,
+}
+
+/// The payload of a call.
+#[derive(Debug, Default)]
+pub struct Payload {
+    /// The SQL statements, one per line. If possible, they are stored once with the call's kind.
+    pub statements: Option<String>,
+    /// The body, or the bind values of each statement on one line each.
+    pub content: Vec<u8>,
+}
+
+impl Payload {
+    /// Returns the statements and their bind values together, for when the statements are not
+    /// stored with the kind.
+    pub fn into_bytes(self) -> Vec<u8> {
+        let Some(statements) = self.statements else {
+            return self.content;
+        };
+        let bound = String::from_utf8_lossy(&self.content);
+        let mut bound = bound.lines();
+        let lines: Vec<String> = statements
+            .lines()
+            .map(|line| format!("{line} {}", bound.next().unwrap_or_default()))
+            .collect();
+        lines.join("\n").into_bytes()
+    }
+}

@@ -1,0 +1,44 @@
+//! Normalizes Redis commands, for example to `LPUSH jobs` or `HSET job:{}`.
+
+use super::path::{self, ID};
+
+/// Replaces each part of a Redis key that looks like an ID with `{}`.
+pub fn without_ids(key: &str) -> String {
+    let parts = key.split(':').map(|part| match part {
+        part if path::is_id(part) => ID,
+        part => part,
+    });
+    let key: Vec<&str> = parts.collect();
+    key.join(":").replace(char::is_whitespace, "_")
+}
+
+/// Returns the short name for a list of commands, which is the name of the last one.
+pub(crate) fn names(commands: &[String]) -> Vec<String> {
+    let last = commands.last().into_iter();
+    last.filter_map(|command| command.split(' ').next())
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Returns whether every command in `wanted` matches one in `actual`.
+pub fn contains_all(wanted: &[String], actual: &[String]) -> bool {
+    wanted.iter().all(|wanted| {
+        actual.iter().any(|actual| {
+            let (mut wanted, mut actual) = (wanted.split(' '), actual.split(' '));
+            wanted.next() == actual.next()
+                && wanted.all(|key| actual.next().is_some_and(|other| keys_match(key, other)))
+        })
+    })
+}
+
+/// Compares two normalized Redis keys. `{}` matches any part, because an ID may be recognizable on
+/// only one side.
+fn keys_match(one: &str, other: &str) -> bool {
+    let (one, other): (Vec<&str>, Vec<&str>) =
+        (one.split(':').collect(), other.split(':').collect());
+    one.len() == other.len()
+        && one
+            .iter()
+            .zip(&other)
+            .all(|(one, other)| one == other || *one == ID || *other == ID)
+}

@@ -1,0 +1,196 @@
+//! Normalized calls: the part of a call that stays the same when the same line of code makes it
+//! again, for another message or in another run.
+//!
+//! | protocol | normalized form |
+//! |---|---|
+//! | PostgreSQL | the statements without literals and bind values; for a `COMMIT`, the statements that it commits |
+//! | SQS | the action and the queue's name in the manifest |
+//! | AMQP | the method and the queue's name in the manifest |
+//! | HTTP | the method and the path without IDs |
+//! | Redis | the commands and their keys without IDs |
+//!
+//! Whitespace, case, comments and column order are ignored. Users select calls with a
+//! [`SignaturePattern`].
+
+pub mod commands;
+pub mod path;
+mod pattern;
+pub mod statement;
+mod tokenize;
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use self::tokenize::tokens;
+use crate::ids::DependencyName;
+
+pub use self::pattern::SignaturePattern;
+
+/// A call without the data that differs between messages.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct NormalizedCall {
+    pub dependency: DependencyName,
+    pub signature: Signature,
+}
+
+/// The operation that a call performs, without the data that differs between messages.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Signature {
+    /// The statements of one PostgreSQL round trip, joined by `; `.
+    Statements(String),
+    /// A `COMMIT`, with the statements in its transaction that may write.
+    Commit(String),
+    /// An SQS action or an AMQP method.
+    Action {
+        /// The name of the action, such as `DeleteMessage`.
+        action: String,
+        /// The queue's name in the manifest, if the action has a queue.
+        queue: Option<String>,
+    },
+    /// An HTTP request.
+    Request {
+        /// The method in upper case.
+        method: String,
+        /// The path with each ID replaced by `{}`.
+        path: String,
+    },
+    /// One Redis command, or all commands of a transaction.
+    Commands(Vec<String>),
+}
+
+impl NormalizedCall {
+    /// Returns patterns that select this call, from the shortest to the full text.
+    pub fn names(&self) -> Vec<String> {
+        let mut names = match &self.signature {
+            Signature::Statements(statements) => statement::short_names(statements),
+            Signature::Commit(committed) => {
+                let mut heads = statement::short_names(committed);
+                for head in &mut heads {
+                    head.insert_str(0, "commit of ");
+                }
+                heads
+            }
+            Signature::Action { action, .. } => vec![action.clone()],
+            Signature::Request { .. } => Vec::new(),
+            Signature::Commands(commands) => commands::names(commands),
+        };
+        names.push(self.to_string());
+        names.dedup();
+        names
+    }
+
+    /// Returns whether the call inserts into, updates or deletes from `table` in any schema. A
+    /// `database:` or `schema.` prefix on `table` is ignored.
+    pub fn writes_to(&self, table: &str) -> bool {
+        let (Signature::Statements(text) | Signature::Commit(text)) = &self.signature else {
+            return false;
+        };
+        let table = table.rsplit([':', '.']).next().unwrap_or(table);
+        let tokens = tokens(text);
+        let words: Vec<&str> = tokens
+            .iter()
+            .map(String::as_str)
+            .filter(|word| *word != "only")
+            .collect();
+        (0..words.len()).any(|at| match &words[at..] {
+            ["insert" | "merge", "into", target @ ..]
+            | ["delete", "from", target @ ..]
+            | ["update" | "copy", target @ ..] => match target {
+                [_, ".", name, ..] | [name, ..] => name.eq_ignore_ascii_case(table),
+                [] => false,
+            },
+            _ => false,
+        })
+    }
+}
+
+impl fmt::Display for NormalizedCall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.signature.fmt(f)
+    }
+}
+
+impl fmt::Display for Signature {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Statements(statements) => f.write_str(statements),
+            Self::Commit(committed) if committed.is_empty() => f.write_str("commit"),
+            Self::Commit(committed) => write!(f, "commit of {committed}"),
+            Self::Action {
+                action,
+                queue: Some(queue),
+            } => write!(f, "{action} {queue}"),
+            Self::Action {
+                action,
+                queue: None,
+            } => f.write_str(action),
+            Self::Request { method, path } => write!(f, "{method} {path}"),
+            Self::Commands(commands) => f.write_str(&commands.join("; ")),
+        }
+    }
+}
+
+/// Keywords and common PostgreSQL functions that can precede a parenthesis and never write. A
+/// missing entry only makes `explore` test an extra crash point.
+const READ_ONLY_WORDS: &str = "all and any array array_agg as avg bool_and bool_or by cast \
+    clock_timestamp coalesce count current_database current_schema current_setting else exists \
+    extract filter from greatest hashtext hashtextextended in join lateral least length lower \
+    make_interval max min not now nullif on or over select set_config string_agg sum then \
+    unnest upper using values version when where";
+
+/// Returns whether a statement calls a function or procedure that may write. The command tag does
+/// not reveal such writes.
+pub fn calls_function(statement: &str) -> bool {
+    has_call(&tokens(statement))
+}
+
+fn has_call(tokens: &[String]) -> bool {
+    let is_user_defined = |name: &str| {
+        name.starts_with(|c: char| c.is_alphabetic() || c == '_')
+            && !name.starts_with("pg_")
+            && !READ_ONLY_WORDS.split(' ').any(|known| known == name)
+    };
+    match tokens.first().map(String::as_str) {
+        Some("call" | "do") => true,
+        Some("select" | "with") => tokens
+            .windows(2)
+            .any(|pair| pair[1] == "(" && is_user_defined(&pair[0])),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn user_defined_function_may_write() {
+        for sql in [
+            "select finish($1)",
+            "select * from app.claim(1)",
+            "call settle()",
+        ] {
+            assert!(has_call(&tokens(sql)), "{sql}");
+        }
+        for sql in [
+            "select count(*) from t where a in (1) and (b)",
+            "select 'f()'",
+        ] {
+            assert!(!has_call(&tokens(sql)), "{sql}");
+        }
+    }
+
+    #[test]
+    fn writes_only_to_target_table() {
+        let call = NormalizedCall {
+            dependency: "books".into(),
+            signature: Signature::Commit(
+                "update only bank.a set x = ?; insert into b select x from c".into(),
+            ),
+        };
+        let writes = ["a", "b", "c", "bank"].map(|table| call.writes_to(table));
+        assert_eq!(writes, [true, true, false, false]);
+    }
+}

@@ -1,0 +1,95 @@
+//! Patterns that select calls by a part of their normalized form.
+
+use super::statement::canonical;
+use super::tokenize::{self, tokens};
+use super::{Signature, commands, path};
+
+/// A pattern that a user writes to select calls.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SignaturePattern {
+    /// Matches a statement that contains these consecutive tokens.
+    Statement(Vec<String>),
+    /// Matches a `COMMIT` whose transaction contains these tokens. An empty list matches any
+    /// `COMMIT`.
+    Commit(Vec<String>),
+    /// Matches this action or its batch variant, optionally on one queue.
+    Action(String, Option<String>),
+    /// Matches this HTTP method and normalized path. `*` matches any method or path.
+    Request(String, String),
+    /// Matches these Redis commands, including their keys if the pattern has any.
+    Commands(Vec<String>),
+}
+
+impl SignaturePattern {
+    /// Parses an action with an optional queue, such as `DeleteMessage jobs`.
+    pub fn parse_action(text: &str, is_action: impl Fn(&str) -> bool) -> Option<Self> {
+        let mut words = text.split_whitespace();
+        let (action, queue) = (words.next()?, words.next());
+        (is_action(action) && words.next().is_none())
+            .then(|| Self::Action(action.to_owned(), queue.map(str::to_owned)))
+    }
+
+    /// Parses an SQL pattern, such as `update parcels` or `commit of update parcels`.
+    pub fn parse_statement(text: &str) -> Option<Self> {
+        Some(match canonical(tokens(text)).as_slice() {
+            [] => return None,
+            [commit] if commit == "commit" => Self::Commit(Vec::new()),
+            [commit, of, rest @ ..] if commit == "commit" && of == "of" => {
+                Self::Commit(pattern_tokens(&tokenize::join_tokens(rest)))
+            }
+            _ => Self::Statement(pattern_tokens(text)),
+        })
+    }
+
+    pub fn matches(&self, signature: &Signature) -> bool {
+        match (self, signature) {
+            (Self::Statement(words), Signature::Statements(statements)) => {
+                contains(&tokens(statements), words)
+            }
+            (Self::Commit(words), Signature::Commit(text)) => {
+                words.is_empty() || contains(&tokens(text), words)
+            }
+            (Self::Action(wanted, wanted_queue), Signature::Action { action, queue }) => {
+                (action == wanted || action.strip_suffix("Batch") == Some(wanted))
+                    && (wanted_queue.is_none() || wanted_queue == queue)
+            }
+            (Self::Request(wanted, wanted_path), Signature::Request { method, path }) => {
+                (wanted == "*" || wanted == method)
+                    && (wanted_path == "*" || paths_match(wanted_path, path))
+            }
+            (Self::Commands(wanted), Signature::Commands(actual)) => {
+                commands::contains_all(wanted, actual)
+            }
+            _ => false,
+        }
+    }
+}
+
+/// Tokenizes an SQL pattern and normalizes each statement in it separately.
+fn pattern_tokens(text: &str) -> Vec<String> {
+    let all = tokens(text);
+    let statements = all.split(|token| token == ";");
+    let statements: Vec<Vec<String>> = statements
+        .map(|statement| canonical(statement.to_vec()))
+        .collect();
+    statements.join(&";".to_owned())
+}
+
+/// Returns whether a statement contains these consecutive tokens.
+fn contains(statement: &[String], words: &[String]) -> bool {
+    statement
+        .windows(words.len().max(1))
+        .any(|window| window == words)
+}
+
+/// Compares two normalized paths. `{}` matches any segment, because an ID may be recognizable on
+/// only one side.
+fn paths_match(one: &str, other: &str) -> bool {
+    let (one, other): (Vec<&str>, Vec<&str>) =
+        (one.split('/').collect(), other.split('/').collect());
+    one.len() == other.len()
+        && one
+            .iter()
+            .zip(&other)
+            .all(|(one, other)| one == other || *one == path::ID || *other == path::ID)
+}

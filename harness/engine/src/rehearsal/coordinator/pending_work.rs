@@ -1,0 +1,315 @@
+//! Finds the work that keeps the system from being idle, based on the observed calls.
+//!
+//! Queue lengths and backlogs are not included. The caller queries those.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rehearsal_checker::model::{Deliveries, Delivery};
+use rehearsal_core::ids::{CallId, Caller, DependencyName, Incarnation, RoleName};
+use rehearsal_manifest::protocol::ReceiveMode;
+
+use super::shared::{Shared, State};
+use crate::fault::Times;
+use crate::rehearsal::not_idle::Reason;
+use crate::rehearsal::tracking::consumers::QueueRef;
+use crate::rehearsal::tracking::lifecycles::Lifecycle;
+
+/// Reports the work that is still in progress.
+pub(crate) struct PendingWorkTracker {
+    shared: Arc<Shared>,
+}
+
+impl PendingWorkTracker {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Self { shared }
+    }
+
+    /// Returns the reasons why the system is not idle.
+    pub(crate) fn reasons(&self, starting: &[String]) -> Vec<Reason> {
+        self.collect_reasons(starting, false)
+    }
+
+    /// Like [`Self::busy`], but does not require consumers to poll, because they are paused.
+    pub(crate) fn reasons_while_paused(&self, starting: &[String]) -> Vec<Reason> {
+        self.collect_reasons(starting, true)
+    }
+
+    fn collect_reasons(&self, starting: &[String], is_paused: bool) -> Vec<Reason> {
+        let state = self.shared.state();
+        let mut reasons: Vec<Reason> = Vec::new();
+        reasons.extend(starting.iter().map(|process| Reason::Starting {
+            process: process.clone(),
+        }));
+        let submitting = state.journal.read(|model| model.submitting().clone());
+        let submitting = submitting.into_iter();
+        reasons.extend(submitting.map(|message| Reason::Submitting { message }));
+        let held = state.interventions.held_calls();
+        let held = held.filter(|(_, caller, _)| !state.journal.is_caller_left_suspended(caller));
+        reasons.extend(held.map(|(_, _, description)| Reason::Held {
+            description: description.to_owned(),
+        }));
+        let outages = state.faults.temporary_outages().into_iter();
+        reasons.extend(outages.map(|outage| Reason::Outage { outage }));
+        // A fault that is still waiting for its stage is not pending work. If the stage is never
+        // reached, the scenario is inconclusive.
+        let pending = state
+            .per_hit_faults()
+            .filter(|(armed, it)| armed.is_active() && it.pending > 0);
+        reasons.extend(pending.map(|(armed, progress)| Reason::FaultInProgress {
+            fault: armed.fault.to_string(),
+            confirmed: progress.confirmed,
+        }));
+        state.journal.deliveries(|all| {
+            let held = all.held();
+            let held = held.filter(|delivery| state.lifecycles.contains(&delivery.owner));
+            reasons.extend(held.map(|delivery| Reason::InFlight {
+                owner: delivery.owner.clone(),
+                message: delivery.describe(),
+                receipt: delivery.receipt.clone(),
+            }));
+        });
+        if !is_paused {
+            self.add_consumers_not_polling(&state, &mut reasons);
+        }
+        let mut writers: Vec<Caller> = state
+            .journal
+            .open_calls(|open| open.writers().cloned().collect());
+        writers.retain(|caller| !state.journal.is_caller_left_suspended(caller));
+        reasons.extend(writers.into_iter().map(|caller| Reason::Writing { caller }));
+        self.add_timers_not_ticked(&state, &mut reasons);
+        reasons
+    }
+
+    /// Returns the invisible deliveries that a reason refers to.
+    pub(crate) fn invisible_deliveries(&self, reason: &Reason) -> Vec<Delivery> {
+        let state = self.shared.state();
+        match reason {
+            Reason::InFlight { receipt, .. } => state
+                .journal
+                .deliveries(|all| all.get(receipt).cloned().into_iter().collect()),
+            Reason::Queue {
+                dependency, queue, ..
+            } => {
+                let at = (dependency.clone(), queue.clone());
+                let server_name = self.shared.queues().get(&at).unwrap_or(queue);
+                let mut deliveries = state.journal.deliveries(Deliveries::visibility_changed);
+                deliveries.retain(|one| one.dependency == *dependency && one.queue == *server_name);
+                deliveries
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Adds the consumers that have not polled since their last effect.
+    fn add_consumers_not_polling(&self, state: &State, reasons: &mut Vec<Reason>) {
+        let live = state.lifecycles.incarnations();
+        for incarnation in live.filter(|one| !state.journal.is_left_suspended(one)) {
+            let consumes = state.consumers.consumed(&incarnation.role);
+            let own = Caller::Process(incarnation.clone());
+            let effect = state.activity.last_effect_of(&own);
+            for ((dependency, queue), is_declared) in &consumes {
+                let latest = state
+                    .activity
+                    .latest_receive(incarnation, dependency, queue);
+                // A consumer that waits for a wake-up signal does not poll again on its own.
+                if self.is_table(dependency)
+                    && Self::has_been_idle(state, incarnation, TIMER_IDLE_AFTER)
+                {
+                    continue;
+                }
+                // A broker keeps pushing to a consumer that has subscribed once.
+                let is_pushed = self
+                    .shared
+                    .manifest()
+                    .protocol_of(dependency)
+                    .receive_mode()
+                    == Some(ReceiveMode::Pushed);
+                if is_pushed && latest.is_some() {
+                    continue;
+                }
+                // An undeclared consumer is not required to poll repeatedly.
+                if !is_declared && Self::has_been_idle(state, incarnation, CONSUMER_IDLE_AFTER) {
+                    continue;
+                }
+                if latest.is_none_or(|receive| !receive.is_empty || receive.began <= effect) {
+                    reasons.push(Reason::NotPolled {
+                        consumer: incarnation.clone(),
+                        queue: (consumes.len() > 1).then(|| queue.clone()),
+                        effect,
+                        observed_before: latest.is_some(),
+                    });
+                }
+            }
+        }
+    }
+
+    /// Returns whether the queues of a dependency are database tables.
+    fn is_table(&self, dependency: &DependencyName) -> bool {
+        let known = self.shared.manifest().dependencies.get(dependency);
+        known.is_some_and(|known| known.protocol.receive_mode() == Some(ReceiveMode::Claimed))
+    }
+
+    /// Returns each queue with a long poll that began before its consumer's last effect, along with
+    /// that effect's sequence number. The consumer does not poll again until that poll times out.
+    pub(crate) fn stale_polls(&self) -> BTreeSet<(DependencyName, String, u64)> {
+        let state = self.shared.state();
+        let mut polls = BTreeSet::new();
+        for incarnation in state.lifecycles.incarnations() {
+            let process = self.shared.manifest().processes.get(&incarnation.role);
+            let effect = state
+                .activity
+                .last_effect_of(&Caller::Process(incarnation.clone()));
+            for (dependency, queue) in process.into_iter().flat_map(|process| &process.consumes) {
+                let latest = state
+                    .activity
+                    .latest_receive(incarnation, dependency, queue);
+                let is_stale = latest.is_some_and(|receive| {
+                    receive.began <= effect
+                        && state.journal.open_calls(|open| open.contains(receive.call))
+                });
+                if is_stale {
+                    polls.insert((dependency.clone(), queue.clone(), effect));
+                }
+            }
+        }
+        polls
+    }
+
+    /// Adds the timers that have not completed a tick since the last effect.
+    fn add_timers_not_ticked(&self, state: &State, reasons: &mut Vec<Reason>) {
+        let last = state.activity.last_effect();
+        for (index, background) in self.shared.manifest().background.iter().enumerate() {
+            let Some(call) = &background.tick else {
+                continue;
+            };
+            let live = state.lifecycles.incarnations();
+            let live = live.filter(|one| !state.journal.is_left_suspended(one));
+            for incarnation in live.filter(|one| one.role == background.role) {
+                let tick = state.activity.latest_tick(index, incarnation);
+                let completed = tick.and_then(|tick| tick.previous);
+                if completed.is_none_or(|completed| completed < last) {
+                    reasons.push(Reason::NotTicked {
+                        timer: index,
+                        incarnation: incarnation.clone(),
+                        call: call.pattern.describe(),
+                        observed_before: state.activity.has_ever_ticked(index, &background.role),
+                    });
+                }
+            }
+        }
+    }
+
+    /// Returns whether a process has no open transaction and has done nothing but poll for
+    /// `duration`.
+    pub(crate) fn is_idle_for(&self, incarnation: &Incarnation, duration: Duration) -> bool {
+        Self::has_been_idle(&self.shared.state(), incarnation, duration)
+    }
+
+    fn has_been_idle(state: &State, incarnation: &Incarnation, duration: Duration) -> bool {
+        let caller = Caller::Process(incarnation.clone());
+        let last = state.activity.last_call_of(&caller);
+        !Self::has_open_work(state, &caller) && last.is_none_or(|last| last.elapsed() >= duration)
+    }
+
+    /// Returns whether a caller has an open transaction, or an open call other than a receive.
+    fn has_open_work(state: &State, caller: &Caller) -> bool {
+        let is_work = |(call, owner): (CallId, &Caller)| {
+            owner == caller && !state.activity.is_latest_receive(call)
+        };
+        let mut held = state
+            .interventions
+            .held_calls()
+            .map(|(call, owner, _)| (call, owner));
+        held.any(is_work)
+            || state
+                .journal
+                .open_calls(|open| open.has_transaction(caller) || open.all().any(is_work))
+    }
+
+    /// Returns whether a timer has completed a tick call since the last effect and has no open
+    /// work.
+    pub(crate) fn has_ticked(&self, timer: usize, incarnation: &Incarnation) -> bool {
+        let state = self.shared.state();
+        let caller = Caller::Process(incarnation.clone());
+        let tick = state.activity.latest_tick(timer, incarnation);
+        let ticked = tick.is_some_and(|tick| {
+            tick.began > state.activity.last_effect()
+                && !state.journal.open_calls(|open| open.contains(tick.call))
+        });
+        ticked && !Self::has_open_work(&state, &caller)
+    }
+
+    /// Returns whether a process of a role is held at a stage or suspended.
+    pub(crate) fn is_held(&self, role: &RoleName) -> bool {
+        let state = self.shared.state();
+        let mut stopped = state.lifecycles.in_state(Lifecycle::Suspended);
+        state.interventions.holds_role(role) || stopped.any(|owner| owner.role == *role)
+    }
+
+    /// Returns whether a role is connected to a dependency with an outage that only a step can end.
+    pub(crate) fn is_blocked_by_outage(&self, role: &RoleName) -> bool {
+        let state = self.shared.state();
+        let down = state.faults.indefinite_outages(Some(role));
+        state.journal.read(|model| {
+            model
+                .connected()
+                .any(|(owner, to)| owner.role == *role && down.contains(&to))
+        })
+    }
+
+    /// Describes the active holds, suspensions and repeating faults.
+    pub(crate) fn active_interventions(&self) -> Vec<String> {
+        let state = self.shared.state();
+        let held = state.interventions.held_at_stages();
+        let held = held.map(|caller| format!("{caller} is held at a stage"));
+        let stopped = state.lifecycles.in_state(Lifecycle::Suspended);
+        let stopped = stopped.map(|incarnation| format!("{incarnation} is suspended"));
+        let repeating = state.per_hit_faults().filter(|(armed, progress)| {
+            armed.is_active() && progress.confirmed > 0 && armed.fault.scope.times == Times::Every
+        });
+        let repeating =
+            repeating.map(|(armed, it)| format!("{} ({} so far)", armed.fault, it.confirmed));
+        held.chain(stopped).chain(repeating).collect()
+    }
+
+    /// Returns the sequence number of the latest effect.
+    pub(crate) fn last_effect(&self) -> u64 {
+        self.shared.state().activity.last_effect()
+    }
+
+    /// Returns whether a running process consumes this queue of the manifest.
+    pub(crate) fn has_consumer(&self, dependency: &DependencyName, queue: &str) -> bool {
+        let state = self.shared.state();
+        let mut running = state.lifecycles.in_state(Lifecycle::Running);
+        running.any(|incarnation| {
+            state.consumers.consumed(&incarnation.role).iter().any(
+                |((owner_dependency, name), _)| owner_dependency == dependency && name == queue,
+            )
+        })
+    }
+
+    /// Returns the queues that need a consumer and have neither a declared nor an observed one.
+    pub(crate) fn without_consumer(&self) -> Vec<QueueRef> {
+        self.shared.state().consumers.without_consumer()
+    }
+
+    /// Records an ambiguous observation wherever the traffic contradicts the manifest. Returns
+    /// warnings about the facts that were inferred because the manifest omits them.
+    pub(crate) fn check_consumers(&self) -> Vec<String> {
+        let state = self.shared.state();
+        let (mut inferred, ambiguities) = state.consumers.compare_with_manifest();
+        for ambiguity in ambiguities {
+            state.journal.record_ambiguous_once(&ambiguity);
+        }
+        inferred.extend(state.terminal_stages.uncertain().cloned());
+        inferred
+    }
+}
+
+/// A timer counts as idle after making no call for this long.
+pub(crate) const TIMER_IDLE_AFTER: Duration = Duration::from_secs(1);
+/// A consumer counts as idle after doing nothing but poll for this long. The limit is generous
+/// because a worker may compute in a child process while its main process keeps polling.
+pub(crate) const CONSUMER_IDLE_AFTER: Duration = Duration::from_secs(10);

@@ -1,0 +1,122 @@
+//! Stable addresses for processes that other processes connect to.
+//!
+//! Each address stays the same across restarts and forwards to the current incarnation. A forwarder
+//! records nothing. If the process is also a dependency, the proxies connect to its forwarder.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+
+use rehearsal_core::ids::RoleName;
+use rehearsal_manifest::{Backlog, Command, Manifest, Provide};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+
+use super::processes::Processes;
+
+/// The listeners of one rehearsal, bound but not accepting connections yet.
+pub(super) struct Forwarders(Vec<(RoleName, TcpListener)>);
+
+/// The running forwarders. Dropping this stops them.
+pub(super) struct RunningForwarders(
+    #[expect(dead_code, reason = "dropping the set aborts its tasks")] JoinSet<()>,
+);
+
+impl Forwarders {
+    /// Binds a listener for each process whose address the manifest uses.
+    pub(super) async fn bind(manifest: &Manifest, listen_ip: IpAddr) -> io::Result<Self> {
+        let mut listeners = Vec::new();
+        for role in addressed_roles(manifest) {
+            listeners.push((role, TcpListener::bind((listen_ip, 0)).await?));
+        }
+        Ok(Self(listeners))
+    }
+
+    /// Returns the values of `${process.….address}`, `${process.….host}` and `${process.….port}`.
+    pub(super) fn values(&self) -> io::Result<Vec<(String, String)>> {
+        let mut values = Vec::new();
+        for (role, listener) in &self.0 {
+            let address = listener.local_addr()?;
+            let parts = [
+                ("address", address.to_string()),
+                ("host", address.ip().to_string()),
+                ("port", address.port().to_string()),
+            ];
+            values.extend(parts.map(|(part, value)| (format!("process.{role}.{part}"), value)));
+        }
+        Ok(values)
+    }
+
+    /// Starts forwarding. A connection waits until the process is ready for the first time. After
+    /// that, connections are reset while the process is down.
+    pub(super) fn start(self, processes: &Processes) -> RunningForwarders {
+        let mut tasks = JoinSet::new();
+        for (role, listener) in self.0 {
+            let processes = processes.clone();
+            tasks.spawn(async move {
+                let mut connections = JoinSet::new();
+                loop {
+                    tokio::select! {
+                        accepted = listener.accept() => {
+                            let Ok((client, _)) = accepted else { continue };
+                            let (processes, role) = (processes.clone(), role.clone());
+                            connections.spawn(async move {
+                                let upstream = processes.direct_address(&role).await;
+                                forward(client, upstream).await;
+                            });
+                        }
+                        Some(_) = connections.join_next() => {}
+                    }
+                }
+            });
+        }
+        RunningForwarders(tasks)
+    }
+}
+
+async fn forward(mut client: TcpStream, upstream: Option<SocketAddr>) {
+    let Some(upstream) = upstream else {
+        // Reset the connection, as the kernel would for a process that is down.
+        let _ = client.set_zero_linger();
+        return;
+    };
+    let Ok(mut process) = TcpStream::connect(upstream).await else {
+        let _ = client.set_zero_linger();
+        return;
+    };
+    let _ = client.set_nodelay(true);
+    let _ = process.set_nodelay(true);
+    // Errors only mean that one side closed the connection.
+    let _ = copy_bidirectional(&mut client, &mut process).await;
+}
+
+/// Returns the roles that are dependencies or appear in a `${process.…}` placeholder.
+fn addressed_roles(manifest: &Manifest) -> BTreeSet<RoleName> {
+    let processes = manifest.processes.values().map(|process| &process.command);
+    let operator = manifest.operator.values().map(|operator| &operator.command);
+    let backlogs = manifest
+        .background
+        .iter()
+        .filter_map(|background| match &background.backlog {
+            Some(Backlog::Command(command)) => Some(command),
+            _ => None,
+        });
+    let dependency_roles =
+        manifest
+            .dependencies
+            .values()
+            .filter_map(|dependency| match &dependency.provide {
+                Provide::Process { process } => Some(process.clone()),
+                _ => None,
+            });
+    let commands = processes.chain(operator).chain(backlogs);
+    commands
+        .flat_map(Command::placeholders)
+        .filter_map(|name| {
+            let role = name.strip_prefix("process.")?.split('.').next()?;
+            Some(RoleName::new(role))
+        })
+        .chain(dependency_roles)
+        .collect()
+}

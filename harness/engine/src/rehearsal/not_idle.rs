@@ -1,0 +1,396 @@
+//! The reasons why the system is not idle.
+//!
+//! Decisions are based on these values. The text that is rendered from them is never parsed.
+
+use std::fmt;
+use std::time::Duration;
+
+use rehearsal_core::ids::{Caller, DependencyName, Incarnation, MessageName, RoleName};
+
+/// One piece of pending work that keeps the system from being idle.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// A process is not ready yet, or is about to restart.
+    Starting { process: String },
+    /// The client is waiting for the reply to a submission.
+    Submitting { message: MessageName },
+    /// The harness is holding a call.
+    Held {
+        /// A description of the call, its caller and the side at which it is held.
+        description: String,
+    },
+    /// An outage is in progress and will end on its own.
+    Outage { outage: String },
+    /// A fault has triggered, but its effect has not been observed yet.
+    FaultInProgress {
+        fault: String,
+        /// The number of confirmations so far.
+        confirmed: u32,
+    },
+    /// A live process has a message in flight.
+    InFlight {
+        owner: Incarnation,
+        /// The name of the message, or its queue message ID if it is uncorrelated.
+        message: String,
+        receipt: String,
+    },
+    /// A consumer has not polled since its last effect.
+    NotPolled {
+        consumer: Incarnation,
+        /// The queue, if the consumer has several.
+        queue: Option<String>,
+        /// The sequence number of the last effect, or 0 if there was none.
+        effect: u64,
+        /// Whether the consumer has ever polled.
+        observed_before: bool,
+    },
+    /// A transaction with uncommitted writes is open.
+    Writing { caller: Caller },
+    /// A timer has not completed a tick since the last effect of any process.
+    NotTicked {
+        /// The timer's index in the manifest.
+        timer: usize,
+        incarnation: Incarnation,
+        /// A description of the call that marks a tick.
+        call: String,
+        /// Whether any process of this role has ever made that call.
+        observed_before: bool,
+    },
+    /// A queue with a live consumer is not empty.
+    Queue {
+        dependency: DependencyName,
+        /// The queue's name in the manifest.
+        queue: String,
+        visible: i64,
+        in_flight: i64,
+        delayed: i64,
+    },
+    /// A queue is not empty and has no known consumer.
+    Unconsumed {
+        dependency: DependencyName,
+        /// The queue's name in the manifest.
+        queue: String,
+        count: i64,
+    },
+    /// The settle time has not passed since the last effect.
+    Settling { duration: Duration },
+    /// The process that reports a backlog is not reachable.
+    BacklogUnavailable { role: RoleName },
+    /// A live timer has a backlog.
+    Backlog { role: RoleName, waiting: i64 },
+}
+
+impl Reason {
+    /// Returns whether the cause is a fault that the scenario injected.
+    pub fn is_caused_by_fault(&self) -> bool {
+        matches!(self, Self::Held { .. } | Self::FaultInProgress { .. })
+    }
+
+    /// Returns whether the manifest may be wrong, because it describes something that was never
+    /// observed.
+    pub fn suggests_manifest_error(&self) -> bool {
+        matches!(
+            self,
+            Self::NotTicked {
+                observed_before: false,
+                ..
+            } | Self::Unconsumed { .. }
+        )
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Starting { process } => write!(f, "{process} is starting"),
+            Self::Submitting { message } => write!(f, "{message} is being submitted"),
+            Self::Held { description } => write!(f, "the harness is holding {description}"),
+            Self::Outage { outage } => write!(f, "an outage is in progress: {outage}"),
+            Self::FaultInProgress { fault, confirmed } => write!(
+                f,
+                "a fault is in progress: {fault} ({confirmed} confirmed so far)"
+            ),
+            Self::InFlight { owner, message, .. } => {
+                write!(f, "{owner} still has {message} in flight")
+            }
+            Self::NotPolled {
+                consumer,
+                queue,
+                effect,
+                observed_before,
+            } => {
+                write!(f, "{consumer} has not polled ")?;
+                match queue {
+                    Some(queue) => write!(f, "`{queue}`")?,
+                    None => f.write_str("its queue")?,
+                }
+                if *observed_before {
+                    write!(f, " since its last effect (history: {effect})")
+                } else {
+                    f.write_str(" since it started")
+                }
+            }
+            Self::Writing { caller } => {
+                write!(f, "{caller} has uncommitted writes")
+            }
+            Self::NotTicked {
+                incarnation,
+                call,
+                observed_before,
+                ..
+            } => {
+                write!(
+                    f,
+                    "the timer of {incarnation} ({call}) has not completed a tick since the \
+                     last effect"
+                )?;
+                if !observed_before {
+                    f.write_str(
+                        ", and its call was never observed; check `background` in the manifest",
+                    )?;
+                }
+                Ok(())
+            }
+            Self::Queue {
+                dependency,
+                queue,
+                visible,
+                in_flight,
+                delayed,
+            } => write!(
+                f,
+                "{dependency}/{queue} is not empty ({visible} visible, {in_flight} in flight, \
+                 {delayed} delayed)"
+            ),
+            Self::Unconsumed {
+                dependency,
+                queue,
+                count,
+            } => write!(
+                f,
+                "{dependency}/{queue} is not empty ({count} in total) and has no known \
+                 consumer; add it to a process's `consumes`, or set `consumed: false` on the \
+                 queue"
+            ),
+            Self::Settling { duration: timeout } => write!(
+                f,
+                "the last effect was less than {} ago (`settle` in the manifest)",
+                format_seconds(*timeout)
+            ),
+            Self::BacklogUnavailable { role } => {
+                write!(
+                    f,
+                    "the backlog of the {role} cannot be measured because its endpoint is not reachable"
+                )
+            }
+            Self::Backlog { role, waiting } => write!(f, "the {role} has a backlog of {waiting}"),
+        }
+    }
+}
+
+/// The system did not become idle within the time limit.
+#[derive(Clone, Debug)]
+pub struct NotIdle {
+    /// The time limit (`limits.idle`).
+    pub timeout: Duration,
+    /// The work that was still pending.
+    pub reasons: Vec<ExplainedReason>,
+    /// Descriptions of the scenario's faults that were still active.
+    pub active_faults: Vec<String>,
+    /// Whether the system was still making progress.
+    pub progress: ProgressStatus,
+}
+
+impl fmt::Display for NotIdle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "the system is not idle after {:?}: {}{}{}{}",
+            self.timeout,
+            format_reasons(&self.reasons),
+            self.progress,
+            self.timeout_hint(),
+            describe_active_faults(&self.active_faults)
+        )
+    }
+}
+
+impl std::error::Error for NotIdle {}
+
+/// A reason with context from the history.
+#[derive(Clone, Debug)]
+pub struct ExplainedReason {
+    pub reason: Reason,
+    /// A suffix that says how long the reason has applied and why. Empty if nothing is known.
+    pub details: String,
+    /// Whether the message finished and its consumer has polled again without deleting it. More
+    /// time would not fix this.
+    pub is_finished_but_held: bool,
+    /// Whether only a queue's timeout can resolve the reason.
+    pub awaits_queue_timeout: bool,
+}
+
+/// Whether the system was making progress when the time limit expired.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ProgressStatus {
+    /// Nothing new has happened for `since`.
+    Stuck {
+        since: Duration,
+        /// The history entry of the latest progress.
+        seq: u64,
+        /// The message that was redelivered most often since then, and its number of deliveries.
+        looping: Option<(String, usize)>,
+    },
+    /// The system made progress shortly before the limit.
+    Progressing { seq: u64 },
+}
+
+impl fmt::Display for ProgressStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Stuck {
+                since,
+                seq,
+                looping,
+            } => {
+                let since = format_seconds(*since);
+                write!(
+                    f,
+                    "\nthe system has made no progress for {since} (history: {seq})"
+                )?;
+                match looping {
+                    Some((message, times)) => {
+                        write!(f, "; {message} was received {times} times in that period")
+                    }
+                    None => Ok(()),
+                }
+            }
+            Self::Progressing { seq } => write!(
+                f,
+                "\nthe system was still making progress (history: {seq}); increase \
+                 `limits.idle` in the manifest"
+            ),
+        }
+    }
+}
+
+/// Formats a duration in seconds with one decimal.
+pub(super) fn format_seconds(duration: Duration) -> String {
+    format!("{:.1} s", duration.as_secs_f64())
+}
+
+/// The maximum number of reasons to print. Thousands of messages may be in flight.
+const MAX_LISTED: usize = 50;
+
+fn format_reasons(reasons: &[ExplainedReason]) -> String {
+    let mut items: Vec<String> = reasons
+        .iter()
+        .take(MAX_LISTED)
+        .map(|items| format!("{}{}", items.reason, items.details))
+        .collect();
+    if reasons.len() > MAX_LISTED {
+        items.push(format!("and {} more", reasons.len() - MAX_LISTED));
+    }
+    items.join("; ")
+}
+
+/// Describes the faults that are still active, because they may explain an apparent failure.
+/// Returns an empty string if there are none.
+pub(super) fn describe_active_faults(active_faults: &[String]) -> String {
+    if active_faults.is_empty() {
+        return String::new();
+    }
+    format!(
+        "\nthese faults are still active: {}; either the scenario never ends them, or their end \
+         condition was not met",
+        active_faults.join("; ")
+    )
+}
+
+/// The party that is responsible when the system does not become idle in time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Blame {
+    /// The system is stuck or looping.
+    System,
+    /// The scenario's own faults keep the system busy.
+    Scenario,
+    /// The time limit is too short, or the manifest describes the system incorrectly.
+    Harness,
+}
+
+impl NotIdle {
+    /// Returns a hint if the system is only waiting for a visibility timeout.
+    fn timeout_hint(&self) -> &'static str {
+        if self.waits_for_queue_timeout() {
+            "\nthe queue's timeout is longer than the time limit; increase `limits.idle` in the manifest, or shorten \
+             the queue's visibility timeout"
+        } else {
+            ""
+        }
+    }
+
+    /// Returns whether the system is stuck with a finished message that it never deleted.
+    pub fn has_undeleted_finished_message(&self) -> bool {
+        matches!(self.progress, ProgressStatus::Stuck { .. })
+            && self
+                .reasons
+                .iter()
+                .any(|explained| explained.is_finished_but_held)
+    }
+
+    /// Returns whether the system is not looping and only waits for queue timeouts. The harness
+    /// cannot know what would happen after they expire.
+    fn waits_for_queue_timeout(&self) -> bool {
+        let is_looping = matches!(
+            &self.progress,
+            ProgressStatus::Stuck {
+                looping: Some(_),
+                ..
+            }
+        );
+        let is_waiting = |explained: &ExplainedReason| {
+            explained.awaits_queue_timeout || explained.reason.is_caused_by_fault()
+        };
+        !is_looping
+            && self
+                .reasons
+                .iter()
+                .any(|explained| explained.awaits_queue_timeout)
+            && self.reasons.iter().all(is_waiting)
+    }
+
+    /// Returns the party that is responsible for the timeout.
+    pub fn blame(&self) -> Blame {
+        let all = |predicate: fn(&Reason) -> bool| {
+            !self.reasons.is_empty()
+                && self
+                    .reasons
+                    .iter()
+                    .all(|explained| predicate(&explained.reason))
+        };
+        if all(Reason::is_caused_by_fault) {
+            Blame::Scenario
+        } else if all(Reason::suggests_manifest_error)
+            || matches!(self.progress, ProgressStatus::Progressing { .. })
+            || self.waits_for_queue_timeout()
+        {
+            Blame::Harness
+        } else {
+            Blame::System
+        }
+    }
+}
+
+/// The reason why a wait for the system to become idle failed.
+#[derive(Debug, thiserror::Error)]
+pub enum PendingWork {
+    /// The time limit expired.
+    #[error(transparent)]
+    NotIdle(#[from] Box<NotIdle>),
+    /// The consumers stopped, so the system will never become idle.
+    #[error("{0}")]
+    Stopped(String),
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,266 @@
+//! Starts the servers of a run and assigns them to rehearsals.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use rehearsal_core::ids::DependencyName;
+use rehearsal_core::redact::redactor;
+use rehearsal_manifest::Provide;
+use rehearsal_proxy::dependency::ProvideError;
+use rehearsal_proxy::dependency::container;
+use rehearsal_proxy::dependency::external::ExternalServer;
+use rehearsal_proxy::dependency::server::{ManagedServer, Server};
+use rehearsal_proxy::dependency::stub::Stub;
+use rehearsal_proxy::dependency::{
+    AddressOnly, DatabaseTemplate, LeaseRequest, ProgressFn, Provider, RunResources, ServerContext,
+};
+use rehearsal_proxy::dependency::{ClientPorts, Lease};
+
+use super::encryption::Encryption;
+use crate::protocols::runtime;
+
+/// The servers that all rehearsals of a run share, and the providers that start dedicated ones.
+pub(crate) struct Servers {
+    pub(crate) context: RunResources,
+    pub(crate) encryption: Arc<Encryption>,
+    /// The password of every server that this run starts in a container.
+    password: String,
+    providers: BTreeMap<DependencyName, Box<dyn Provider>>,
+    shared: BTreeMap<DependencyName, Arc<dyn Server>>,
+    /// The shared servers that the run started itself, without duplicates.
+    started: Vec<Arc<dyn ManagedServer>>,
+    /// The template databases that the run created on shared servers.
+    templates: Vec<Box<dyn DatabaseTemplate>>,
+}
+
+/// A rehearsal's request for its dependencies.
+pub(crate) struct Tenant {
+    pub(crate) number: u32,
+    /// The values of `${setting.…}` and the addresses of processes.
+    pub(crate) settings: BTreeMap<String, String>,
+    /// The dependencies that need a dedicated server.
+    pub(crate) dedicated: BTreeSet<DependencyName>,
+    pub(crate) stubs: BTreeMap<DependencyName, Arc<Stub>>,
+}
+
+/// One dependency of one rehearsal.
+pub(crate) struct ProvisionedDependency {
+    pub(crate) server: Arc<dyn Server>,
+    /// The same server, if it is dedicated to this rehearsal.
+    pub(crate) dedicated: Option<Arc<dyn ManagedServer>>,
+    shared: bool,
+    pub(crate) lease: Box<dyn Lease>,
+}
+
+impl Servers {
+    pub(crate) fn new(context: RunResources, encryption: Arc<Encryption>) -> Self {
+        let dependencies = context.manifest.dependencies.iter();
+        let providers = dependencies
+            .map(|(name, it)| (name.clone(), runtime(it.protocol).provider(&*it.config)));
+        let password = uuid::Uuid::new_v4().simple().to_string();
+        redactor().add_password(&password);
+        Self {
+            providers: providers.collect(),
+            context,
+            encryption,
+            password,
+            shared: BTreeMap::new(),
+            started: Vec::new(),
+            templates: Vec::new(),
+        }
+    }
+
+    /// Starts the shared servers and creates their empty template databases. After an error, call
+    /// [`Servers::close`] to clean up.
+    pub(crate) async fn open(&mut self, report: &ProgressFn) -> Result<(), ProvideError> {
+        let manifest = Arc::clone(&self.context.manifest);
+        for (name, dependency) in &manifest.dependencies {
+            let server: Arc<dyn Server> = match &dependency.provide {
+                Provide::External { url } => {
+                    let address = self.encryption.address(name, url)?;
+                    Arc::new(ExternalServer::from_url(address, url))
+                }
+                provide if !self.providers[name].is_shared(provide) => continue,
+                _ => match self.find_embedded(name) {
+                    Some(server) => server,
+                    None => self.start_shared(name, report).await?,
+                },
+            };
+            self.shared.insert(name.clone(), server);
+        }
+        for (name, server) in &self.shared {
+            if let Some(template) = self.template(name, &**server) {
+                template.create().await?;
+                self.templates.push(template);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the embedded server of another dependency with the same protocol, so they can share
+    /// it.
+    fn find_embedded(&self, name: &DependencyName) -> Option<Arc<dyn Server>> {
+        let kind = |name: &DependencyName| {
+            let dependency = &self.context.manifest.dependencies[name];
+            (dependency.provide == Provide::Embedded).then_some(dependency.protocol)
+        };
+        let protocol = kind(name)?;
+        let mut shared = self.shared.iter();
+        let (_, server) = shared.find(|(other, _)| kind(other) == Some(protocol))?;
+        Some(Arc::clone(server))
+    }
+
+    async fn start_shared(
+        &mut self,
+        name: &DependencyName,
+        report: &ProgressFn,
+    ) -> Result<Arc<dyn Server>, ProvideError> {
+        let site = ServerContext {
+            progress: Arc::clone(report),
+            ..self.site(name, None)
+        };
+        let server = self.start(&site).await?;
+        self.started.push(Arc::clone(&server));
+        Ok(server)
+    }
+
+    fn site<'a>(&'a self, name: &'a DependencyName, rehearsal: Option<u32>) -> ServerContext<'a> {
+        ServerContext {
+            resources: &self.context,
+            name,
+            rehearsal,
+            progress: Arc::new(|_| {}),
+        }
+    }
+
+    async fn start(
+        &self,
+        site: &ServerContext<'_>,
+    ) -> Result<Arc<dyn ManagedServer>, ProvideError> {
+        let provider = &self.providers[site.name];
+        if let Provide::Container { .. } = site.provide() {
+            container::start(site, provider.container_spec(site, &self.password)).await
+        } else {
+            provider.start_embedded(site).await
+        }
+    }
+
+    /// Returns the server that a rehearsal uses for a dependency. Call [`Self::lease`] next.
+    pub(crate) async fn server_for(
+        &self,
+        name: &DependencyName,
+        tenant: &Tenant,
+    ) -> Result<ProvisionedDependency, ProvideError> {
+        let site = self.site(name, Some(tenant.number));
+        // Use an embedded server instead of an external one, which must never be killed.
+        let needs_dedicated =
+            tenant.dedicated.contains(name) && self.providers[name].is_shared(&Provide::Embedded);
+        let shared = self.shared.get(name).filter(|_| !needs_dedicated);
+        let mut dedicated = None;
+        let server: Arc<dyn Server> = match (site.provide(), shared) {
+            (_, Some(server)) => Arc::clone(server),
+            (Provide::Stub, None) => Arc::clone(&tenant.stubs[name]) as _,
+            (Provide::Process { process }, None) => {
+                let address = tenant.settings[&format!("process.{process}.address")].parse();
+                Arc::new(ExternalServer::new(
+                    address.expect("a forwarder has a valid address"),
+                ))
+            }
+            (_, None) => Arc::clone(dedicated.insert(self.start(&site).await?)) as _,
+        };
+        Ok(ProvisionedDependency {
+            server,
+            dedicated,
+            shared: shared.is_some(),
+            lease: Box::new(AddressOnly { scheme: "tcp" }),
+        })
+    }
+
+    /// Creates the rehearsal's own resources on its server, such as a database or queues.
+    pub(crate) async fn lease(
+        &self,
+        name: &DependencyName,
+        tenant: &Tenant,
+        provided: &mut ProvisionedDependency,
+    ) -> Result<(), ProvideError> {
+        let site = self.site(name, Some(tenant.number));
+        let tenancy = LeaseRequest {
+            server: &*provided.server,
+            shared: provided.shared,
+            tag: format!("{}-{}", self.context.registry.run(), tenant.number),
+            settings: &tenant.settings,
+        };
+        provided.lease = self.providers[name].lease(&site, tenancy).await?;
+        Ok(())
+    }
+
+    /// Returns a handle to a dependency's template database on a server, if the protocol has one.
+    pub(crate) fn template(
+        &self,
+        name: &DependencyName,
+        server: &dyn Server,
+    ) -> Option<Box<dyn DatabaseTemplate>> {
+        self.providers[name].template(&self.site(name, None), server)
+    }
+
+    pub(crate) fn templates(&self) -> &[Box<dyn DatabaseTemplate>] {
+        &self.templates
+    }
+
+    pub(crate) fn versions(&self) -> impl Iterator<Item = (String, String)> {
+        self.started.iter().filter_map(|server| server.version())
+    }
+
+    /// Removes the templates and stops the servers that the run started. Errors are ignored,
+    /// because the run's final cleanup removes and reports any leftovers.
+    pub(crate) async fn close(&self) {
+        for template in &self.templates {
+            let _ = template.remove().await;
+        }
+        futures::future::join_all(self.started.iter().map(|server| server.stop())).await;
+    }
+}
+
+impl ProvisionedDependency {
+    /// Returns the placeholder values for a client that connects to `at`.
+    pub(crate) fn values(&self, name: &DependencyName, at: SocketAddr) -> Vec<(String, String)> {
+        placeholders(name, at, self.lease.placeholders(at))
+    }
+
+    pub(crate) async fn clients(&self) -> ClientPorts {
+        self.lease.client_ports(&*self.server).await
+    }
+
+    /// Releases the lease and stops the server unless it is shared. Returns the cleanup errors.
+    pub(crate) async fn release(&self, name: &DependencyName) -> Vec<String> {
+        let mut errors = self.lease.release(name).await;
+        if let Some(dedicated) = &self.dedicated {
+            dedicated.resume();
+        }
+        if !self.shared
+            && let Err(reason) = self.server.stop().await
+        {
+            errors.push(format!(
+                "cannot stop the dedicated server of `{name}`: {reason}"
+            ));
+        }
+        errors
+    }
+}
+
+/// Prefixes placeholders with the dependency's name, and adds `host` and `port`.
+pub(crate) fn placeholders(
+    name: &DependencyName,
+    at: SocketAddr,
+    parts: Vec<(String, String)>,
+) -> Vec<(String, String)> {
+    let address = [
+        ("host".to_owned(), at.ip().to_string()),
+        ("port".to_owned(), at.port().to_string()),
+    ];
+    let parts = parts.into_iter().chain(address);
+    parts
+        .map(|(part, value)| (format!("{name}.{part}"), value))
+        .collect()
+}

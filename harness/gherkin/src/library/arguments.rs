@@ -1,0 +1,118 @@
+//! The argument values of a step, and their conversions to handler parameter types.
+
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
+
+use super::definition::Attachment;
+use super::parameter::{ProcessRef, Value};
+use super::signature::{ANY_NAME, Argument, Inputs};
+use crate::{DocString, Table};
+
+/// The values parsed from a step, in the order of its expression's parameters.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Arguments {
+    values: Vec<Value>,
+    custom: bool,
+}
+
+impl Arguments {
+    pub(super) fn new(values: Vec<Value>) -> Self {
+        Self {
+            values,
+            custom: false,
+        }
+    }
+
+    pub(super) fn custom() -> Self {
+        Self {
+            values: Vec::new(),
+            custom: true,
+        }
+    }
+
+    /// Returns whether this is a custom step, whose arguments and effects are unknown until it
+    /// runs.
+    pub fn is_custom(&self) -> bool {
+        self.custom
+    }
+
+    pub fn values(&self) -> &[Value] {
+        &self.values
+    }
+
+    /// Returns the value at a 0-based position, for code that inspects steps without running them.
+    ///
+    /// # Panics
+    /// If the expression has no parameter of this type at that position.
+    #[track_caller]
+    pub fn get<A: Argument>(&self, position: usize) -> A {
+        let mut inputs = Inputs {
+            values: self.values[position..].iter(),
+            table: None,
+            text: None,
+            step: None,
+        };
+        inputs.argument()
+    }
+}
+
+macro_rules! arguments {
+    ($($type:ty: $($kind:expr),+; $value:pat => $made:expr;)*) => {$(
+        impl Argument for $type {
+            const KINDS: &[&str] = &[$($kind),+];
+
+            fn take(inputs: &mut Inputs<'_>) -> Option<Self> {
+                match inputs.value()? {
+                    $value => Some($made),
+                    _ => None,
+                }
+            }
+        }
+    )*};
+}
+
+// An `{int}` is never negative.
+arguments! {
+    i64: "int"; Value::Int(number) => *number;
+    u64: "int"; Value::Int(number) => number.unsigned_abs();
+    usize: "int"; Value::Int(number) => usize::try_from(*number).unwrap_or(usize::MAX);
+    f64: "float"; Value::Float(number) => *number;
+    String: "word", "string", ANY_NAME; Value::Text(text) | Value::Name(text) => text.clone();
+    Duration: "duration"; Value::Duration(duration) => *duration;
+    Signal: "signal"; Value::Signal(signal) => *signal;
+    MessageName: "message"; Value::Messages(messages) => messages.first()?.clone();
+    Vec<MessageName>: "message", "messages"; Value::Messages(messages) => messages.clone();
+    ProcessRef: "process"; Value::Process(process) => process.clone();
+    RoleName: "process"; Value::Process(process) => process.role.clone();
+    StageName: "stage"; Value::Name(name) => StageName::new(name.as_str());
+    DependencyName: "dependency"; Value::Name(name) => DependencyName::new(name.as_str());
+}
+
+/// An absent parameter, for related expressions of which only some have a value at this position.
+impl Argument for () {
+    const KINDS: &[&str] = &[];
+
+    fn take(_: &mut Inputs<'_>) -> Option<Self> {
+        Some(())
+    }
+}
+
+impl Argument for Option<Table> {
+    const KINDS: &[&str] = &[];
+    const ATTACHMENT: Option<Attachment> = Some(Attachment::Table);
+
+    fn take(inputs: &mut Inputs<'_>) -> Option<Self> {
+        Some(inputs.table.cloned())
+    }
+}
+
+impl Argument for Option<DocString> {
+    const KINDS: &[&str] = &[];
+    const ATTACHMENT: Option<Attachment> = Some(Attachment::DocString);
+
+    fn take(inputs: &mut Inputs<'_>) -> Option<Self> {
+        Some(inputs.text.cloned())
+    }
+}

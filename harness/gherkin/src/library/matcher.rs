@@ -1,0 +1,197 @@
+//! Compiles a step expression to regular expressions and extracts its values from step text.
+
+use std::collections::HashMap;
+use std::sync::OnceLock;
+
+use cucumber_expressions::expand::IntoRegexCharIter as _;
+use cucumber_expressions::{Expression, SingleExpression};
+use regex::{Regex, RegexBuilder};
+
+use super::arguments::Arguments;
+use super::definition::Step;
+use super::lookup::Lookup;
+use super::parameter::{Parameter, Parameters, Value};
+
+/// The size limit for compiled patterns, which contain hundreds of expressions and the manifest's
+/// names.
+pub(super) const SIZE_LIMIT: usize = 1 << 30;
+
+/// A regular expression that is compiled on first use.
+///
+/// A run needs only a few of them, and compiling all takes about 300 ms and 30 MB.
+pub(super) struct LazyPattern {
+    pub(super) text: String,
+    compiled: OnceLock<Regex>,
+}
+
+impl LazyPattern {
+    pub(super) fn compile(&self) -> Result<Regex, regex::Error> {
+        RegexBuilder::new(&self.text).size_limit(SIZE_LIMIT).build()
+    }
+
+    pub(super) fn regex(&self) -> &Regex {
+        let compile = || {
+            self.compile()
+                .expect("the pattern already compiled as part of the set")
+        };
+        self.compiled.get_or_init(compile)
+    }
+}
+
+/// The compiled form of one expression or alias.
+pub(super) struct Matcher {
+    pub(super) step: usize,
+    pub(super) expression: String,
+    pub(super) parameters: Vec<Parameter>,
+    /// The capture group of each parameter, or `None` if the expression omits the parameter.
+    groups: Vec<Option<usize>>,
+    pub(super) strict: LazyPattern,
+    pub(super) lenient: LazyPattern,
+    /// The length of the expression's literal text.
+    pub(super) literal_len: usize,
+    custom: bool,
+}
+
+impl Matcher {
+    pub(super) fn compile<W>(
+        step: usize,
+        expression: &str,
+        definition: &Step<W>,
+        names: &Parameters,
+    ) -> Result<Self, String> {
+        let parsed = Expression::parse(expression).map_err(|error| error.to_string())?;
+        let written = parse_parameters(expression, names)?;
+        let fixed: usize = written.iter().map(|it| it.kind().len() + 2).sum();
+        let main = parse_parameters(&definition.expression, names).unwrap_or_default();
+        let (groups, parameters) = match align(&main, &written) {
+            Some(groups) => (groups, main),
+            None => ((1..=written.len()).map(Some).collect(), written),
+        };
+        let signatures = &definition.signatures;
+        if let Some(mismatch) = signatures.iter().find_map(|it| it.mismatch(&parameters)) {
+            return Err(mismatch);
+        }
+        let expand = |pattern: fn(&Parameter) -> String| {
+            let patterns = parameters
+                .iter()
+                .map(|parameter| (parameter.kind().to_owned(), pattern(parameter)))
+                .collect::<HashMap<_, _>>();
+            let text = parsed.clone().with_parameters(&patterns);
+            let text: Result<String, _> = text.into_regex_char_iter().collect();
+            text.map_err(|error| error.to_string())
+                .map(|text| LazyPattern {
+                    text,
+                    compiled: OnceLock::new(),
+                })
+        };
+        let strict = expand(Parameter::strict_ignoring_case)?;
+        let lenient = expand(Parameter::lenient)?;
+        Ok(Self {
+            step,
+            expression: expression.to_owned(),
+            strict,
+            lenient,
+            literal_len: expression.len().saturating_sub(fixed),
+            parameters,
+            groups,
+            custom: false,
+        })
+    }
+
+    /// Creates the matcher of a custom step.
+    pub(super) fn custom(step: usize, expression: &str, regex: &str) -> Self {
+        let pattern = || LazyPattern {
+            text: regex.to_owned(),
+            compiled: OnceLock::new(),
+        };
+        Self {
+            step,
+            expression: expression.to_owned(),
+            parameters: Vec::new(),
+            groups: Vec::new(),
+            strict: pattern(),
+            lenient: pattern(),
+            literal_len: expression.len(),
+            custom: true,
+        }
+    }
+
+    pub(super) fn values(&self, text: &str, pattern: &LazyPattern) -> MatchResult {
+        let Some(captures) = pattern.regex().captures(text) else {
+            return MatchResult::NoMatch;
+        };
+        if self.custom {
+            return MatchResult::Valid(Arguments::custom());
+        }
+        let mut values: Vec<Value> = Vec::new();
+        let mut invalid = Vec::new();
+        for (parameter, group) in self.parameters.iter().zip(&self.groups) {
+            let group = group.and_then(|group| captures.get(group));
+            let found = group.map_or("", |group| group.as_str());
+            match parameter.parse(found) {
+                Ok(value) => values.push(value),
+                Err(reason) => invalid.push(Lookup::InvalidValue {
+                    kind: parameter.display_name().to_owned(),
+                    text: found.to_owned(),
+                    reason,
+                    range: group.map_or(0..0, |group| group.range()),
+                }),
+            }
+        }
+        let count = invalid.len();
+        match invalid.into_iter().next() {
+            None => MatchResult::Valid(Arguments::new(values)),
+            Some(first) => MatchResult::Invalid { count, first },
+        }
+    }
+}
+
+fn parse_parameters(expression: &str, names: &Parameters) -> Result<Vec<Parameter>, String> {
+    let parsed = Expression::parse(expression).map_err(|error| error.to_string())?;
+    let mut parameters = Vec::new();
+    for part in parsed.iter() {
+        if let SingleExpression::Parameter(parameter) = part {
+            let kind = *parameter.input.fragment();
+            let parameter = Parameter::resolve(kind, names)
+                .ok_or_else(|| format!("unknown parameter type `{{{kind}}}`"))?;
+            parameters.push(parameter);
+        }
+    }
+    Ok(parameters)
+}
+
+/// Returns the capture group of an alias for each parameter of the main expression.
+///
+/// An alias may list the parameters in a different order, and may omit one that can be read from an
+/// empty string. Returns `None` if it has different parameters; these are then passed by position.
+fn align(main: &[Parameter], alias: &[Parameter]) -> Option<Vec<Option<usize>>> {
+    let mut unused: Vec<(&Parameter, usize)> = alias.iter().zip(1..).collect();
+    let mut groups = Vec::new();
+    for parameter in main {
+        let is_same = |(other, _): &(&Parameter, usize)| other.kind() == parameter.kind();
+        let index = unused.iter().position(is_same);
+        if index.is_none() {
+            parameter.parse("").ok()?;
+        }
+        groups.push(index.map(|index| unused.remove(index).1));
+    }
+    unused.is_empty().then_some(groups)
+}
+
+pub(super) enum MatchResult {
+    NoMatch,
+    Valid(Arguments),
+    Invalid { count: usize, first: Lookup },
+}
+
+impl MatchResult {
+    pub(super) fn into_lookup(self, step: usize) -> Lookup {
+        match self {
+            Self::Valid(arguments) => Lookup::Match { step, arguments },
+            Self::Invalid { first, .. } => first,
+            Self::NoMatch => Lookup::Undefined {
+                nearest: Vec::new(),
+            },
+        }
+    }
+}

@@ -1,0 +1,404 @@
+//! The step library: collects step definitions, validates them and matches step text against them.
+
+pub(crate) mod arguments;
+pub(crate) mod definition;
+pub(crate) mod error;
+pub(crate) mod lookup;
+mod matcher;
+pub(crate) mod parameter;
+pub(crate) mod signature;
+pub(crate) mod similarity;
+#[cfg(test)]
+mod tests;
+mod upgrade;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use regex::{RegexSet, RegexSetBuilder};
+
+use self::arguments::Arguments;
+use self::definition::{Step, StepCategory};
+use self::error::{DefinitionError, DefinitionErrors};
+use self::lookup::Lookup;
+use self::matcher::{MatchResult, Matcher, SIZE_LIMIT};
+use self::parameter::{Parameter, Parameters, Value};
+use crate::scenario::StepKind;
+use crate::{Scenario, StepText};
+
+/// The similarity at which another definition is preferred over a catch-all expression.
+const MIN_PREFERRED_SIMILARITY: f64 = 0.5;
+
+/// An error found by checking a whole scenario.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScenarioIssue {
+    /// The 0-based index of the step, or `None` if the error concerns the whole scenario.
+    pub step: Option<usize>,
+    /// The 0-based row in the step's table, if any.
+    pub row: Option<usize>,
+    /// The 1-based line in the file. Used only if `step` is `None`.
+    pub line: Option<usize>,
+    pub message: String,
+    /// A hint on how to fix the error.
+    pub help: Option<String>,
+}
+
+type Check = Box<dyn Fn(&Scenario, &[(&str, &Arguments)]) -> Vec<ScenarioIssue> + Send + Sync>;
+
+/// The step definitions that features can use.
+pub struct StepLibrary<W> {
+    names: Parameters,
+    steps: Vec<Step<W>>,
+    checks: Vec<Check>,
+}
+
+impl<W> StepLibrary<W> {
+    /// Creates an empty library. `names` lists the valid values of parameters such as `{stage}`.
+    pub fn new(names: Parameters) -> Self {
+        Self {
+            names,
+            steps: Vec::new(),
+            checks: Vec::new(),
+        }
+    }
+
+    /// Adds step definitions.
+    #[must_use]
+    pub fn with(mut self, definitions: impl IntoIterator<Item = Step<W>>) -> Self {
+        self.steps.extend(definitions);
+        self
+    }
+
+    /// Adds a check that validates each scenario before the run starts. It receives each step's
+    /// expression and arguments.
+    #[must_use]
+    pub fn with_check(
+        mut self,
+        check: impl Fn(&Scenario, &[(&str, &Arguments)]) -> Vec<ScenarioIssue> + Send + Sync + 'static,
+    ) -> Self {
+        self.checks.push(Box::new(check));
+        self
+    }
+
+    /// Validates the definitions and compiles their patterns.
+    ///
+    /// # Errors
+    /// Returns every definition that is invalid, is a duplicate or does not match its own example.
+    pub fn compile(self) -> Result<CompiledLibrary<W>, DefinitionErrors> {
+        let mut errors = Vec::new();
+        let mut matchers = Vec::new();
+        for (index, step) in self.steps.iter().enumerate() {
+            if let Some(regex) = &step.regex {
+                matchers.push(Matcher::custom(index, &step.expression, regex));
+                continue;
+            }
+            for expression in std::iter::once(&step.expression).chain(&step.aliases) {
+                match Matcher::compile(index, expression, step, &self.names) {
+                    Ok(matcher) => matchers.push(matcher),
+                    Err(reason) => errors.push(DefinitionError::InvalidExpression {
+                        expression: expression.clone(),
+                        location: step.location,
+                        reason,
+                    }),
+                }
+            }
+        }
+        let regex_set = build_regex_set(&matchers).unwrap_or_else(|_| {
+            matchers.retain(|matcher| {
+                let error = matcher.strict.compile().err();
+                errors.extend(
+                    error
+                        .as_ref()
+                        .map(|error| DefinitionError::InvalidExpression {
+                            expression: matcher.expression.clone(),
+                            location: self.steps[matcher.step].location,
+                            reason: error.to_string(),
+                        }),
+                );
+                error.is_none()
+            });
+            build_regex_set(&matchers).expect("each remaining pattern compiles on its own")
+        });
+        let compiled = CompiledLibrary {
+            names: self.names,
+            steps: self.steps,
+            regex_set,
+            matchers,
+            checks: self.checks,
+        };
+        compiled.find_duplicates(&mut errors);
+        compiled.check_examples(&mut errors);
+        if errors.is_empty() {
+            Ok(compiled)
+        } else {
+            Err(DefinitionErrors(errors))
+        }
+    }
+}
+
+fn build_regex_set(matchers: &[Matcher]) -> Result<RegexSet, regex::Error> {
+    /// The size limit of the lazy DFA's cache, in bytes.
+    const DFA_SIZE_LIMIT: usize = 1 << 26;
+    RegexSetBuilder::new(matchers.iter().map(|matcher| &matcher.strict.text))
+        .size_limit(SIZE_LIMIT)
+        .dfa_size_limit(DFA_SIZE_LIMIT)
+        .build()
+}
+
+/// A validated step library.
+pub struct CompiledLibrary<W> {
+    names: Parameters,
+    steps: Vec<Step<W>>,
+    matchers: Vec<Matcher>,
+    /// All patterns as one set, so that a step is matched in a single pass.
+    regex_set: RegexSet,
+    checks: Vec<Check>,
+}
+
+impl<W> CompiledLibrary<W> {
+    /// Returns the definitions in the order they were added.
+    pub fn steps(&self) -> &[Step<W>] {
+        &self.steps
+    }
+
+    /// Returns the valid names for each parameter kind.
+    pub fn names(&self) -> impl Iterator<Item = (&str, &[String])> {
+        self.names.all()
+    }
+
+    /// Returns the pattern of each parameter kind that the definitions use.
+    pub fn parameters(&self) -> BTreeMap<String, String> {
+        let mut parameters = BTreeMap::new();
+        for matcher in &self.matchers {
+            for parameter in &matcher.parameters {
+                parameters.insert(parameter.kind().to_owned(), parameter.strict());
+            }
+        }
+        parameters
+    }
+
+    /// Returns the description of a name, if it has one.
+    pub fn name_description(&self, kind: &str, name: &str) -> Option<&str> {
+        self.names.doc(kind, name)
+    }
+
+    /// Runs the scenario-level checks.
+    pub(crate) fn check_scenario(
+        &self,
+        scenario: &Scenario,
+        steps: &[(&str, &Arguments)],
+    ) -> Vec<ScenarioIssue> {
+        self.checks
+            .iter()
+            .flat_map(|check| check(scenario, steps))
+            .collect()
+    }
+
+    /// Returns a step's category and the process or dependency that it targets.
+    pub fn category(&self, step: &StepText) -> (StepCategory, Option<String>) {
+        let (step, _) = self.upgrade(step);
+        let Lookup::Match {
+            step: index,
+            arguments,
+        } = self.find(step.kind, &step.text)
+        else {
+            return (StepCategory::Plain, None);
+        };
+        let mut values = arguments.values().iter();
+        let target = values.find_map(|value| match value {
+            Value::Process(process) => Some(process.role.to_string()),
+            Value::Name(name) => Some(name.clone()),
+            _ => None,
+        });
+        (self.steps[index].category, target)
+    }
+
+    /// Returns the kind and value of each manifest name in a step.
+    pub fn names_in(&self, step: &StepText) -> Vec<(&str, &str)> {
+        let (step, _) = self.upgrade(step);
+        let Lookup::Match { step: index, .. } = self.find(step.kind, &step.text) else {
+            return Vec::new();
+        };
+        let mut matchers = self.matchers.iter().filter(|matcher| matcher.step == index);
+        let read = matchers.find_map(
+            |matcher| match matcher.values(&step.text, &matcher.strict) {
+                MatchResult::Valid(arguments) => Some((matcher, arguments)),
+                _ => None,
+            },
+        );
+        let Some((matcher, arguments)) = read else {
+            return Vec::new();
+        };
+        let values = matcher.parameters.iter().zip(arguments.values());
+        values
+            .filter_map(|(parameter, value)| match (parameter, value) {
+                (Parameter::Name { kind, known }, Value::Name(name)) => {
+                    let name = known.iter().find(|one| *one == name)?;
+                    Some((kind.as_str(), name.as_str()))
+                }
+                _ => None,
+            })
+            .collect()
+    }
+
+    pub(crate) fn find(&self, kind: StepKind, text: &str) -> Lookup {
+        let matching: Vec<&Matcher> = self
+            .regex_set
+            .matches(text)
+            .into_iter()
+            .map(|position| &self.matchers[position])
+            .collect();
+        let same_kind: Vec<&Matcher> = matching
+            .iter()
+            .copied()
+            .filter(|matcher| self.steps[matcher.step].allows(kind))
+            .collect();
+        match same_kind.as_slice() {
+            [matcher] => {
+                return matcher
+                    .values(text, &matcher.strict)
+                    .into_lookup(matcher.step);
+            }
+            [] => {}
+            [first, others @ ..] if others.iter().all(|other| other.step == first.step) => {
+                return first.values(text, &first.strict).into_lookup(first.step);
+            }
+            several => {
+                return Lookup::Ambiguous {
+                    steps: several.iter().map(|matcher| matcher.step).collect(),
+                };
+            }
+        }
+        if let [matcher, ..] = matching.as_slice() {
+            return Lookup::WrongKind { step: matcher.step };
+        }
+        self.diagnose_unmatched(kind, text)
+    }
+
+    /// Diagnoses text that matches no definition, as either an invalid value or an undefined step.
+    fn diagnose_unmatched(&self, kind: StepKind, text: &str) -> Lookup {
+        let similar = || similarity::nearest(&self.steps, &self.names, (kind, text));
+        let undefined = || Lookup::Undefined {
+            nearest: similar().into_iter().map(|(_, it)| it.to_owned()).collect(),
+        };
+        let Some((candidate, invalid)) = self.find_lenient(kind, text) else {
+            return undefined();
+        };
+        // An expression that consists only of parameters matches almost any text.
+        let is_catch_all = similarity::is_catch_all(&candidate.expression);
+        let own = self.steps[candidate.step].expression.as_str();
+        let is_likelier = |(similarity, candidate): &(f64, &str)| {
+            *similarity >= MIN_PREFERRED_SIMILARITY && *candidate != own
+        };
+        if invalid.is_value_too_long() || is_catch_all && similar().first().is_some_and(is_likelier)
+        {
+            return undefined();
+        }
+        invalid
+    }
+
+    /// Finds the definition that matches except for its values, and returns the first invalid
+    /// value.
+    fn find_lenient(&self, kind: StepKind, text: &str) -> Option<(&Matcher, Lookup)> {
+        self.matchers
+            .iter()
+            .filter(|matcher| self.steps[matcher.step].allows(kind))
+            .filter_map(|matcher| match matcher.values(text, &matcher.lenient) {
+                MatchResult::Invalid { count, first } => Some((count, matcher, first)),
+                _ => None,
+            })
+            .min_by_key(|(count, matcher, invalid)| {
+                (*count, !invalid.is_typo(), usize::MAX - matcher.literal_len)
+            })
+            .map(|(_, matcher, invalid)| (matcher, invalid))
+    }
+
+    /// Returns the expression that matches the text, if there is exactly one.
+    pub fn matching_expression(&self, kind: StepKind, text: &str) -> Option<&str> {
+        match self.find(kind, text) {
+            Lookup::Match { step, .. } => Some(&self.steps[step].expression),
+            _ => None,
+        }
+    }
+
+    /// Returns the step in its current spelling, and a warning for each old spelling in it.
+    ///
+    /// A step that is defined as written is never rewritten, so a custom step can use any text.
+    pub(crate) fn upgrade<'s>(&self, step: &'s StepText) -> (Cow<'s, StepText>, Vec<String>) {
+        upgrade::apply(step, |text| match self.find(step.kind, text) {
+            Lookup::Match { arguments, .. } => Some(arguments),
+            _ => None,
+        })
+    }
+
+    /// Reports duplicate expressions. Custom steps are skipped, because an ambiguous one is
+    /// reported where a feature uses it.
+    fn find_duplicates(&self, errors: &mut Vec<DefinitionError>) {
+        for (position, matcher) in self.matchers.iter().enumerate() {
+            let step = &self.steps[matcher.step];
+            if step.regex.is_some() {
+                continue;
+            }
+            let duplicate = self.matchers[..position].iter().find(|other| {
+                other.strict.text == matcher.strict.text
+                    && [StepKind::Given, StepKind::When, StepKind::Then]
+                        .iter()
+                        .any(|kind| step.allows(*kind) && self.steps[other.step].allows(*kind))
+            });
+            if let Some(duplicate) = duplicate {
+                errors.push(DefinitionError::Duplicate {
+                    expression: matcher.expression.clone(),
+                    location: step.location,
+                    first: self.steps[duplicate.step].location,
+                });
+            }
+        }
+    }
+
+    /// Checks that each example matches its own definition and no other.
+    ///
+    /// A lenient match is enough, because an example may use names that this manifest does not
+    /// define.
+    fn check_examples(&self, errors: &mut Vec<DefinitionError>) {
+        // Matching the examples fills about 7 MB of caches. Use a clone so that they are freed
+        // afterward.
+        let all = self.regex_set.clone();
+        for (index, step) in self.steps.iter().enumerate() {
+            if step.regex.is_some() {
+                continue;
+            }
+            let text = step
+                .example
+                .lines()
+                .next()
+                .and_then(|line| line.trim().split_once(' '))
+                .map_or("", |(_, text)| text);
+            let matches = all.matches(text);
+            let mut matching = matches.iter().map(|position| &self.matchers[position]);
+            let mut own = self.matchers.iter().filter(|matcher| matcher.step == index);
+            if own.clone().next().is_some()
+                && !matching.clone().any(|matcher| matcher.step == index)
+                && !own.any(|matcher| matcher.lenient.compile().is_ok_and(|it| it.is_match(text)))
+            {
+                errors.push(DefinitionError::ExampleMismatch {
+                    expression: step.expression.clone(),
+                    location: step.location,
+                    example: step.example.clone(),
+                });
+                continue;
+            }
+            let is_other = |matcher: &&Matcher| {
+                let other = &self.steps[matcher.step];
+                matcher.step != index && other.regex.is_none() && other.allows(step.kind)
+            };
+            if let Some(other) = matching.find(is_other) {
+                errors.push(DefinitionError::Overlap {
+                    example: step.example.clone(),
+                    location: step.location,
+                    other: other.expression.clone(),
+                    other_location: self.steps[other.step].location,
+                });
+            }
+        }
+    }
+}

@@ -1,0 +1,395 @@
+//! The parameter types of step expressions, such as `{int}`, `{duration}` and `{messages}`, and
+//! names from the manifest, such as `{stage}`.
+//!
+//! Each parameter has a strict pattern for matching. Its lenient pattern is only used to
+//! distinguish an invalid value from an undefined step.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use rehearsal_core::ids::{MessageName, RoleName};
+
+/// The parameter types that expressions can use: built-in types, additional [`Form`]s, and kinds of
+/// names such as `stage`.
+///
+/// `process` is the only kind of name that also accepts an instance number, as in `worker-2`.
+#[derive(Clone, Debug, Default)]
+pub struct Parameters {
+    types: Vec<ParameterType>,
+    kinds: BTreeMap<String, Vec<String>>,
+    /// Optional descriptions, by kind and name.
+    docs: BTreeMap<(String, String), String>,
+}
+
+impl Parameters {
+    /// Creates a set with only the built-in types.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Adds a kind of name and its valid values. Expressions refer to it as `{kind}`.
+    #[must_use]
+    pub fn with<N: ToString>(
+        mut self,
+        kind: impl Into<String>,
+        names: impl IntoIterator<Item = N>,
+    ) -> Self {
+        let names = names.into_iter().map(|name| name.to_string());
+        self.kinds.entry(kind.into()).or_default().extend(names);
+        self
+    }
+
+    /// Adds parameter types that are defined by a pattern.
+    #[must_use]
+    pub fn with_types(mut self, types: impl IntoIterator<Item = ParameterType>) -> Self {
+        self.types.extend(types);
+        self
+    }
+
+    /// Adds a description of a name.
+    #[must_use]
+    pub fn with_description(mut self, kind: &str, name: &str, doc: &str) -> Self {
+        let key = (kind.to_owned(), name.to_owned());
+        self.docs.insert(key, doc.to_owned());
+        self
+    }
+
+    /// Returns the description of a name, if it has one.
+    pub fn doc(&self, kind: &str, name: &str) -> Option<&str> {
+        let key = (kind.to_owned(), name.to_owned());
+        self.docs.get(&key).map(String::as_str)
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&str, &[String])> {
+        self.kinds
+            .iter()
+            .map(|(kind, names)| (kind.as_str(), names.as_slice()))
+    }
+
+    /// Returns the names of one kind.
+    pub fn names(&self, kind: &str) -> Option<&[String]> {
+        self.kinds.get(kind).map(Vec::as_slice)
+    }
+}
+
+/// A reference to a role, or to one of its instances.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProcessRef {
+    pub role: RoleName,
+    /// The 1-based instance number, if one was given.
+    pub instance: Option<u32>,
+}
+
+/// A value parsed from a step.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Value {
+    /// `{int}`
+    Int(i64),
+    /// `{float}`
+    Float(f64),
+    /// `{word}` and `{string}`, without their quotes
+    Text(String),
+    /// `{duration}`
+    Duration(Duration),
+    /// `{signal}`
+    Signal(Signal),
+    /// `{message}` and `{messages}`
+    Messages(Vec<MessageName>),
+    /// `{process}`
+    Process(ProcessRef),
+    /// A name of any other kind.
+    Name(String),
+}
+
+/// The reason a parameter value is invalid.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ValueError {
+    /// The text is not one of the known names.
+    Unknown {
+        nearest: Option<String>,
+        known: Vec<String>,
+    },
+    /// The text does not have the described format.
+    Format(&'static str),
+}
+
+const ANYTHING: &str = ".+?";
+const NOTHING: &str = r"[^\s\S]";
+const MESSAGE: &str = r"M\d+";
+/// The pattern of `{messages}`.
+pub const MESSAGES: &str = r"M\d+(?: to M\d+)?(?:, M\d+(?: to M\d+)?)*(?: and M\d+(?: to M\d+)?)?";
+const DURATION: &str = r"\d+(?:\.\d+)? ?(?:ms|milliseconds?|s|seconds?|m|minutes?|h|hours?)";
+
+/// A parameter type that is defined by a pattern and a parser.
+#[derive(Clone, Debug)]
+pub struct ParameterType {
+    /// The name between the braces in an expression.
+    pub kind: &'static str,
+    /// The name shown in error messages.
+    pub display_name: &'static str,
+    /// The pattern of valid values. It must not have capturing groups.
+    pub pattern: String,
+    /// A description of the format that completes the hint "expected …".
+    pub expected: &'static str,
+    /// Parses a value. It may also be called with text that does not match the pattern.
+    pub parse: fn(&str) -> Option<Value>,
+}
+
+/// Kinds whose strict pattern is also used as the lenient one.
+const ALWAYS_STRICT: [&str; 4] = ["int", "float", "word", "string"];
+
+fn built_in() -> [ParameterType; 7] {
+    [
+        ParameterType {
+            kind: "int",
+            display_name: "integer",
+            pattern: r"-?\d+".to_owned(),
+            expected: "a non-negative 64-bit integer",
+            parse: |text| text.parse().ok().filter(|it| *it >= 0).map(Value::Int),
+        },
+        ParameterType {
+            kind: "float",
+            display_name: "number",
+            pattern: r"-?\d+(?:\.\d+)?".to_owned(),
+            expected: "a number, such as 0.5",
+            parse: |text| text.parse().ok().map(Value::Float),
+        },
+        ParameterType {
+            kind: "word",
+            display_name: "word",
+            pattern: r#"(?:"[^"]*"|'[^']*'|\S+)"#.to_owned(),
+            expected: "a word",
+            parse: |text| Some(Value::Text(unquoted(text).to_owned())),
+        },
+        ParameterType {
+            kind: "string",
+            display_name: "quoted string",
+            pattern: r#""[^"]*"|'[^']*'"#.to_owned(),
+            expected: "a string in quotes",
+            parse: |text| Some(Value::Text(unquoted(text).to_owned())),
+        },
+        ParameterType {
+            kind: "duration",
+            display_name: "duration",
+            pattern: DURATION.to_owned(),
+            expected: "a duration, such as `2s`, `150 ms` or `2 seconds`",
+            parse: |text| {
+                rehearsal_core::duration::parse(text)
+                    .ok()
+                    .map(Value::Duration)
+            },
+        },
+        ParameterType {
+            kind: "message",
+            display_name: "message",
+            pattern: MESSAGE.to_owned(),
+            expected: "a message, such as `M3`",
+            parse: |text| {
+                parse_messages(text)
+                    .filter(|it| it.len() == 1)
+                    .map(Value::Messages)
+            },
+        },
+        ParameterType {
+            kind: "messages",
+            display_name: "list of messages",
+            pattern: MESSAGES.to_owned(),
+            expected: "a list such as `M1`, `M1 to M5` or `M1, M2 and M4`, without duplicates and with at \
+             most 10000 messages per range",
+            parse: |text| parse_messages(text).map(Value::Messages),
+        },
+    ]
+}
+
+/// One parameter of an expression.
+#[derive(Clone, Debug)]
+pub(super) enum Parameter {
+    Pattern(ParameterType),
+    Signal,
+    Name { kind: String, known: Vec<String> },
+}
+
+impl Parameter {
+    pub(super) fn resolve(kind: &str, parameters: &Parameters) -> Option<Self> {
+        let mut types = built_in()
+            .into_iter()
+            .chain(parameters.types.iter().cloned());
+        Some(
+            match types.find(|parameter_type| parameter_type.kind == kind) {
+                Some(parameter_type) => Self::Pattern(parameter_type),
+                None if kind == "signal" => Self::Signal,
+                None => Self::Name {
+                    kind: kind.to_owned(),
+                    known: parameters.names(kind)?.to_vec(),
+                },
+            },
+        )
+    }
+
+    /// Returns the name between the braces in an expression.
+    pub(super) fn kind(&self) -> &str {
+        match self {
+            Self::Pattern(parameter_type) => parameter_type.kind,
+            Self::Signal => "signal",
+            Self::Name { kind, .. } => kind,
+        }
+    }
+
+    /// Returns the name shown in error messages.
+    pub(super) fn display_name(&self) -> &str {
+        match self {
+            Self::Pattern(parameter_type) => parameter_type.display_name,
+            _ => self.kind(),
+        }
+    }
+
+    /// Returns whether its values are [`Value::Name`]s.
+    pub(super) fn is_plain_name(&self) -> bool {
+        matches!(self, Self::Name { kind, .. } if kind != "process")
+    }
+
+    /// Returns the pattern of valid values, which has no capturing groups.
+    pub(super) fn strict(&self) -> String {
+        match self {
+            Self::Pattern(parameter_type) => parameter_type.pattern.clone(),
+            Self::Signal => alternatives(Signal::iterator().map(Signal::as_str)),
+            Self::Name { kind, known } => {
+                let instance = if kind == "process" { r"(?:-\d+)?" } else { "" };
+                alternatives(known.iter().map(String::as_str)) + instance
+            }
+        }
+    }
+
+    /// Returns the strict pattern, with names from the manifest matching in any letter case.
+    pub(super) fn strict_ignoring_case(&self) -> String {
+        match self {
+            Self::Name { .. } => format!("(?i:{})", self.strict()),
+            _ => self.strict(),
+        }
+    }
+
+    /// Returns a pattern that also matches invalid values.
+    pub(super) fn lenient(&self) -> String {
+        if ALWAYS_STRICT.contains(&self.kind()) {
+            return self.strict();
+        }
+        ANYTHING.to_owned()
+    }
+
+    pub(super) fn parse(&self, text: &str) -> Result<Value, ValueError> {
+        match self {
+            Self::Pattern(parameter_type) => {
+                (parameter_type.parse)(text).ok_or(ValueError::Format(parameter_type.expected))
+            }
+            Self::Signal => text.parse().map(Value::Signal).map_err(|_| {
+                let known = Signal::iterator().map(|signal| signal.as_str().to_owned());
+                unknown(text, known)
+            }),
+            Self::Name { kind, known } => {
+                let value = if kind == "process" {
+                    parse_process(text, known).map(Value::Process)
+                } else {
+                    find_name(text, known).cloned().map(Value::Name)
+                };
+                value.ok_or_else(|| unknown(text, known.iter().cloned()))
+            }
+        }
+    }
+}
+
+/// Strips optional quotes, which allow a word to be empty or to contain spaces.
+fn unquoted(text: &str) -> &str {
+    let quoted = |quote| text.strip_prefix(quote)?.strip_suffix(quote);
+    quoted('"').or_else(|| quoted('\'')).unwrap_or(text)
+}
+
+fn alternatives<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    let names: Vec<String> = names.map(regex::escape).collect();
+    if names.is_empty() {
+        NOTHING.to_owned()
+    } else {
+        format!("(?:{})", names.join("|"))
+    }
+}
+
+fn unknown(text: &str, known: impl Iterator<Item = String>) -> ValueError {
+    let known: Vec<String> = known.collect();
+    ValueError::Unknown {
+        nearest: nearest(text, &known).map(str::to_owned),
+        known,
+    }
+}
+
+/// Returns the candidate that is most similar to `text`, if any is similar enough.
+pub(crate) fn nearest<'a, S: AsRef<str>>(text: &str, candidates: &'a [S]) -> Option<&'a str> {
+    candidates
+        .iter()
+        .map(|name| {
+            (
+                strsim::jaro_winkler(&name.as_ref().to_lowercase(), &text.to_lowercase()),
+                name.as_ref(),
+            )
+        })
+        .filter(|(similarity, _)| *similarity >= 0.7)
+        .max_by(|(one, _), (other, _)| one.total_cmp(other))
+        .map(|(_, name)| name)
+}
+
+/// Looks up a name, ignoring case unless there is an exact match.
+fn find_name<'a>(text: &str, known: &'a [String]) -> Option<&'a String> {
+    let exact = known.iter().find(|name| *name == text);
+    let lowercase = text.to_lowercase();
+    exact.or_else(|| known.iter().find(|name| name.to_lowercase() == lowercase))
+}
+
+fn parse_process(text: &str, known: &[String]) -> Option<ProcessRef> {
+    if let Some(role) = find_name(text, known) {
+        return Some(ProcessRef {
+            role: RoleName::new(role.as_str()),
+            instance: None,
+        });
+    }
+    let (role, instance) = text.rsplit_once('-')?;
+    let instance = instance.parse().ok().filter(|instance| *instance > 0)?;
+    find_name(role, known).map(|role| ProcessRef {
+        role: RoleName::new(role.as_str()),
+        instance: Some(instance),
+    })
+}
+
+/// The maximum number of messages in one range.
+const MAX_RANGE_LEN: u32 = 10_000;
+
+/// Parses a list such as `M1`, `M1 to M5` or `M1, M2 and M4`. Duplicates are invalid.
+pub fn parse_messages(text: &str) -> Option<Vec<MessageName>> {
+    let (mut messages, mut known) = (Vec::new(), BTreeSet::new());
+    for item in text.split(", ").flat_map(|part| part.split(" and ")) {
+        let (first, last) = match item.split_once(" to ") {
+            Some((first, last)) => (number(first)?, number(last)?),
+            None => (number(item)?, number(item)?),
+        };
+        if first > last || last - first >= MAX_RANGE_LEN {
+            return None;
+        }
+        for number in first..=last {
+            let message = MessageName::new(format!("M{number}"));
+            if !known.insert(number) {
+                return None;
+            }
+            messages.push(message);
+        }
+    }
+    Some(messages)
+}
+
+fn number(text: &str) -> Option<u32> {
+    let digits = text.strip_prefix('M')?;
+    digits
+        .bytes()
+        .all(|byte| byte.is_ascii_digit())
+        .then(|| digits.parse().ok())?
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,301 @@
+//! Deletes old runs and prunes the files of passed scenarios.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::sync::mpsc::{Sender, channel};
+use std::thread::JoinHandle;
+use std::time::{Duration, SystemTime};
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use serde::Deserialize;
+
+use super::{Report, ReportError};
+use crate::{Exit, RunEvent, ScenarioOutcome};
+
+/// The retention policy for passed scenarios. Other scenarios always keep all their files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Keep {
+    /// Keep all files.
+    All,
+    /// Keep the timeline and a compressed history.
+    #[default]
+    Failed,
+    /// Keep only the timeline.
+    None,
+}
+
+/// An invalid `--keep` value.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid value `{0}`: expected `all`, `failed` or `none`")]
+pub struct KeepError(String);
+
+impl FromStr for Keep {
+    type Err = KeepError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "all" => Ok(Self::All),
+            "failed" => Ok(Self::Failed),
+            "none" => Ok(Self::None),
+            _ => Err(KeepError(text.to_owned())),
+        }
+    }
+}
+
+/// The number of runs to keep. Passed runs and other runs are counted separately.
+const MAX_KEPT_RUNS: usize = 10;
+
+/// A run whose summary has not been updated for this long is assumed to have crashed.
+const STALE_AFTER: Duration = Duration::from_hours(24);
+
+/// Applies the retention policy as a run progresses.
+pub struct Pruner {
+    reports: PathBuf,
+    keep: Keep,
+    run: PathBuf,
+    worker: Option<(Sender<PathBuf>, JoinHandle<io::Result<()>>)>,
+}
+
+impl Pruner {
+    /// Creates a pruner for the directory that contains all runs.
+    pub fn new(reports: impl Into<PathBuf>, keep: Keep) -> Self {
+        Self {
+            reports: reports.into(),
+            keep,
+            run: PathBuf::new(),
+            worker: None,
+        }
+    }
+
+    /// Prunes a passed scenario's directory on a background thread.
+    fn prune_in_background(&mut self, folder: PathBuf) {
+        let keep = self.keep;
+        let (sender, _) = self.worker.get_or_insert_with(|| {
+            let (sender, folders) = channel::<PathBuf>();
+            let prune_all = move || {
+                let results = folders.into_iter().map(|folder| prune(&folder, keep));
+                results.fold(Ok(()), io::Result::and)
+            };
+            (sender, std::thread::spawn(prune_all))
+        });
+        // The worker only exits after this sender is dropped.
+        let _ = sender.send(folder);
+    }
+
+    fn file_error(&self, source: io::Error) -> ReportError {
+        ReportError::File {
+            path: self.reports.clone(),
+            source,
+        }
+    }
+}
+
+/// Removes the files that a passed scenario does not need.
+fn prune(folder: &Path, keep: Keep) -> io::Result<()> {
+    let history = folder.join("history.jsonl");
+    if keep == Keep::Failed {
+        compress(&history)?;
+    }
+    for path in [history, folder.join("history.jsonl.partial")] {
+        ignore_missing(fs::remove_file(path))?;
+    }
+    for directory in ["blobs", "processes"] {
+        ignore_missing(fs::remove_dir_all(folder.join(directory)))?;
+    }
+    Ok(())
+}
+
+fn compress(history: &Path) -> io::Result<()> {
+    let temporary = history.with_extension("jsonl.partial");
+    let mut source = File::open(history)?;
+    let mut encoder = GzEncoder::new(File::create(&temporary)?, Compression::fast());
+    io::copy(&mut source, &mut encoder)?;
+    encoder.finish()?;
+    fs::rename(&temporary, history.with_extension("jsonl.gz"))
+}
+
+/// Treats a missing file as successfully removed.
+fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}
+
+/// Returns a scenario's directory if it is inside this run's directory.
+fn scenario_directory(run: &Path, outcome: &ScenarioOutcome) -> Option<PathBuf> {
+    let folder = outcome.history.as_ref()?.parent()?;
+    (folder.parent() == Some(run)).then(|| folder.to_owned())
+}
+
+/// The fields of `summary.json` that retention depends on.
+#[derive(Deserialize)]
+struct RunStatus {
+    state: String,
+    exit: Option<Exit>,
+}
+
+/// Removes the oldest runs. Skips runs that may still be in progress, and directories that are not
+/// runs.
+fn remove_old(reports: &Path) -> io::Result<()> {
+    let mut runs: Vec<PathBuf> = fs::read_dir(reports)?
+        .filter_map(|entry| Some(entry.ok()?.path()))
+        .filter(|path| !path.is_symlink() && is_run(path))
+        .collect();
+    runs.sort();
+    let (mut passed, mut others) = (0, 0);
+    for run in runs.iter().rev() {
+        let summary = run.join("summary.json");
+        let Ok(status) = fs::read(&summary)
+            .map_err(|_| ())
+            .and_then(|text| serde_json::from_slice::<RunStatus>(&text).map_err(|_| ()))
+        else {
+            continue;
+        };
+        if status.state == "running" && !is_stale(&summary) {
+            continue;
+        }
+        let count = match status.exit {
+            Some(Exit::Passed) => &mut passed,
+            _ => &mut others,
+        };
+        *count += 1;
+        if *count > MAX_KEPT_RUNS {
+            ignore_missing(fs::remove_dir_all(run))?;
+        }
+    }
+    Ok(())
+}
+
+fn is_run(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let parts: Vec<&str> = name.split('-').collect();
+    let consists_of = |part: &str, length: usize, digit: fn(&char) -> bool| {
+        part.len() == length && part.chars().all(|c| digit(&c))
+    };
+    matches!(parts[..], [day, time, suffix]
+        if consists_of(day, 8, char::is_ascii_digit)
+            && consists_of(time, 6, char::is_ascii_digit)
+            && consists_of(suffix, 6, char::is_ascii_hexdigit))
+        && path.join("summary.json").is_file()
+}
+
+fn is_stale(summary: &Path) -> bool {
+    let modified = fs::metadata(summary).and_then(|data| data.modified());
+    let age = modified.map(|at| SystemTime::now().duration_since(at).unwrap_or_default());
+    age.is_ok_and(|age| age > STALE_AFTER)
+}
+
+/// Points the `latest` symlink at a run, unless `latest` exists and is not a symlink.
+fn update_latest(reports: &Path, run: &str) -> io::Result<()> {
+    let (latest, temporary) = (
+        reports.join("latest"),
+        reports.join(format!(".latest-{run}")),
+    );
+    if latest
+        .symlink_metadata()
+        .is_ok_and(|found| !found.is_symlink())
+    {
+        return Ok(());
+    }
+    fs::create_dir_all(reports)?;
+    symlink(run, &temporary)?;
+    fs::rename(temporary, latest)
+}
+
+impl Report for Pruner {
+    fn event(&mut self, event: &RunEvent) -> Result<(), ReportError> {
+        match event {
+            RunEvent::RunStarted { run, .. } => {
+                self.run.clone_from(&run.directory);
+                update_latest(&self.reports, run.id.as_str())
+                    .map_err(|error| self.file_error(error))
+            }
+            RunEvent::ScenarioEnded { outcome, .. } => {
+                if self.keep != Keep::All
+                    && outcome.verdict == Exit::Passed
+                    && let Some(folder) = scenario_directory(&self.run, outcome)
+                {
+                    self.prune_in_background(folder);
+                }
+                Ok(())
+            }
+            RunEvent::RunEnded { .. } => {
+                if let Some((sender, worker)) = self.worker.take() {
+                    drop(sender);
+                    let pruned = worker.join().unwrap_or(Ok(()));
+                    pruned.map_err(|error| self.file_error(error))?;
+                }
+                remove_old(&self.reports).map_err(|error| self.file_error(error))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn run(reports: &Path, number: u32, state: &str, exit: &str) -> PathBuf {
+        let run = reports.join(format!("20261201-0000{number:02}-abcdef"));
+        fs::create_dir_all(&run).unwrap();
+        let summary = format!(r#"{{"state":"{state}","exit":{exit}}}"#);
+        fs::write(run.join("summary.json"), summary).unwrap();
+        run
+    }
+
+    #[test]
+    fn removes_only_old_runs() {
+        let reports = tempfile::tempdir().unwrap();
+        let passed: Vec<_> = (0..15)
+            .map(|number| run(reports.path(), number, "ended", "\"passed\""))
+            .collect();
+        let failed = run(reports.path(), 20, "ended", "\"failed\"");
+        let running = run(reports.path(), 21, "running", "null");
+        let explored = reports.path().join("20261130-000000-abcdef");
+        fs::create_dir_all(&explored).unwrap();
+        let notes = reports.path().join("notes");
+        fs::create_dir_all(&notes).unwrap();
+        remove_old(reports.path()).unwrap();
+        let kept: Vec<bool> = passed.iter().map(|path| path.exists()).collect();
+        assert_eq!(kept, [vec![false; 5], vec![true; 10]].concat());
+        for path in [failed, running, explored, notes] {
+            assert!(path.exists(), "{}", path.display());
+        }
+    }
+
+    #[test]
+    fn updates_latest_only_if_symlink() {
+        let reports = tempfile::tempdir().unwrap();
+        for id in ["one", "two"] {
+            update_latest(reports.path(), id).unwrap();
+            assert_eq!(
+                fs::read_link(reports.path().join("latest")).unwrap(),
+                Path::new(id)
+            );
+        }
+        let other = tempfile::tempdir().unwrap();
+        fs::create_dir(other.path().join("latest")).unwrap();
+        update_latest(other.path(), "one").unwrap();
+        assert!(!other.path().join("latest").is_symlink());
+    }
+
+    #[test]
+    fn pruning_keeps_timeline() {
+        for (keep, compressed) in [(Keep::Failed, true), (Keep::None, false)] {
+            let folder = tempfile::tempdir().unwrap();
+            fs::write(folder.path().join("history.jsonl"), "{}\n").unwrap();
+            fs::write(folder.path().join("timeline.json.gz"), "x").unwrap();
+            fs::create_dir(folder.path().join("blobs")).unwrap();
+            prune(folder.path(), keep).unwrap();
+            let has = |name: &str| folder.path().join(name).exists();
+            assert_eq!(has("history.jsonl.gz"), compressed);
+            assert!(has("timeline.json.gz") && !has("history.jsonl") && !has("blobs"));
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! Formats the results of scenarios and runs for the terminal.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use super::super::rerun_command::RerunCommand;
+use super::color::{Painter, symbol};
+use super::table;
+use crate::{Exit, RunResult, ScenarioInfo, ScenarioOutcome};
+
+/// Formats a scenario's status line, followed by the failure details if it did not pass.
+pub fn format_scenario(
+    scenario: &ScenarioInfo,
+    outcome: &ScenarioOutcome,
+    painter: Painter,
+    rerun: &RerunCommand,
+) -> String {
+    let verdict = format!("{} {:<12}", symbol(outcome.verdict), outcome.verdict);
+    let mut lines = vec![format!(
+        "{} {}  {}",
+        painter.verdict(outcome.verdict, &verdict),
+        painter.bold(&scenario.name),
+        painter.dim(&format!(
+            "{}  {}",
+            scenario.selector(),
+            format_seconds(outcome.duration)
+        )),
+    )];
+    let warnings = outcome.warnings.iter().map(|warning| {
+        let entries: Vec<String> = warning.entries.iter().map(u64::to_string).collect();
+        let text = format!("{} (history: {})", warning.message, entries.join(", "));
+        painter.warning(&format!("warning: {text}"))
+    });
+    lines.extend(warnings);
+    if outcome.verdict == Exit::Passed {
+        return lines.join("\n    ");
+    }
+    for evidence in &outcome.evidence {
+        if let Some(step) = evidence.step.and_then(|step| outcome.steps.get(step)) {
+            lines.push(format!(
+                "in {} ({}:{})",
+                step.text, scenario.path, step.line
+            ));
+        }
+        let message = match &evidence.finding {
+            Some(id) => format!("{id}: {}", evidence.message),
+            None => evidence.message.clone(),
+        };
+        let mut message = message.lines().map(str::to_owned);
+        if evidence.verdict != outcome.verdict {
+            let first = message.next().unwrap_or_default();
+            lines.push(format!("{}: {first}", evidence.verdict));
+        }
+        lines.extend(message);
+        if !evidence.rows.is_empty() {
+            lines.extend(table::comparison(&evidence.rows).lines().map(str::to_owned));
+        }
+        lines.extend(evidence.help.iter().map(|help| format!("help: {help}")));
+    }
+    if !outcome.excerpt.is_empty() {
+        lines.push(rehearsal_core::excerpt::LEGEND.to_owned());
+        lines.extend(outcome.excerpt.iter().map(|line| format!("  {line}")));
+    }
+    lines.extend(format_totals(outcome));
+    lines.extend(
+        outcome
+            .history
+            .iter()
+            .map(|path| format!("history: {}", path.display())),
+    );
+    lines.push(format!("rerun:   {}", rerun.for_scenario(scenario)));
+    lines.join("\n    ")
+}
+
+/// Shortens harness errors that an earlier scenario already reported, and refers to that scenario.
+pub(super) fn deduplicate_errors(
+    scenario: &ScenarioInfo,
+    outcome: &ScenarioOutcome,
+    reported: &mut HashMap<String, String>,
+) -> ScenarioOutcome {
+    let mut outcome = outcome.clone();
+    for evidence in &mut outcome.evidence {
+        if evidence.verdict != Exit::HarnessError || evidence.message.len() < MIN_DEDUPLICATED_LEN {
+            continue;
+        }
+        // Log paths contain the scenario's directory, so ignore it when comparing.
+        let key = evidence.message.replace(&scenario.slug(), "");
+        match reported.get(&key) {
+            Some(first) => {
+                let prefix = evidence.message.lines().next().unwrap_or_default();
+                let prefix: String = prefix.chars().take(MIN_DEDUPLICATED_LEN).collect();
+                evidence.message = format!("{prefix}… (same error as in {first})");
+                evidence.help = None;
+            }
+            None => {
+                reported.insert(key, scenario.selector());
+            }
+        }
+    }
+    outcome
+}
+
+/// Messages shorter than this are always printed in full.
+const MIN_DEDUPLICATED_LEN: usize = 60;
+
+/// Formats the scenario's totals on one line, or returns `None` if it has none.
+pub(super) fn format_totals(outcome: &ScenarioOutcome) -> Option<String> {
+    let totals = outcome
+        .totals
+        .iter()
+        .map(|total| format!("{} {}", total.name, total.value));
+    let totals = totals.collect::<Vec<_>>().join(" · ");
+    (!totals.is_empty()).then(|| format!("totals:  {totals}"))
+}
+
+/// Formats the summary at the end of a run.
+pub(super) fn format_run(result: &RunResult, painter: Painter) -> String {
+    let mut lines = vec![String::new()];
+    for evidence in &result.evidence {
+        let verdict = painter.verdict(evidence.verdict, &evidence.verdict.to_string());
+        lines.push(format!("{verdict} {}", evidence.message));
+        lines.extend(evidence.help.iter().map(|help| format!("    help: {help}")));
+    }
+    lines.extend(
+        result
+            .warnings
+            .iter()
+            .map(|run_warning| painter.dim(run_warning)),
+    );
+    // A single scenario's result is directly above, so it needs no list.
+    if result.scenarios.len() > 1 {
+        let failures = table::not_passed(result);
+        if !failures.is_empty() {
+            lines.extend([failures, String::new()]);
+        }
+    }
+    if let Some(flakiness) = table::flakiness(result) {
+        lines.extend([flakiness, String::new()]);
+    }
+    let all = [
+        Exit::Passed,
+        Exit::Failed,
+        Exit::Inconclusive,
+        Exit::HarnessError,
+        Exit::Invalid,
+        Exit::Interrupted,
+    ];
+    let mut counts: Vec<String> = all
+        .into_iter()
+        .map(|exit| (exit, result.count(exit)))
+        .filter(|(_, count)| *count > 0)
+        .map(|(exit, count)| painter.verdict(exit, &format!("{count} {exit}")))
+        .collect();
+    if result.skipped() > 0 {
+        counts.push(format!("{} not run", result.skipped()));
+    }
+    lines.push(format!(
+        "{}: {}",
+        format_scenario_count(result.scenarios.len()),
+        counts.join(", ")
+    ));
+    let explanation = match result.exit {
+        Exit::Passed => String::new(),
+        exit => format!("  exit code {}: {}", exit.code(), exit.description()),
+    };
+    let directory = result.directory.display();
+    lines.push(format!(
+        "{}{explanation}",
+        painter.dim(&format!("{}  {directory}", format_seconds(result.duration)))
+    ));
+    // CI parses this line to count tests, so it must be separate and uncolored.
+    let passed = result.count(Exit::Passed);
+    let failed = result.scenarios.len() - result.skipped() - passed;
+    let skipped = match result.skipped() {
+        0 => String::new(),
+        more => format!(", {more} skipped"),
+    };
+    lines.push(format!("{passed} passed, {failed} failed{skipped}"));
+    lines.join("\n")
+}
+
+pub(super) fn format_scenario_count(count: usize) -> String {
+    plural(count, "scenario")
+}
+
+/// Formats a count with a noun, such as `1 scenario` or `2 scenarios`.
+pub fn plural(count: usize, noun: &str) -> String {
+    if count == 1 {
+        format!("1 {noun}")
+    } else {
+        format!("{count} {noun}s")
+    }
+}
+
+pub(super) fn format_seconds(duration: Duration) -> String {
+    format!("{:.2} s", duration.as_secs_f64())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Evidence, ScenarioId};
+
+    #[test]
+    fn repeated_harness_error_is_shortened() {
+        let info = |line| ScenarioInfo {
+            id: ScenarioId(0),
+            path: "a.feature".to_owned(),
+            feature: "F".to_owned(),
+            rule: None,
+            name: "S".to_owned(),
+            line,
+            tags: Vec::new(),
+            seed: 1,
+            repetition: None,
+        };
+        let mut outcome = ScenarioOutcome::skipped();
+        let mut outcome_at = |line| {
+            let log = format!("reports/run/{}/worker.log", info(line).slug());
+            let message = format!("cannot start worker: {}\nfull log: {log}", "x".repeat(100));
+            outcome.evidence = vec![
+                Evidence::new(Exit::HarnessError, &*message),
+                Evidence::new(Exit::Failed, &*message),
+            ];
+            outcome.clone()
+        };
+        let mut reported = HashMap::new();
+        let (first, second) = (outcome_at(1), outcome_at(9));
+        assert_eq!(deduplicate_errors(&info(1), &first, &mut reported), first);
+        let again = deduplicate_errors(&info(9), &second, &mut reported);
+        insta::assert_snapshot!(again.evidence[0].message);
+        // Failures of the system are never shortened.
+        assert_eq!(again.evidence[1], second.evidence[1]);
+    }
+}

@@ -1,0 +1,132 @@
+//! Patterns that select calls in steps, such as `update parcels`, `DeleteMessage jobs` or `POST
+//! /parcels/{}`.
+
+use std::fmt;
+
+use rehearsal_core::normalized::{NormalizedCall, SignaturePattern};
+
+use super::spelling::{is_typo, replace_word, words};
+use super::{Protocol, Unsupported};
+
+/// A user-written pattern that matches all or part of a normalized call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CallPattern {
+    written: String,
+    form: SignaturePattern,
+    protocol: &'static dyn Protocol,
+}
+
+/// The error returned when a call pattern cannot be parsed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CallPatternError {
+    #[error(
+        "the call pattern is empty; use a pattern such as \"update parcels\", \
+         \"DeleteMessage\", \"POST /parcels\" or \"LPUSH jobs\""
+    )]
+    Empty,
+    /// The pattern is an HTTP method without a path.
+    #[error("`{0}` needs a path, as in \"{0} /parcels\"")]
+    MissingPath(String),
+}
+
+impl CallPattern {
+    /// Parses a pattern and infers its protocol.
+    ///
+    /// # Errors
+    /// Fails if the text is not a valid pattern for any protocol.
+    pub fn parse(written: &str) -> Result<Self, CallPatternError> {
+        // PostgreSQL is first in the list and accepts any text, so it must be tried last.
+        let protocols: Vec<_> = super::all().collect();
+        let mut protocols = protocols.into_iter().rev();
+        let parsed =
+            protocols.find_map(|protocol| Some((protocol, protocol.parse_pattern(written)?)));
+        let (protocol, form) = parsed.ok_or(CallPatternError::Empty)?;
+        Ok(Self {
+            written: written.trim().to_owned(),
+            form: form?,
+            protocol,
+        })
+    }
+
+    pub fn protocol(&self) -> &'static dyn Protocol {
+        self.protocol
+    }
+
+    /// Checks that the proxy can duplicate the matching calls.
+    ///
+    /// # Errors
+    /// Returns the reason why they cannot be duplicated.
+    pub fn check_duplication(&self) -> Result<(), Unsupported> {
+        self.protocol
+            .check_duplication(self.action().map(|(action, _)| action))
+    }
+
+    /// Returns whether a call matches this pattern.
+    pub fn matches(&self, call: &NormalizedCall) -> bool {
+        self.form.matches(&call.signature)
+    }
+
+    pub fn is_commit(&self) -> bool {
+        matches!(self.form, SignaturePattern::Commit(_))
+    }
+
+    /// Returns the action and its queue, if the pattern selects an action.
+    pub fn action(&self) -> Option<(&str, Option<&str>)> {
+        match &self.form {
+            SignaturePattern::Action(action, queue) => Some((action, queue.as_deref())),
+            _ => None,
+        }
+    }
+
+    /// Returns how different a call is from this pattern. Lower values are more similar.
+    pub fn distance(&self, call: &NormalizedCall) -> usize {
+        let (pattern, other) = (self.written.to_lowercase(), call.to_string().to_lowercase());
+        let pattern_words = pattern.split_whitespace();
+        let missing = pattern_words.filter(|word| !other.contains(word)).count();
+        let start: String = other.chars().take(pattern.chars().count()).collect();
+        missing * 100 + strsim::damerau_levenshtein(&pattern, &start)
+    }
+
+    /// Returns the distinct calls that are most similar to this pattern, best match first.
+    pub fn nearest<'s>(
+        &self,
+        calls: impl IntoIterator<Item = &'s NormalizedCall>,
+        limit: usize,
+    ) -> Vec<&'s NormalizedCall> {
+        let mut calls: Vec<&NormalizedCall> = calls.into_iter().collect();
+        calls.sort();
+        calls.dedup();
+        calls.sort_by_key(|call| self.distance(call));
+        calls.truncate(limit);
+        calls
+    }
+
+    /// Returns a corrected pattern if this one matches no call, but would after fixing one typo.
+    pub fn correct_typo(&self, calls: &[&NormalizedCall]) -> Option<Self> {
+        if calls.iter().any(|call| self.matches(call)) {
+            return None;
+        }
+        let written = self.to_string();
+        let texts: Vec<String> = calls.iter().map(ToString::to_string).collect();
+        // `state` is not a typo for `stage` if the system uses both words.
+        let is_used = |word: &str| texts.iter().flat_map(|it| words(it)).any(|it| it == word);
+        let unused: Vec<&str> = words(&written).filter(|word| !is_used(word)).collect();
+        calls.iter().zip(&texts).find_map(|(call, seen)| {
+            let typos = unused.iter().flat_map(|word| {
+                let candidate = words(seen).filter(move |candidate| is_typo(word, candidate));
+                candidate.map(move |candidate| (*word, candidate))
+            });
+            typos
+                .filter_map(|(word, candidate)| {
+                    Self::parse(&replace_word(&written, word, candidate)).ok()
+                })
+                .find(|corrected| corrected.matches(call))
+        })
+    }
+}
+
+impl fmt::Display for CallPattern {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.written)
+    }
+}

@@ -1,0 +1,208 @@
+//! Reads `mutants`: deliberate bugs that check whether a test suite catches them.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use indexmap::IndexMap;
+
+use super::command::{COMMAND_LIST, Command, read_commands};
+use super::container::read_plain_environment;
+use crate::keys::keys;
+use crate::reader::context::Context;
+use crate::reader::placeholders::Placeholders;
+use crate::reader::table::Table;
+use crate::reader::value::{child_path, list, mapping, scalar, text};
+use crate::yaml::node::{Node, Value};
+
+/// The placeholder for the mutant's name in an environment variable.
+const NAME_PLACEHOLDER: &str = "${mutant}";
+
+/// The `mutants` section.
+#[derive(Clone, Debug, Default)]
+pub struct Mutants {
+    /// Commands that replace `build` and compile in all mutants.
+    pub build: Option<Vec<Command>>,
+    /// The variables that every process gets to enable a mutant. `${mutant}` is replaced by its
+    /// name.
+    pub environment: BTreeMap<String, String>,
+    /// A file with more mutants, relative to the manifest.
+    pub file: Option<PathBuf>,
+    pub named: IndexMap<String, CodeMutant>,
+}
+
+/// A deliberate bug in the system's code.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CodeMutant {
+    /// A one-sentence description of the bug.
+    pub description: Option<String>,
+    /// The numbers or names of the team's rules that it violates.
+    pub rules: Vec<String>,
+    /// Variables that replace [`Mutants::environment`] for this mutant.
+    pub environment: Option<BTreeMap<String, String>>,
+    /// Command lines that build the system with only this mutant.
+    pub build: Option<Vec<String>>,
+    /// Whether `prepare` also runs with the mutant enabled.
+    pub prepares: bool,
+    /// The scenarios that should catch it, each as a feature file, a line in one, or `FEATURE: PART
+    /// OF A NAME`.
+    pub scenarios: Vec<String>,
+}
+
+impl Mutants {
+    /// Returns the environment variables that enable a mutant.
+    pub fn variables(&self, name: &str, mutant: &CodeMutant) -> BTreeMap<String, String> {
+        let variables = mutant.environment.as_ref().unwrap_or(&self.environment);
+        variables
+            .iter()
+            .map(|(variable, value)| (variable.clone(), value.replace(NAME_PLACEHOLDER, name)))
+            .collect()
+    }
+}
+
+keys! {
+    MutantsKeys: "mutants", "Mutation testing";
+
+    /// Commands that build the system with all mutants compiled in. They replace the top-level
+    /// `build`.
+    BUILD("build") {
+        shape: COMMAND_LIST,
+        default: Described("the top-level `build`"),
+        example: "[cargo build --features mutants]",
+    }
+    /// Environment variables that enable a mutant in every process. `${mutant}` is replaced by the
+    /// mutant's name.
+    ENVIRONMENT("environment") {
+        shape: Map(&Scalar),
+        default: Described("none"),
+        example: r#"{ MUTANT: "${mutant}" }"#,
+    }
+    /// A file with more mutants, in the same format as `named`. The path is relative to the
+    /// manifest.
+    FILE("file") { shape: Text, default: Described("none"), example: "mutants.yaml" }
+    /// The mutants, by name. See `mutant`.
+    NAMED("named") { shape: Map(&Table(MutantKeys::ALL)), default: Described("none") }
+}
+
+pub(crate) fn read_mutants<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<Mutants> {
+    let table = Table::read(cx, node, MutantsKeys::ALL, "`mutants`")?;
+    let build = match table.get(MutantsKeys::BUILD) {
+        None => Some(None),
+        Some(node) => {
+            let key_path = table.key_path(MutantsKeys::BUILD);
+            read_commands(cx, node, &key_path, &Placeholders::for_build()).map(Some)
+        }
+    };
+    let environment = match table.get(MutantsKeys::ENVIRONMENT) {
+        None => Some(BTreeMap::new()),
+        Some(node) => read_plain_environment(cx, node, &table.key_path(MutantsKeys::ENVIRONMENT)),
+    };
+    let file = table.text(cx, MutantsKeys::FILE);
+    let named = match table.get(MutantsKeys::NAMED) {
+        None => Some(IndexMap::new()),
+        Some(node) => read_named_mutants(cx, node, &table.key_path(MutantsKeys::NAMED)),
+    };
+    Some(Mutants {
+        build: build?,
+        environment: environment?,
+        file: file?.map(|(file, _)| PathBuf::from(file)),
+        named: named?,
+    })
+}
+
+pub(crate) fn read_named_mutants<'n>(
+    cx: &mut Context<'n>,
+    node: &'n Node,
+    title: &str,
+) -> Option<IndexMap<String, CodeMutant>> {
+    let mutants: Vec<_> = mapping(cx, node, title)?
+        .into_iter()
+        .map(|(name, _, node)| {
+            Some((
+                name.to_owned(),
+                read_mutant(cx, &child_path(title, name), node)?,
+            ))
+        })
+        .collect();
+    mutants.into_iter().collect()
+}
+
+keys! {
+    MutantKeys: "mutant", "Mutants";
+
+    /// A one-sentence description of the bug.
+    DESCRIPTION("description") {
+        shape: Text,
+        default: Described("none"),
+        example: "The API returns a job ID before the job is committed.",
+    }
+    /// The numbers or names of your own design rules that this bug violates.
+    RULES("rules") { shape: List(&Scalar), default: Described("none"), example: "[1, submit]" }
+    /// Environment variables that enable this mutant in every process.
+    ENVIRONMENT("environment") {
+        shape: Map(&Scalar),
+        default: Described("`mutants.environment`"),
+        example: "{ EARLY: 1 }",
+    }
+    /// Commands that build the system with only this mutant.
+    BUILD("build") {
+        shape: COMMAND_LIST,
+        default: Described("`mutants.build`"),
+        example: "[make early]",
+    }
+    /// Set this if the mutant changes the `prepare` commands, such as a migration. The mutant then
+    /// runs with its own servers.
+    PREPARES("prepares") { shape: Flag, default: Literal("false"), example: "true" }
+    /// The scenarios that should catch this mutant. Each is a feature file, a line in one, or
+    /// `FEATURE: PART OF A NAME`. Other scenarios run only if these miss it.
+    SCENARIOS("scenarios") {
+        shape: List(&Text),
+        default: Described("none"),
+        example: r#"["submission: early reply"]"#,
+    }
+}
+
+fn read_mutant<'n>(cx: &mut Context<'n>, title: &str, node: &'n Node) -> Option<CodeMutant> {
+    let table = Table::read(cx, node, MutantKeys::ALL, title)?;
+    let description = table.text(cx, MutantKeys::DESCRIPTION);
+    let environment = match table.get(MutantKeys::ENVIRONMENT) {
+        None => Some(None),
+        Some(node) => {
+            read_plain_environment(cx, node, &table.key_path(MutantKeys::ENVIRONMENT)).map(Some)
+        }
+    };
+    let rules = read_list(cx, &table, MutantKeys::RULES);
+    let build = match table.get(MutantKeys::BUILD) {
+        None => Some(None),
+        Some(_) => read_list(cx, &table, MutantKeys::BUILD).map(Some),
+    };
+    let prepares = table.flag(cx, MutantKeys::PREPARES);
+    let scenarios = read_list(cx, &table, MutantKeys::SCENARIOS);
+    Some(CodeMutant {
+        description: description?.map(|(text, _)| text.to_owned()),
+        rules: rules?,
+        environment: environment?,
+        build: build?,
+        prepares: prepares?,
+        scenarios: scenarios?,
+    })
+}
+
+/// Reads a list of scalars, or a single string.
+fn read_list<'n>(
+    cx: &mut Context<'n>,
+    table: &Table<'n>,
+    key: &'static str,
+) -> Option<Vec<String>> {
+    let Some(node) = table.get(key) else {
+        return Some(Vec::new());
+    };
+    let key_path = table.key_path(key);
+    if matches!(node.value, Value::Text(_)) {
+        return Some(vec![text(cx, node, &key_path)?.to_owned()]);
+    }
+    let items: Vec<_> = list(cx, node, &key_path)?
+        .iter()
+        .map(|item| scalar(cx, item, &key_path).map(str::to_owned))
+        .collect();
+    items.into_iter().collect()
+}

@@ -1,0 +1,167 @@
+//! The data directory of one server, which is either temporary or persistent.
+
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use nix::sys::statvfs::statvfs;
+use rehearsal_core::private_dir::PrivateDir;
+use rehearsal_process::{Account, Registry};
+
+use super::copy;
+use super::error::DatabaseError;
+use super::installation::Installation;
+use super::server::blocking;
+use super::template::PASSWORD_FILE;
+
+/// The space that all servers and databases of a run may need.
+const REQUIRED_SPACE: u64 = 1 << 30;
+/// A file system that is backed by memory.
+const SHM_DIR: &str = "/dev/shm";
+
+/// Returns the default parent directory for temporary data. It is in memory if there is enough
+/// space, but containers have only 64 MiB there by default.
+pub(super) fn default_base() -> PathBuf {
+    if free_space(Path::new(SHM_DIR)).is_some_and(|bytes| bytes >= REQUIRED_SPACE) {
+        PathBuf::from(SHM_DIR)
+    } else {
+        std::env::temp_dir()
+    }
+}
+
+/// Returns every directory that [`default_base`] can choose.
+pub fn default_bases() -> [PathBuf; 2] {
+    [PathBuf::from(SHM_DIR), std::env::temp_dir()]
+}
+
+/// Returns the free space in a directory's file system, in bytes.
+fn free_space(directory: &Path) -> Option<u64> {
+    let stats = statvfs(directory).ok()?;
+    // The integer widths differ between platforms.
+    let bytes = u128::from(stats.blocks_available()) * u128::from(stats.fragment_size());
+    u64::try_from(bytes).ok()
+}
+
+/// The data directory of one server.
+#[derive(Clone, Debug)]
+pub(super) struct DataDir {
+    /// The canonical path.
+    pub(super) path: PathBuf,
+    /// The directory to remove when the server stops, if the data is temporary.
+    pub(super) temporary: Option<PathBuf>,
+    /// PostgreSQL's own lock file does not work across PID namespaces. Each server is process 1, so
+    /// it mistakes the other's lock for its own.
+    _lock: Option<Arc<File>>,
+}
+
+impl DataDir {
+    /// Creates a copy of the template that is removed after the run.
+    pub(super) async fn temporary(
+        base: &Path,
+        template: PathBuf,
+        account: Option<Account>,
+        registry: &Registry,
+    ) -> Result<Self, DatabaseError> {
+        let directory = create_server_directory(base, account, registry)?;
+        let path = directory.join("data");
+        let target = path.clone();
+        blocking(move || copy::copy_tree(&template, &target, account)).await?;
+        Ok(Self {
+            path,
+            temporary: Some(directory),
+            _lock: None,
+        })
+    }
+
+    /// Opens a directory that outlives the server. It is filled from the template if it is empty or
+    /// missing.
+    pub(super) async fn persistent(
+        data: PathBuf,
+        template: PathBuf,
+        installation: &Installation,
+        account: Option<Account>,
+    ) -> Result<Self, DatabaseError> {
+        let invalid = |reason: String| DatabaseError::DataDirectory {
+            path: data.clone(),
+            reason,
+        };
+        match is_empty(&data) {
+            Ok(true) => {
+                let target = data.clone();
+                blocking(move || {
+                    // The copy creates the directory itself, with the right owner and mode.
+                    match fs::remove_dir(&target) {
+                        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                            return Err(DatabaseError::file("replace", &target)(error));
+                        }
+                        _ => {}
+                    }
+                    copy::copy_tree(&template, &target, account)
+                })
+                .await?;
+            }
+            Ok(false) => {}
+            Err(error) => return Err(DatabaseError::file("read", &data)(error)),
+        }
+        let path = data
+            .canonicalize()
+            .map_err(DatabaseError::file("find", &data))?;
+        let data_version = fs::read_to_string(path.join("PG_VERSION")).map_err(|_| {
+            invalid("it contains other files; choose an empty or new directory".to_owned())
+        })?;
+        let version = &installation.version;
+        if data_version.trim() != version.major.to_string() {
+            return Err(invalid(format!(
+                "it was created by PostgreSQL {}, but this is version {version}",
+                data_version.trim()
+            )));
+        }
+        if !path.join(PASSWORD_FILE).exists() {
+            return Err(invalid(
+                "it was created by another program; choose an empty or new directory".to_owned(),
+            ));
+        }
+        let lock_path = path.join("rehearsal.lock");
+        let lock = OpenOptions::new()
+            .create(true)
+            .truncate(false)
+            .write(true)
+            .open(&lock_path);
+        let lock = lock.map_err(DatabaseError::file("open", &lock_path))?;
+        lock.try_lock()
+            .map_err(|_| invalid("another server is using it".to_owned()))?;
+        Ok(Self {
+            path,
+            temporary: None,
+            _lock: Some(Arc::new(lock)),
+        })
+    }
+}
+
+/// Creates a directory below `base` that the server's account can enter. The run removes it.
+pub(super) fn create_server_directory(
+    base: &Path,
+    account: Option<Account>,
+    registry: &Registry,
+) -> Result<PathBuf, DatabaseError> {
+    static NUMBER: AtomicU32 = AtomicU32::new(1);
+    let number = NUMBER.fetch_add(1, Ordering::Relaxed);
+    let base = base
+        .canonicalize()
+        .map_err(DatabaseError::file("find", base))?;
+    let directory = registry.create_directory(&base, &format!("database-{number}"))?;
+    if account.is_some() {
+        PrivateDir::create_searchable(&directory)?;
+    }
+    Ok(directory)
+}
+
+fn is_empty(directory: &Path) -> io::Result<bool> {
+    match fs::read_dir(directory) {
+        Ok(mut entries) => Ok(entries.next().is_none()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
+        Err(error) => Err(error),
+    }
+}

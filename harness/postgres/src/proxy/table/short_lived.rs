@@ -1,0 +1,142 @@
+//! Detects rows that were inserted and deleted between two scans. No scan sees such a row, but its
+//! ID appears in the replies of two concurrent calls.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+
+use rehearsal_core::ids::CallId;
+use rehearsal_proxy::call::QueueEffect;
+use rehearsal_proxy::intercept::Call;
+
+use super::state::{Row, RowState, TrackedRows};
+use super::watcher::CallEffects;
+
+/// A reply that contains the ID of a row that no scan has seen.
+#[derive(Debug)]
+pub(super) struct Mention {
+    pub(super) queue: String,
+    pub(super) row: String,
+    pub(super) call: Arc<Call>,
+    pub(super) by_consumer: bool,
+    /// The other calls that were in flight at the time.
+    pub(super) concurrent: Arc<HashSet<CallId>>,
+}
+
+impl Mention {
+    fn key(&self) -> (String, String) {
+        (self.queue.clone(), self.row.clone())
+    }
+}
+
+/// Mentions that have not been paired yet.
+#[derive(Debug, Default)]
+pub(super) struct ShortLivedRows {
+    mentions: Vec<Mention>,
+    /// The indexes into `mentions` for each queue and row.
+    indexes: HashMap<(String, String), BTreeSet<usize>>,
+}
+
+impl ShortLivedRows {
+    /// Records a mention. If it completes a pair, returns the effects on the row.
+    pub(super) fn record(&mut self, second: Mention, rows: &mut TrackedRows) -> CallEffects {
+        let indexes = self.indexes.entry(second.key()).or_default();
+        let found = indexes.iter().copied().find(|at| {
+            let first = &self.mentions[*at];
+            first.by_consumer != second.by_consumer && first.concurrent.contains(&second.call.id)
+        });
+        let Some(at) = found else {
+            indexes.insert(self.mentions.len());
+            self.mentions.push(second);
+            return Vec::new();
+        };
+        indexes.remove(&at);
+        let first = self.mentions.swap_remove(at);
+        if let Some(moved) = self.mentions.get(at) {
+            let indexes = self.indexes.entry(moved.key()).or_default();
+            indexes.remove(&self.mentions.len());
+            indexes.insert(at);
+        }
+        let Mention {
+            queue, row, call, ..
+        } = second;
+        if first.by_consumer {
+            // The consumer's reply was already delivered, so its stage hits were missed.
+            let command = format!("a pop that finished before the insert of row {row}");
+            return vec![(
+                first.call,
+                vec![QueueEffect::Unobservable { queue, command }],
+            )];
+        }
+        let tracked = rows.enqueue(&queue, &row, &Row::default());
+        let sent = QueueEffect::Sent(tracked.item(&queue));
+        let delivered = tracked.deliver(&queue, &call.caller, RowState::InFlight);
+        let deleted = QueueEffect::Deleted(tracked.item(&queue), tracked.receipt());
+        rows.tracked.remove(&row);
+        vec![(first.call, vec![sent]), (call, vec![delivered, deleted])]
+    }
+
+    /// Drops the mentions that no call in flight can complete.
+    pub(super) fn prune(&mut self, in_flight: &HashSet<CallId>) {
+        let before = self.mentions.len();
+        self.mentions
+            .retain(|it| !it.concurrent.is_disjoint(in_flight));
+        if self.mentions.len() < before || self.mentions.is_empty() {
+            self.indexes = HashMap::new();
+            for (at, mention) in self.mentions.iter().enumerate() {
+                self.indexes.entry(mention.key()).or_default().insert(at);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proxy::PgRequest;
+    use rehearsal_core::ids::{Caller, ConnectionId};
+    use rehearsal_proxy::intercept::Request;
+
+    fn mention(id: u64, by_consumer: bool, concurrent: u64) -> Mention {
+        let request = PgRequest {
+            statements: Vec::new(),
+            transaction: crate::proxy::Statements::default(),
+            commits: true,
+            other_database: None,
+        };
+        let call = Call {
+            id: CallId(id),
+            caller: Caller::Client,
+            dependency: "database".into(),
+            connection: ConnectionId(id),
+            request: Request::new(request),
+        };
+        Mention {
+            queue: "jobs".to_owned(),
+            row: "7".to_owned(),
+            call: Arc::new(call),
+            by_consumer,
+            concurrent: Arc::new(HashSet::from([CallId(concurrent)])),
+        }
+    }
+
+    fn effects(first: Mention, second: Mention) -> Vec<QueueEffect> {
+        let (mut short_lived, mut rows) = (ShortLivedRows::default(), TrackedRows::default());
+        assert!(short_lived.record(first, &mut rows).is_empty());
+        let changes = short_lived.record(second, &mut rows);
+        changes
+            .into_iter()
+            .flat_map(|(_, effects)| effects)
+            .collect()
+    }
+
+    #[test]
+    fn pairs_only_concurrent_producer_and_consumer() {
+        use QueueEffect::{Deleted, Delivered, Sent, Unobservable};
+        let popped = effects(mention(1, false, 2), mention(2, true, 9));
+        assert!(matches!(popped[..], [Sent(_), Delivered(..), Deleted(..)]));
+        let overtaken = effects(mention(1, true, 2), mention(2, false, 9));
+        assert!(matches!(overtaken[..], [Unobservable { .. }]));
+        assert!(effects(mention(1, false, 3), mention(2, true, 9)).is_empty());
+        assert!(effects(mention(1, true, 2), mention(2, true, 9)).is_empty());
+    }
+}

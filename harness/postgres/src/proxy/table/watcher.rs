@@ -1,0 +1,641 @@
+//! Scans queue tables after each call and attributes row changes to calls.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use indexmap::IndexMap;
+use rehearsal_core::ids::{CallId, Caller, ConnectionId, RoleName};
+use rehearsal_manifest::protocol::postgres::TableQueue;
+use rehearsal_proxy::call::{Item, QueueEffect};
+use rehearsal_proxy::dependency::Expiry;
+use rehearsal_proxy::intercept::{Call, Interceptor};
+use sqlx::postgres::PgRow;
+use sqlx::{PgExecutor, PgPool, Row as _};
+
+use super::change::{self, Actor};
+use super::evidence::{Evidence, ReturnedValues, may_write};
+use super::message_id;
+use super::mirror::{Mirror, ScannedBucket};
+use super::short_lived::{Mention, ShortLivedRows};
+use super::state::{Row, RowState, TrackedRow, TrackedRows};
+use crate::proxy::PgRequest;
+
+/// The time allowed for a scan.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Queue effects, grouped by the call that caused them.
+pub(crate) type CallEffects = Vec<(Arc<Call>, Vec<QueueEffect>)>;
+
+/// Tracks the rows of one database's queue tables. All proxies of a rehearsal share it.
+#[derive(Debug, Default)]
+pub(crate) struct TableWatcher {
+    queues: IndexMap<String, TableQueue>,
+    /// The roles that consume each queue, according to the manifest.
+    consumers: HashMap<String, BTreeSet<RoleName>>,
+    pool: Option<PgPool>,
+    /// The calls that were forwarded but not yet followed by a scan.
+    in_flight: Mutex<HashSet<CallId>>,
+    /// The PID of the server process for each connection.
+    backend_pids: Mutex<HashMap<ConnectionId, i32>>,
+    /// The rows that match no queue's `where` and have not been reported yet.
+    unrelated_rows: Mutex<Vec<String>>,
+    state: tokio::sync::Mutex<WatcherState>,
+}
+
+#[derive(Debug, Default)]
+struct WatcherState {
+    /// The tracked rows and the latest scan of each queue.
+    queues: HashMap<String, (TrackedRows, Mirror)>,
+    open: HashMap<ConnectionId, Evidence>,
+    /// The calls after which a scan failed.
+    unscanned: Vec<(Arc<Call>, Evidence)>,
+    /// The changes that have not been attributed to a call yet.
+    unattributed: BTreeMap<(String, String), UnattributedChange>,
+    short_lived: ShortLivedRows,
+}
+
+impl WatcherState {
+    fn queue_mut(&mut self, queue: &str) -> &mut (TrackedRows, Mirror) {
+        self.queues.entry(queue.to_owned()).or_default()
+    }
+}
+
+/// A change that one of several calls made.
+#[derive(Debug, Default)]
+struct UnattributedChange {
+    /// The calls that were in flight when the change was first seen, and still are.
+    suspects: HashSet<CallId>,
+    /// The callers of finished calls that may also have made the change.
+    others: Vec<Caller>,
+}
+
+/// A summary of a call's reply.
+#[derive(Debug, Default)]
+pub(crate) struct ReplySummary {
+    /// Whether the call ended a transaction, successfully or not.
+    pub(crate) ended: bool,
+    /// Whether a transaction is open after the call.
+    pub(crate) open: bool,
+    pub(crate) returned: ReturnedValues,
+}
+
+/// A call that may have changed rows, with the evidence from its transaction.
+type Candidate<'a> = (&'a Arc<Call>, &'a Evidence);
+
+impl TableWatcher {
+    pub(crate) fn new(
+        queues: IndexMap<String, TableQueue>,
+        consumers: HashMap<String, BTreeSet<RoleName>>,
+        pool: PgPool,
+    ) -> Self {
+        Self {
+            queues,
+            consumers,
+            pool: Some(pool),
+            ..Self::default()
+        }
+    }
+
+    /// Returns whether the database has any queue tables.
+    pub(crate) fn has_queues(&self) -> bool {
+        !self.queues.is_empty()
+    }
+
+    fn in_flight(&self) -> MutexGuard<'_, HashSet<CallId>> {
+        self.in_flight
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn backend_pids(&self) -> MutexGuard<'_, HashMap<ConnectionId, i32>> {
+        self.backend_pids
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn unrelated_rows(&self) -> MutexGuard<'_, Vec<String>> {
+        self.unrelated_rows
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reports the rows that belong to no queue. Holding the lock makes other replies wait until
+    /// they are reported.
+    pub(crate) fn report_unrelated_rows(&self, interceptor: &dyn Interceptor) {
+        for row in self.unrelated_rows().drain(..) {
+            interceptor.on_unrelated_id(row);
+        }
+    }
+
+    /// Records the server process of a connection.
+    pub(crate) fn set_backend_pid(&self, connection: ConnectionId, pid: i32) {
+        if self.has_queues() {
+            self.backend_pids().insert(connection, pid);
+        }
+    }
+
+    /// Records that a call is about to be forwarded.
+    pub(crate) fn on_forward(&self, call: &Call) {
+        if self.has_queues() && pg_request(call).is_some_and(may_affect_tables) {
+            self.in_flight().insert(call.id);
+        }
+    }
+
+    /// Stops treating a call as in flight.
+    pub(crate) fn forget(&self, call: CallId) {
+        self.in_flight().remove(&call);
+    }
+
+    /// Scans the tables after a reply. Returns the effects of this call and of any others that can
+    /// now be attributed.
+    pub(crate) async fn on_reply(&self, call: &Arc<Call>, summary: ReplySummary) -> CallEffects {
+        let Some(request) = pg_request(call).filter(|_| self.has_queues()) else {
+            return Vec::new();
+        };
+        if !may_affect_tables(request) {
+            return Vec::new();
+        }
+        let mut state = self.state.lock().await;
+        let scanned = self.scan(&mut state).await;
+        self.forget(call.id);
+        let mut evidence = self.take_evidence(&mut state, call.connection);
+        evidence.add(&request.statements, &summary.returned);
+        if scanned.is_err() {
+            state.unscanned.push((Arc::clone(call), evidence));
+            return Vec::new();
+        }
+        let mut changes = self.attribute_changes(&mut state, call, &evidence, summary.ended);
+        self.refresh_finished(&mut changes).await;
+        if summary.open {
+            let locked = self.deliver_locked_rows(&mut state, call, &evidence);
+            changes.push((Arc::clone(call), locked));
+            state.open.insert(call.connection, evidence);
+        }
+        changes.retain(|(_, effects)| !effects.is_empty());
+        changes
+    }
+
+    /// Handles a closed connection. Rows that its last transaction held are released, unless its
+    /// final call took effect.
+    pub(crate) async fn on_close(
+        &self,
+        connection: ConnectionId,
+        last: Option<&Arc<Call>>,
+    ) -> CallEffects {
+        if !self.has_queues() {
+            return Vec::new();
+        }
+        self.backend_pids().remove(&connection);
+        let mut changes = Vec::new();
+        let mut state = self.state.lock().await;
+        if let Some(call) = last.filter(|call| self.in_flight().remove(&call.id)) {
+            let mut evidence = self.take_evidence(&mut state, connection);
+            if let Some(request) = pg_request(call) {
+                evidence.add(&request.statements, &ReturnedValues::default());
+            }
+            match self.scan(&mut state).await {
+                Ok(()) => {
+                    changes = self.attribute_changes(&mut state, call, &evidence, true);
+                    self.refresh_finished(&mut changes).await;
+                }
+                Err(_) => state.unscanned.push((Arc::clone(call), evidence)),
+            }
+        }
+        state.open.remove(&connection);
+        for (rows, mirror) in state.queues.values_mut() {
+            for id in mirror.dirty() {
+                if let Some(tracked) = rows.tracked.get_mut(id)
+                    && tracked.is_locked_by(connection)
+                    && let RowState::Locked(_, call) = tracked.state.clone()
+                {
+                    changes.push((call, vec![tracked.release()]));
+                }
+            }
+        }
+        changes.retain(|(_, effects)| !effects.is_empty());
+        changes
+    }
+
+    /// Removes and returns the evidence of a connection's open transaction.
+    fn take_evidence(&self, state: &mut WatcherState, connection: ConnectionId) -> Evidence {
+        let open = state.open.remove(&connection);
+        open.unwrap_or_else(|| Evidence::new(self.queues.values()))
+    }
+
+    /// Marks the rows that a call's open transaction has locked and received as delivered.
+    fn deliver_locked_rows(
+        &self,
+        state: &mut WatcherState,
+        call: &Arc<Call>,
+        evidence: &Evidence,
+    ) -> Vec<QueueEffect> {
+        let mut effects = Vec::new();
+        let holder = self.backend_pids().get(&call.connection).copied();
+        let Some(holder) = holder else {
+            return effects;
+        };
+        for (name, queue) in &self.queues {
+            let (rows, mirror) = state.queue_mut(name);
+            let mut locked = Vec::new();
+            for id in mirror.held_by(holder) {
+                if let Some(tracked) = rows.tracked.get_mut(id)
+                    && matches!(tracked.state, RowState::Waiting)
+                    && evidence.returned_row(queue, id)
+                {
+                    let at = RowState::Locked(call.connection, Arc::clone(call));
+                    effects.push(tracked.deliver(name, &call.caller, at));
+                    locked.push(id.clone());
+                }
+            }
+            for id in locked {
+                mirror.mark_dirty(id);
+            }
+        }
+        effects
+    }
+
+    /// Compares the scan with the tracked rows and attributes each change to a call.
+    fn attribute_changes(
+        &self,
+        state: &mut WatcherState,
+        call: &Arc<Call>,
+        evidence: &Evidence,
+        ended: bool,
+    ) -> CallEffects {
+        let unscanned = std::mem::take(&mut state.unscanned);
+        let unscanned = unscanned.iter().map(|(call, evidence)| (call, evidence));
+        let candidates: Vec<Candidate<'_>> =
+            unscanned.chain(ended.then_some((call, evidence))).collect();
+        let in_flight = Arc::new(self.in_flight().clone());
+        let mut changes: CallEffects = Vec::new();
+        for (name, queue) in &self.queues {
+            let (rows, mirror) = state.queues.entry(name.clone()).or_default();
+            for id in mirror.dirty() {
+                let row = mirror.get(id);
+                let could_change = |(call, evidence): &Candidate<'_>| {
+                    let actor = actor(call, evidence);
+                    change::is_changed(queue, rows.tracked.get(id), row, &actor)
+                };
+                let mut possible: Vec<Candidate<'_>> =
+                    candidates.iter().copied().filter(could_change).collect();
+                // No call that could have made this change has finished yet.
+                if possible.is_empty() {
+                    continue;
+                }
+                let key = (name.clone(), id.clone());
+                let identified = find_by_evidence(&possible, queue, id, rows.tracked.get(id), row);
+                let mut others: Vec<Caller> = Vec::new();
+                let culprit = if let Some(at) = identified {
+                    possible.swap_remove(at)
+                } else {
+                    let unattributed = state.unattributed.entry(key.clone());
+                    let unattributed = unattributed.or_insert_with(|| UnattributedChange {
+                        suspects: in_flight.iter().copied().collect(),
+                        others: Vec::new(),
+                    });
+                    unattributed
+                        .suspects
+                        .retain(|suspect| in_flight.contains(suspect));
+                    let callers = possible.iter().map(|(call, _)| call.caller.clone());
+                    unattributed.others.extend(callers);
+                    if !unattributed.suspects.is_empty() {
+                        continue;
+                    }
+                    others = std::mem::take(&mut unattributed.others);
+                    possible.swap_remove(0)
+                };
+                state.unattributed.remove(&key);
+                let alone = in_flight.is_empty() && possible.is_empty();
+                let may_claim = alone || self.may_claim((name, queue), culprit);
+                let mut effects = change::apply(
+                    (name, queue),
+                    rows,
+                    (id, row),
+                    &actor(culprit.0, culprit.1),
+                    may_claim,
+                );
+                // The change cannot be attributed, and the candidates have different callers.
+                if others.iter().any(|other| *other != culprit.0.caller) {
+                    effects.push(QueueEffect::Unobservable {
+                        queue: name.clone(),
+                        command: format!("one of several concurrent calls ({})", culprit.0.id),
+                    });
+                }
+                changes.push((Arc::clone(culprit.0), effects));
+            }
+        }
+        for candidate in candidates {
+            changes.extend(self.short_lived_effects(state, candidate, &in_flight));
+        }
+        state.short_lived.prune(&in_flight);
+        sends_first(changes)
+    }
+
+    /// Returns the effects on rows that appear in a call's replies but in no scan.
+    fn short_lived_effects(
+        &self,
+        state: &mut WatcherState,
+        actor: Candidate<'_>,
+        in_flight: &Arc<HashSet<CallId>>,
+    ) -> CallEffects {
+        let mut changes = Vec::new();
+        // With a `where` filter, it is unknown whether such a row belonged to the queue.
+        for (name, queue) in self.queues.iter().filter(|(_, it)| it.filter.is_none()) {
+            let by_consumer = self.may_claim((name, queue), actor);
+            for row in actor.1.returned_ids(queue, by_consumer) {
+                let mut queues = state.queues.values();
+                if queues
+                    .any(|(rows, mirror)| mirror.get(row).is_some() || rows.has_ever_tracked(row))
+                {
+                    continue;
+                }
+                let mention = Mention {
+                    queue: name.clone(),
+                    row: row.to_owned(),
+                    call: Arc::clone(actor.0),
+                    by_consumer,
+                    concurrent: Arc::clone(in_flight),
+                };
+                let (rows, _) = state.queues.entry(name.clone()).or_default();
+                changes.extend(state.short_lived.record(mention, rows));
+            }
+        }
+        changes
+    }
+
+    /// Returns whether a call may be claiming rows rather than inserting them.
+    fn may_claim(
+        &self,
+        (name, queue): (&str, &TableQueue),
+        (call, evidence): Candidate<'_>,
+    ) -> bool {
+        let roles = self.consumers.get(name);
+        let consumes = match (&call.caller, roles) {
+            (Caller::Process(incarnation), Some(roles)) => roles.contains(&incarnation.role),
+            (Caller::Process(_), None) => true,
+            _ => false,
+        };
+        consumes && !evidence.only_inserts(queue)
+    }
+
+    /// Scans all queues and updates their mirrors.
+    async fn scan(&self, state: &mut WatcherState) -> Result<(), String> {
+        for (name, queue) in &self.queues {
+            let pool = self.pool.as_ref().ok_or("no connection")?;
+            let (rows, mirror) = state.queue_mut(name);
+            self.scan_queue(pool, (name, queue), rows, mirror).await?;
+        }
+        Ok(())
+    }
+
+    async fn scan_queue(
+        &self,
+        connection: impl PgExecutor<'_>,
+        (name, queue): (&str, &TableQueue),
+        rows: &TrackedRows,
+        mirror: &mut Mirror,
+    ) -> Result<(), String> {
+        mirror.prepare_scan(queue, rows);
+        let (buckets, digests) = mirror.digests();
+        let sql = crate::proxy::table::scan_sql(queue, self.queues.values());
+        let query = sqlx::query(sqlx::AssertSqlSafe(sql))
+            .bind(buckets)
+            .bind(digests)
+            .fetch_all(connection);
+        let result_rows = tokio::time::timeout(SCAN_TIMEOUT, query)
+            .await
+            .map_err(|_| "the query timed out".to_owned())?;
+        let (buckets, others) = result_rows
+            .and_then(|result_rows| parse_scan(&result_rows))
+            .map_err(|error| error.to_string())?;
+        self.unrelated_rows()
+            .extend(others.iter().map(|id| message_id(name, id)));
+        for (at, bucket) in buckets {
+            mirror.replace(at, bucket);
+        }
+        Ok(())
+    }
+
+    /// Updates the content of finished rows that are still in the table.
+    async fn refresh_finished(&self, changes: &mut CallEffects) {
+        let Some(pool) = &self.pool else { return };
+        for (name, queue) in &self.queues {
+            let mut finished: HashMap<String, &mut Item> = HashMap::new();
+            for effect in changes.iter_mut().flat_map(|(_, effects)| effects) {
+                if let QueueEffect::Deleted(item, _) = effect
+                    && item.queue == *name
+                    && let Some(entry) = &item.entry_id
+                {
+                    let id = String::from_utf8_lossy(entry).into_owned();
+                    finished.entry(id).or_insert(item);
+                }
+            }
+            if finished.is_empty() {
+                continue;
+            }
+            let ids: Vec<String> = finished.keys().cloned().collect();
+            let query = sqlx::query_as::<_, (String, String)>(sqlx::AssertSqlSafe(
+                crate::proxy::table::rows_by_id_sql(queue),
+            ))
+            .bind(ids)
+            .fetch_all(pool);
+            // If the query fails, keep the last known content.
+            let Ok(Ok(rows)) = tokio::time::timeout(SCAN_TIMEOUT, query).await else {
+                continue;
+            };
+            for (id, text) in rows {
+                if let Some(item) = finished.get_mut(&id) {
+                    item.body = text.into();
+                }
+            }
+        }
+    }
+
+    /// Returns the numbers of visible, in-flight and delayed rows in a queue.
+    ///
+    /// # Errors
+    /// Fails if the table cannot be read, or if a scan failed earlier and left a change
+    /// unattributed.
+    pub(crate) async fn counts(&self, queue: &str) -> Result<(i64, i64, i64), sqlx::Error> {
+        self.rescan().await?;
+        let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(queue)) else {
+            return Ok((0, 0, 0));
+        };
+        sqlx::query_as(sqlx::AssertSqlSafe(crate::proxy::table::counts_sql(queue)))
+            .fetch_one(pool)
+            .await
+    }
+
+    /// Repeats the scan if one has failed. Fails if a row changed in the meantime.
+    async fn rescan(&self) -> Result<(), sqlx::Error> {
+        let mut state = self.state.lock().await;
+        if state.unscanned.is_empty() {
+            return Ok(());
+        }
+        self.scan(&mut state).await.map_err(sqlx::Error::Protocol)?;
+        let unscanned = &state.unscanned;
+        let unknown = self.queues.iter().find(|(name, queue)| {
+            state.queues.get(*name).is_some_and(|(rows, mirror)| {
+                mirror.dirty().any(|id| {
+                    let (tracked, row) = (rows.tracked.get(id), mirror.get(id));
+                    unscanned.iter().any(|(call, evidence)| {
+                        change::is_changed(queue, tracked, row, &actor(call, evidence))
+                    })
+                })
+            })
+        });
+        if let Some((name, _)) = unknown {
+            return Err(sqlx::Error::Protocol(format!(
+                "cannot determine which call changed queue `{name}`, because its table could \
+                 not be read after {} calls",
+                unscanned.len()
+            )));
+        }
+        state.unscanned.clear();
+        Ok(())
+    }
+
+    /// Inserts a row on behalf of the harness and returns its queue message ID.
+    pub(crate) async fn put(&self, name: &str, body: &str) -> Result<String, sqlx::Error> {
+        let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(name)) else {
+            return Err(sqlx::Error::RowNotFound);
+        };
+        let mut state = self.state.lock().await;
+        let put = queue.insert.clone().unwrap_or_default();
+        let sql = format!("with put as ({put}) select (put.*)::text from put");
+        // Scan inside the transaction, before a consumer can take the row.
+        let mut transaction = pool.begin().await?;
+        let row: (String,) = sqlx::query_as(sqlx::AssertSqlSafe(sql))
+            .bind(body)
+            .fetch_one(&mut *transaction)
+            .await?;
+        let id = row.0.trim_matches(['(', ')']).to_owned();
+        let (rows, mirror) = state.queue_mut(name);
+        mirror.force_read(&id);
+        self.scan_queue(&mut *transaction, (name, queue), rows, mirror)
+            .await
+            .map_err(sqlx::Error::Protocol)?;
+        transaction.commit().await?;
+        mirror.mark_dirty(id.clone());
+        if let Some(row) = mirror.get(&id) {
+            return Ok(rows.enqueue(name, &id, row).message_id.clone());
+        }
+        Ok(message_id(name, &id))
+    }
+
+    /// Expires the delivery of a row whose consumer has died.
+    pub(crate) async fn expire(&self, name: &str, receipt: &str) -> Result<Expiry, sqlx::Error> {
+        let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(name)) else {
+            return Ok(Expiry::Unchanged);
+        };
+        let mut state = self.state.lock().await;
+        let (rows, mirror) = state.queue_mut(name);
+        let mut all_tracked = rows.tracked.values_mut();
+        let Some(tracked) = all_tracked.find(|tracked| tracked.receipt() == receipt) else {
+            return Ok(Expiry::Unchanged);
+        };
+        tracked.owner = None;
+        match tracked.state {
+            RowState::Waiting => return Ok(Expiry::Visible),
+            RowState::Locked(..) => {
+                tracked.state = RowState::Waiting;
+                return Ok(Expiry::Visible);
+            }
+            RowState::InFlight => {}
+        }
+        let Some(expire) = &queue.expire else {
+            return Ok(Expiry::Unchanged);
+        };
+        let id = tracked.row_id.clone();
+        sqlx::query(sqlx::AssertSqlSafe(expire.clone()))
+            .bind(id.clone())
+            .execute(pool)
+            .await?;
+        self.scan_queue(pool, (name, queue), rows, mirror)
+            .await
+            .map_err(sqlx::Error::Protocol)?;
+        let row = mirror.get(&id).filter(|row| !row.in_flight);
+        let (Some(tracked), Some(row)) = (rows.tracked.get_mut(&id), row) else {
+            return Ok(Expiry::Unchanged);
+        };
+        tracked.state = RowState::Waiting;
+        tracked.last_scan = row.clone();
+        Ok(Expiry::Visible)
+    }
+}
+
+/// Returns the candidate that the traffic links to a change. Either the call mentions the row, or
+/// its caller had the row in flight and no longer does.
+fn find_by_evidence(
+    possible: &[Candidate<'_>],
+    queue: &TableQueue,
+    id: &str,
+    tracked: Option<&TrackedRow>,
+    row: Option<&Row>,
+) -> Option<usize> {
+    let owner = tracked.and_then(|tracked| tracked.owner.as_ref());
+    let leaves = row.is_none_or(|row| !row.in_flight);
+    let named = possible.iter().position(|(_, evidence)| {
+        evidence.returned_row(queue, id) || evidence.names_row(queue, id)
+    });
+    named.or_else(|| {
+        let by_owner = possible
+            .iter()
+            .position(|(call, _)| Some(&call.caller) == owner);
+        by_owner.filter(|_| leaves)
+    })
+}
+
+fn actor<'a>(call: &'a Call, evidence: &'a Evidence) -> Actor<'a> {
+    Actor {
+        caller: &call.caller,
+        connection: call.connection,
+        evidence,
+    }
+}
+
+fn pg_request(call: &Call) -> Option<&PgRequest> {
+    let request = call.request.get::<PgRequest>();
+    request.filter(|request| request.other_database.is_none())
+}
+
+/// Returns whether a call may change rows or commit earlier changes.
+fn may_affect_tables(request: &PgRequest) -> bool {
+    request.commits || request.statements.iter().any(may_write)
+}
+
+/// Sorts sends first, so that a row that moves between queues arrives before it leaves.
+fn sends_first(mut changes: CallEffects) -> CallEffects {
+    changes.sort_by_key(|(_, effects)| !matches!(effects.first(), Some(QueueEffect::Sent(_))));
+    changes
+}
+
+/// Parses a scan. Returns its buckets and the IDs of the rows that belong to no queue.
+fn parse_scan(
+    result_rows: &[PgRow],
+) -> Result<(HashMap<i32, ScannedBucket>, Vec<String>), sqlx::Error> {
+    let mut buckets: HashMap<i32, ScannedBucket> = HashMap::new();
+    let mut others = Vec::new();
+    for line in result_rows {
+        let bucket = buckets.entry(line.try_get("part")?).or_default();
+        let Some(mark) = line.try_get::<Option<Vec<u8>>, _>("mark")? else {
+            continue;
+        };
+        bucket.fingerprints.push(mark);
+        let id: String = line.try_get("id")?;
+        if line.try_get::<bool, _>("own")? {
+            let row = Row {
+                in_flight: line.try_get("in_flight")?,
+                claim: line.try_get("turn")?,
+                version: line.try_get("version")?,
+                text: line.try_get("text")?,
+                holder: line.try_get("holder")?,
+            };
+            bucket.rows.insert(id, row);
+        } else {
+            others.push(id);
+        }
+    }
+    Ok((buckets, others))
+}

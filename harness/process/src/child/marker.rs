@@ -1,0 +1,113 @@
+//! Tags a process and its descendants so that they can be found later.
+//!
+//! The marker is stored in the hard limit of `RLIMIT_RSS`, which Linux inherits across fork and
+//! exec and otherwise ignores (see setrlimit(2)). It survives even if a process leaves its session
+//! and clears its environment.
+//!
+//! A subreaper would also see orphans, but it cannot identify their origin, and it does not help
+//! once the harness itself has been killed.
+
+use std::fs;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use nix::unistd::Pid;
+use rehearsal_core::ids::RunId;
+
+/// The name of the limit in `/proc/PID/limits`.
+const LIMIT: &str = "Max resident set";
+
+/// The number of low bits that hold the process counter, which wraps around.
+const COUNTER_BITS: u32 = 20;
+const COUNTER_MASK: u64 = (1 << COUNTER_BITS) - 1;
+
+/// A hash of the run ID combined with a counter. The hash is the same in every build.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Marker(u64);
+
+impl Marker {
+    /// Returns the marker for the next process of a run.
+    pub(crate) fn next(run: &RunId) -> Self {
+        static STARTED: AtomicU64 = AtomicU64::new(0);
+        let counter = STARTED.fetch_add(1, Ordering::Relaxed) & COUNTER_MASK;
+        Self(Self::for_run(run).0 | counter)
+    }
+
+    /// Returns the part that all markers of a run share.
+    pub(crate) fn for_run(run: &RunId) -> Self {
+        // FNV-1a. Bit 62 makes the value too large to be a real memory limit.
+        let hash = run
+            .as_str()
+            .bytes()
+            .fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+                (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+            });
+        Self((1 << 62) | ((hash >> 2) & !COUNTER_MASK))
+    }
+
+    /// Marks the current process and its future descendants. Only makes system calls.
+    ///
+    /// If a lower hard limit is already set, only root can raise it, so the marker is skipped.
+    pub(crate) fn apply(self) {
+        let _ = crate::kernel::limit_resident_set(self.0);
+    }
+
+    /// Returns whether a process has exactly this marker.
+    pub(crate) fn matches(self, pid: Pid) -> bool {
+        read(pid) == Some(self)
+    }
+
+    /// Returns whether a process has any marker of the same run.
+    pub(crate) fn matches_run(self, pid: Pid) -> bool {
+        read(pid).is_some_and(|marker| marker.0 & !COUNTER_MASK == self.0 & !COUNTER_MASK)
+    }
+}
+
+fn read(pid: Pid) -> Option<Marker> {
+    if let Ok(hard) = crate::kernel::resident_limit(pid) {
+        return Some(Marker(hard));
+    }
+    // Reading `/proc` is slower, but also works for processes of other users.
+    let limits = fs::read_to_string(format!("/proc/{pid}/limits")).ok()?;
+    parse_limits(&limits)
+}
+
+fn parse_limits(limits: &str) -> Option<Marker> {
+    let hard = limits
+        .lines()
+        .find_map(|line| line.strip_prefix(LIMIT))
+        .and_then(|fields| fields.split_ascii_whitespace().nth(1));
+    hard?.parse().ok().map(Marker)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_marker_from_proc_limits() {
+        let marker = Marker::for_run(&RunId::new("20261130-073429-abfd27"));
+        let limits = |hard: &str| {
+            format!(
+                "Limit                     Soft Limit           Hard Limit           Units     \n\
+                 Max stack size            8388608              {}  bytes     \n\
+                 Max resident set          unlimited            {hard}  bytes     \n",
+                marker.0
+            )
+        };
+        assert_eq!(parse_limits(&limits(&marker.0.to_string())), Some(marker));
+        assert_eq!(parse_limits(&limits("unlimited")), None);
+        assert_ne!(
+            marker,
+            Marker::for_run(&RunId::new("20261130-073429-abfd28"))
+        );
+    }
+
+    #[test]
+    fn markers_are_unique_and_share_run_hash() {
+        let run = RunId::new("20261130-073429-abfd27");
+        let (one, other) = (Marker::next(&run), Marker::next(&run));
+        assert_ne!(one, other);
+        assert_eq!(one.0 & !COUNTER_MASK, other.0 & !COUNTER_MASK);
+        assert_eq!(one.0 & !COUNTER_MASK, Marker::for_run(&run).0);
+    }
+}

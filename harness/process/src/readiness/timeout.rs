@@ -1,0 +1,122 @@
+//! Extends the readiness timeout while a process is using the CPU, waiting for it or writing
+//! output. A slow start on an overloaded machine is not a bug in the process.
+
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use nix::unistd::Pid;
+
+use super::super::child::Child;
+use super::super::procfs;
+
+/// The maximum factor by which the timeout is extended.
+const MAX_EXTENSION_FACTOR: u32 = 4;
+
+/// Returns the timeout for a process that stays busy the whole time.
+pub fn max_timeout(timeout: Duration) -> Duration {
+    timeout.saturating_mul(MAX_EXTENSION_FACTOR)
+}
+
+/// A process that is runnable for less than this fraction of the time is only polling, not busy.
+const MIN_BUSY_FRACTION: f64 = 0.1;
+
+/// Waits until the timeout has expired and the process has been idle for a quarter of the timeout,
+/// or until `max_timeout`. Returns the time waited.
+pub(super) async fn expired(child: &Child, timeout: Duration, max_timeout: Duration) -> Duration {
+    let quarter = timeout / 4;
+    let start = Instant::now();
+    // Sampling scans all of `/proc`, and most processes are ready long before it is needed.
+    tokio::time::sleep(3 * quarter).await;
+    let mut before = Activity::sample(child);
+    loop {
+        let began = Instant::now();
+        tokio::time::sleep(quarter).await;
+        let now = Activity::sample(child);
+        let busy = now.is_busier_than(&before, began.elapsed());
+        before = now;
+        let waited = start.elapsed();
+        if waited >= timeout && (!busy || waited + quarter > max_timeout) {
+            // Do not report timer jitter as an extension.
+            return if busy || waited > timeout + quarter / 2 {
+                waited
+            } else {
+                timeout
+            };
+        }
+    }
+}
+
+/// The cumulative activity of a process and its descendants.
+#[derive(Clone, Copy, Debug, Default)]
+struct Activity {
+    /// The time spent running or waiting for a CPU.
+    cpu_time: Duration,
+    bytes_written: u64,
+}
+
+impl Activity {
+    fn sample(child: &Child) -> Self {
+        let tree = procfs::tree(child.pid());
+        let size = |path: &Path| fs::metadata(path).map_or(0, |file| file.len());
+        Self {
+            cpu_time: tree.into_iter().map(cpu_time).sum(),
+            bytes_written: child.logs().paths().map(size).sum(),
+        }
+    }
+
+    fn is_busier_than(&self, before: &Self, interval: Duration) -> bool {
+        let cpu_used = self.cpu_time.saturating_sub(before.cpu_time);
+        self.bytes_written != before.bytes_written
+            || cpu_used.as_secs_f64() > interval.as_secs_f64() * MIN_BUSY_FRACTION
+    }
+}
+
+/// Returns the runnable time of all threads, or zero if the kernel does not report it.
+fn cpu_time(pid: Pid) -> Duration {
+    let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else {
+        return Duration::ZERO;
+    };
+    let thread_time = |thread: fs::DirEntry| {
+        let schedstat = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+        let mut fields = schedstat.split_ascii_whitespace();
+        let mut next = || fields.next()?.parse::<u64>().ok();
+        Some(Duration::from_nanos(next()? + next()?))
+    };
+    threads.flatten().filter_map(thread_time).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn activity(milliseconds: u64, bytes_written: u64) -> Activity {
+        Activity {
+            cpu_time: Duration::from_millis(milliseconds),
+            bytes_written,
+        }
+    }
+
+    #[test]
+    fn cpu_or_output_counts_as_busy() {
+        let second = Duration::from_secs(1);
+        assert!(activity(300, 0).is_busier_than(&activity(100, 0), second));
+        assert!(activity(0, 10).is_busier_than(&activity(0, 9), second));
+        assert!(!activity(150, 9).is_busier_than(&activity(100, 9), second));
+        // The total decreases when a thread exits.
+        assert!(!activity(50, 9).is_busier_than(&activity(100, 9), second));
+    }
+
+    #[test]
+    fn measures_own_cpu_time() {
+        let own = Pid::this();
+        let before = cpu_time(own);
+        let start = Instant::now();
+        while cpu_time(own) < before + Duration::from_millis(20) {
+            assert!(
+                start.elapsed() < Duration::from_mins(1),
+                "the CPU time did not increase"
+            );
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! The protocol-independent interface for finding the IDs in a call and the stages that it reaches.
+
+use std::collections::BTreeMap;
+
+use rehearsal_core::ids::DependencyName;
+use rehearsal_core::normalized::Signature;
+use rehearsal_manifest::{Manifest, Pattern, Stage};
+
+use super::{ConfirmedEffect, IdCandidate, Item, Reply, Subject};
+
+/// Maps each queue in the manifest to its name on the server.
+pub type QueueNames<'a> = &'a BTreeMap<(DependencyName, String), String>;
+
+/// The manifest data needed to interpret a call to one dependency.
+#[derive(Clone, Copy)]
+pub struct CallContext<'a> {
+    pub manifest: &'a Manifest,
+    pub dependency: &'a DependencyName,
+    pub queues: QueueNames<'a>,
+}
+
+/// Finds the messages that a request belongs to and the stages that it reaches.
+pub trait Correlate {
+    /// Returns all candidate IDs in the request, regardless of stage.
+    fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<IdCandidate>;
+
+    /// Returns the values that occur together, with one group per row, queue message or request.
+    fn value_groups(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Vec<String>> {
+        vec![IdCandidate::exact_values(self.ids(manifest, dependency))]
+    }
+
+    /// Returns one subject for each part of the request, as known before it is forwarded.
+    fn subjects_before(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Subject> {
+        subjects_from_ids(std::iter::once(self.ids(manifest, dependency)))
+    }
+
+    /// Returns the subjects after the request took effect, or `None` if it returned no messages.
+    fn subjects_after(
+        &self,
+        manifest: &Manifest,
+        dependency: &DependencyName,
+        _reply: &Reply,
+    ) -> Option<Vec<Subject>> {
+        Some(self.subjects_before(manifest, dependency))
+    }
+
+    /// Returns the IDs in everything that the request made durable.
+    fn durable_ids(
+        &self,
+        manifest: &Manifest,
+        dependency: &DependencyName,
+        _reply: &Reply,
+    ) -> Vec<IdCandidate> {
+        self.ids(manifest, dependency)
+    }
+
+    /// Returns the IDs in a queue item that the request sent or received.
+    fn ids_in_item(&self, _: &Manifest, _: &DependencyName, _: &Item) -> Vec<IdCandidate> {
+        Vec::new()
+    }
+
+    /// Returns the queue effects that the reply confirms.
+    fn confirmed_effects(
+        &self,
+        manifest: &Manifest,
+        dependency: &DependencyName,
+        reply: &Reply,
+    ) -> Vec<ConfirmedEffect> {
+        let ids = |item: &Item| self.ids_in_item(manifest, dependency, item);
+        let effects = reply.effects().iter();
+        effects
+            .map(|effect| ConfirmedEffect::from_effect(effect, ids))
+            .collect()
+    }
+
+    /// Returns the request without the values that differ between messages.
+    fn normalize(&self, context: CallContext<'_>) -> Signature;
+
+    /// Returns the server-side name of each queue that the request receives from, and the number of
+    /// messages requested.
+    fn polled_queues(&self, _: &Manifest, _: &DependencyName) -> Vec<(String, u32)> {
+        Vec::new()
+    }
+
+    /// Returns whether this is the request that `messages.submit` describes.
+    fn is_submission(&self, _: &Manifest, _: &DependencyName) -> bool {
+        false
+    }
+
+    /// Returns the job ID in the reply, if it is a successful submission.
+    fn submitted_job(&self, _: &Manifest, _: &DependencyName, _: &Reply) -> Option<String> {
+        None
+    }
+
+    /// Returns the job ID, if the request fetches a message's content from a stub.
+    fn requested_job(&self, _: &Manifest, _: &DependencyName) -> Option<String> {
+        None
+    }
+
+    /// Returns whether the request targets a resource declared in the manifest. Other requests
+    /// reach no stage.
+    fn is_declared(&self) -> bool {
+        true
+    }
+
+    /// Returns whether the request matches a manifest pattern.
+    fn matches(&self, context: CallContext<'_>, pattern: &Pattern) -> bool;
+
+    /// Returns one subject for each part of the request, with the values that the stage captures.
+    fn stage_subjects(&self, _context: CallContext<'_>, _stage: &Stage) -> Vec<Subject> {
+        vec![Subject::default()]
+    }
+
+    /// Returns the subjects that reach `stage` before the request is forwarded, or `None` if the
+    /// request does not match.
+    fn stage_hit_before(
+        &self,
+        context: CallContext<'_>,
+        stage: &Stage,
+        pattern: &Pattern,
+    ) -> Option<Vec<Subject>> {
+        // The messages are not known before a receive returns, so the hit has an empty subject.
+        let is_global_receive = stage.is_global() && pattern.is_receive();
+        self.matches(context, pattern).then(|| {
+            if is_global_receive {
+                vec![Subject::default()]
+            } else {
+                self.stage_subjects(context, stage)
+            }
+        })
+    }
+
+    /// Returns the subjects that reached `stage` after the request took effect, or `None` if the
+    /// request does not match.
+    fn stage_hit_after(
+        &self,
+        context: CallContext<'_>,
+        stage: &Stage,
+        pattern: &Pattern,
+        _reply: &Reply,
+    ) -> Option<Vec<Subject>> {
+        let matches = self.matches(context, pattern);
+        matches.then(|| self.stage_subjects(context, stage))
+    }
+}
+
+/// Returns one subject for each list of IDs.
+pub fn subjects_from_ids(items: impl Iterator<Item = Vec<IdCandidate>>) -> Vec<Subject> {
+    let subject = |ids| Subject {
+        ids,
+        ..Subject::default()
+    };
+    items.map(subject).collect()
+}

@@ -1,0 +1,149 @@
+//! Infers the writes of a service that is not a stub, by matching proxied requests to its routes.
+
+use std::sync::Arc;
+
+use super::contents::ContentSource;
+use super::request_log::HandledRequest;
+use super::routes::{Routes, StubRoute};
+use crate::call::{Reply, Request};
+use crate::http::{self, HttpReply, HttpRequest};
+
+/// The routes of an external service, or of a process of the system under test.
+pub struct ObservedService {
+    routes: Routes,
+    is_internal: bool,
+}
+
+impl ObservedService {
+    pub fn new(
+        routes: Vec<StubRoute>,
+        contents: Arc<dyn ContentSource>,
+        is_internal: bool,
+    ) -> Self {
+        Self {
+            routes: Routes::new(routes, contents),
+            is_internal,
+        }
+    }
+
+    /// Returns the outcome of a call, according to its reply.
+    pub fn observe_call(&self, request: &Request, reply: &Reply) -> Option<HandledRequest> {
+        self.observe(request.get()?, reply.get::<HttpReply>()?.status)
+    }
+
+    /// Returns the outcome of a request that got `status`.
+    ///
+    /// Returns `None` for an error status. Also returns `None` for a request that matches no route
+    /// if it only reads, or if the service is a process of the system and declares no routes.
+    fn observe(&self, request: &HttpRequest, status: u16) -> Option<HandledRequest> {
+        if status >= 400 {
+            return None;
+        }
+        let outcome = self.routes.outcome(request);
+        let expects_routes = !self.is_internal || !self.routes.is_empty();
+        let is_relevant =
+            !outcome.is_unmatched || expects_routes && !http::is_read_only(&request.method);
+        is_relevant.then(|| HandledRequest::new(request.clone(), &outcome, status))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use rehearsal_manifest::Template;
+    use rehearsal_manifest::protocol::http::{ReplyBody, Route, RouteReply};
+
+    struct NoContents;
+
+    impl ContentSource for NoContents {
+        fn for_message(&self, _: &str) -> Option<super::super::StubContent> {
+            None
+        }
+
+        fn for_job(&self, _: &str) -> Option<super::super::StubContent> {
+            None
+        }
+    }
+
+    fn route(key_header: Option<&str>) -> StubRoute {
+        let route = Route {
+            method: "POST".to_owned(),
+            path: "/payments/{job}".to_owned(),
+            write: None,
+            store: false,
+            job: None,
+            group: None,
+            key_header: key_header.map(Template::literal),
+            replies: vec![RouteReply {
+                status: 200,
+                body: ReplyBody::Empty,
+            }],
+        };
+        StubRoute::new(route, &|_| None).unwrap()
+    }
+
+    fn request(method: &str, path: &str, key: &str) -> HttpRequest {
+        HttpRequest {
+            method: method.to_owned(),
+            path: path.to_owned(),
+            query: None,
+            headers: vec![("idempotency-key".to_owned(), key.to_owned())].into(),
+            body: Bytes::new(),
+            is_truncated: false,
+        }
+    }
+
+    #[test]
+    fn successful_request_counts_as_write() {
+        let service = ObservedService::new(vec![route(None)], Arc::new(NoContents), false);
+        let payment = request("POST", "/payments/j1", "k");
+        let handled = service.observe(&payment, 201).unwrap();
+        assert_eq!(handled.job.as_deref(), Some("j1"));
+        assert!(handled.is_write && !handled.is_deduplicated);
+        assert!(service.observe(&payment, 201).unwrap().is_write);
+        assert!(service.observe(&payment, 503).is_none());
+        assert!(
+            service
+                .observe(&request("GET", "/rates", "k"), 200)
+                .is_none()
+        );
+    }
+
+    #[test]
+    fn reports_unmatched_write() {
+        let charge = request("POST", "/charges", "k");
+        let service = ObservedService::new(vec![route(None)], Arc::new(NoContents), false);
+        let handled = service.observe(&charge, 201).unwrap();
+        assert!(handled.is_unmatched && !handled.is_write);
+        assert!(service.observe(&charge, 500).is_none());
+        let undescribed = ObservedService::new(Vec::new(), Arc::new(NoContents), false);
+        assert!(undescribed.observe(&charge, 201).unwrap().is_unmatched);
+    }
+
+    #[test]
+    fn ignores_internal_service_without_routes() {
+        let charge = request("POST", "/charges", "k");
+        let own = ObservedService::new(Vec::new(), Arc::new(NoContents), true);
+        assert!(own.observe(&charge, 201).is_none());
+        let described = ObservedService::new(vec![route(None)], Arc::new(NoContents), true);
+        assert!(described.observe(&charge, 201).unwrap().is_unmatched);
+    }
+
+    #[test]
+    fn idempotency_key_deduplicates_writes() {
+        let service = ObservedService::new(
+            vec![route(Some("Idempotency-Key"))],
+            Arc::new(NoContents),
+            false,
+        );
+        let payment = request("POST", "/payments/j1", "k");
+        assert!(service.observe(&payment, 503).is_none());
+        assert!(service.observe(&payment, 201).unwrap().is_write);
+        let again = service.observe(&payment, 201).unwrap();
+        assert!(again.is_deduplicated && !again.is_write);
+        let other = request("POST", "/payments/j1", "l");
+        assert!(service.observe(&other, 201).unwrap().is_write);
+    }
+}

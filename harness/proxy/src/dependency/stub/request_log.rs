@@ -1,0 +1,146 @@
+//! A stub's own log of the requests that it handled.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
+
+use super::routes::RouteOutcome;
+use crate::http::HttpRequest;
+
+/// A complete request to a service, and its outcome.
+#[derive(Clone, Debug)]
+pub struct HandledRequest {
+    /// The position among this stub's requests, starting at 1.
+    pub sequence: u64,
+    pub request: HttpRequest,
+    /// The matching route, such as `POST /parcels`.
+    pub route: Option<String>,
+    /// The job ID, if the route has a selector for it and the request contains it.
+    pub job: Option<String>,
+    /// Any further job IDs in the request.
+    pub other_jobs: Vec<String>,
+    /// The job group, if the route has a selector for it.
+    pub group: Option<String>,
+    /// The message name, if the path contains it.
+    pub message: Option<String>,
+    /// Whether a write was performed. Only these requests count as external writes.
+    pub is_write: bool,
+    /// Whether the write was skipped because an earlier one had the same idempotency key.
+    pub is_deduplicated: bool,
+    /// The response status.
+    pub status: u16,
+    /// Whether no route matched. A stub responds to such a request with 404.
+    pub is_unmatched: bool,
+}
+
+/// Generic headers that cannot identify a job.
+const GENERIC_HEADERS: [&str; 10] = [
+    "accept",
+    "accept-encoding",
+    "accept-language",
+    "cache-control",
+    "connection",
+    "content-length",
+    "content-type",
+    "host",
+    "transfer-encoding",
+    "user-agent",
+];
+
+impl HandledRequest {
+    pub(super) fn new(request: HttpRequest, outcome: &RouteOutcome, status: u16) -> Self {
+        Self {
+            sequence: 0,
+            request,
+            route: outcome.route.clone(),
+            job: outcome.job.clone(),
+            other_jobs: outcome.other_jobs.clone(),
+            group: outcome.group.clone(),
+            message: outcome.message.clone(),
+            is_write: outcome.is_write,
+            is_deduplicated: outcome.is_deduplicated,
+            is_unmatched: outcome.is_unmatched,
+            status,
+        }
+    }
+
+    /// Returns whether the request has no path parameter, query, body or header that could identify
+    /// a job.
+    pub fn is_bare(&self) -> bool {
+        let request = &self.request;
+        let method_and_path = format!("{} {}", request.method, request.path);
+        let is_generic = |(name, _): &(String, String)| {
+            GENERIC_HEADERS
+                .iter()
+                .any(|it| it.eq_ignore_ascii_case(name))
+        };
+        request.body.is_empty()
+            && request.query.as_ref().is_none_or(String::is_empty)
+            && self.route.as_ref() == Some(&method_and_path)
+            && request.headers.iter().all(is_generic)
+    }
+}
+
+type RequestCallback = Box<dyn Fn(&HandledRequest) + Send + Sync>;
+
+/// Counts requests and reports each one to a callback.
+pub(super) struct RequestLog {
+    counts: Mutex<RequestCounts>,
+    on_request: RequestCallback,
+}
+
+#[derive(Default)]
+struct RequestCounts {
+    requests: u64,
+    writes: u64,
+    by_name: BTreeMap<String, u64>,
+    client_ports: BTreeSet<u16>,
+}
+
+impl RequestLog {
+    pub(super) fn new(on_request: impl Fn(&HandledRequest) + Send + Sync + 'static) -> Self {
+        Self {
+            counts: Mutex::default(),
+            on_request: Box::new(on_request),
+        }
+    }
+
+    fn counts(&self) -> std::sync::MutexGuard<'_, RequestCounts> {
+        // Poisoning is harmless, because no update can panic halfway.
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn record_connection(&self, port: u16) {
+        self.counts().client_ports.insert(port);
+    }
+
+    pub(super) fn client_ports(&self) -> BTreeSet<u16> {
+        self.counts().client_ports.clone()
+    }
+
+    pub(super) fn record_request(&self, request: HttpRequest, outcome: &RouteOutcome) {
+        let sequence = {
+            let mut counts = self.counts();
+            counts.requests += 1;
+            if outcome.is_write {
+                counts.writes += 1;
+                for name in outcome.names() {
+                    *counts.by_name.entry(name.clone()).or_default() += 1;
+                }
+            }
+            counts.requests
+        };
+        let status = outcome.response.status;
+        (self.on_request)(&HandledRequest {
+            sequence,
+            ..HandledRequest::new(request, outcome, status)
+        });
+    }
+
+    pub(super) fn writes(&self) -> u64 {
+        self.counts().writes
+    }
+
+    pub(super) fn writes_for(&self, name: &str) -> u64 {
+        self.counts().by_name.get(name).copied().unwrap_or(0)
+    }
+}

@@ -1,0 +1,128 @@
+//! A handle for making a proxy refuse new connections or reset existing ones.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use rehearsal_core::ids::ConnectionId;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+/// Controls the client connections of one proxy. Clones control the same proxy.
+#[derive(Clone)]
+pub struct ListenerControl(Arc<Shared>);
+
+struct Shared {
+    /// Whether the listener should refuse connections.
+    should_refuse: watch::Sender<bool>,
+    /// Whether the listener currently refuses connections.
+    is_refusing: watch::Sender<bool>,
+    /// Cancelled when the listener stops permanently.
+    stopped: CancellationToken,
+    connections: Mutex<BTreeMap<ConnectionId, ConnectionTokens>>,
+}
+
+/// The tokens that end one connection.
+struct ConnectionTokens {
+    closing: CancellationToken,
+    reset: CancellationToken,
+}
+
+/// Keeps a connection registered until it is dropped.
+pub(super) struct ConnectionGuard {
+    control: ListenerControl,
+    id: ConnectionId,
+}
+
+impl Default for ListenerControl {
+    fn default() -> Self {
+        Self(Arc::new(Shared {
+            should_refuse: watch::Sender::new(false),
+            is_refusing: watch::Sender::new(false),
+            stopped: CancellationToken::new(),
+            connections: Mutex::default(),
+        }))
+    }
+}
+
+impl ListenerControl {
+    /// Makes the operating system refuse new connections, and waits until it does. Existing
+    /// connections stay open.
+    pub async fn refuse(&self) {
+        self.set_refusing(true);
+        self.wait_until_applied(true).await;
+    }
+
+    /// Resumes accepting connections at the same address, and waits until that takes effect.
+    pub async fn accept(&self) {
+        self.set_refusing(false);
+        self.wait_until_applied(false).await;
+    }
+
+    /// Like [`Self::refuse`] or [`Self::accept`], but does not wait.
+    pub fn set_refusing(&self, refusing: bool) {
+        self.0.should_refuse.send_replace(refusing);
+    }
+
+    /// Resets all current connections. The client sees a reset, and the dependency sees a normal
+    /// close.
+    pub fn reset_connections(&self) {
+        for tokens in self.connections().values() {
+            tokens.reset.cancel();
+            tokens.closing.cancel();
+        }
+    }
+
+    pub(super) async fn wait_for_request(&self, refusing: bool) {
+        // The sender lives in `self`, so waiting cannot fail.
+        let _ = self
+            .0
+            .should_refuse
+            .subscribe()
+            .wait_for(|value| *value == refusing)
+            .await;
+    }
+
+    pub(super) fn confirm_refusing(&self, refusing: bool) {
+        self.0.is_refusing.send_replace(refusing);
+    }
+
+    async fn wait_until_applied(&self, refusing: bool) {
+        let mut receiver = self.0.is_refusing.subscribe();
+        tokio::select! {
+            _ = receiver.wait_for(|value| *value == refusing) => {}
+            () = self.0.stopped.cancelled() => {}
+        }
+    }
+
+    /// Marks the listener as stopped and releases all waiters.
+    pub(super) fn stop(&self) {
+        self.0.stopped.cancel();
+    }
+
+    fn connections(&self) -> MutexGuard<'_, BTreeMap<ConnectionId, ConnectionTokens>> {
+        self.0
+            .connections
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn register(
+        &self,
+        id: ConnectionId,
+        closing: CancellationToken,
+        reset: CancellationToken,
+    ) -> ConnectionGuard {
+        self.connections()
+            .insert(id, ConnectionTokens { closing, reset });
+        ConnectionGuard {
+            control: self.clone(),
+            id,
+        }
+    }
+}
+
+impl Drop for ConnectionGuard {
+    fn drop(&mut self) {
+        self.control.connections().remove(&self.id);
+    }
+}

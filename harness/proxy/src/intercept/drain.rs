@@ -1,0 +1,92 @@
+//! Closes a listener without resetting any client.
+//!
+//! Closing a listener resets the connections in its backlog. Unlike a refused connection, a reset
+//! leaves the client unsure whether its request was read. This module therefore blocks new
+//! handshakes, lets pending ones finish, and accepts every connection before it closes the
+//! listener.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::net::{SocketAddr, SocketAddrV4, TcpListener};
+use std::time::Duration;
+
+use rehearsal_process::kernel;
+use tokio::net::TcpStream;
+
+/// The time allowed for pending handshakes. They finish instantly on one machine, unless the client
+/// is gone.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The state of a half-open connection in `/proc/net/tcp`.
+const SYN_RECV: &str = "03";
+
+/// Closes a listener and passes every connection in its backlog to `on_accept`.
+pub(super) async fn drain(listener: TcpListener, mut on_accept: impl FnMut(TcpStream)) {
+    let address = listener.local_addr().ok();
+    // Without the filter, a client that connects at this exact moment may be reset.
+    if kernel::drop_new_handshakes(&listener).is_ok()
+        && let Some(SocketAddr::V4(address)) = address
+    {
+        let handshakes_done = async {
+            while any_half_open(address) {
+                // Poll, because `accept` is the kernel's only signal that a handshake has finished.
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        let _ = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshakes_done).await;
+    }
+    loop {
+        let client = match listener.accept() {
+            Ok((client, _)) => client,
+            // This client is gone, but others may be queued behind it.
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::ConnectionAborted | ErrorKind::Interrupted
+                ) =>
+            {
+                continue;
+            }
+            Err(_) => return,
+        };
+        // A socket created after the filter was attached inherits it.
+        let _ = kernel::detach_filter(&client);
+        if client.set_nonblocking(true).is_ok()
+            && let Ok(client) = TcpStream::from_std(client)
+        {
+            on_accept(client);
+        }
+    }
+}
+
+/// Returns whether any connection to this address is half open, according to `proc(5)`.
+fn any_half_open(address: SocketAddrV4) -> bool {
+    fs::read_to_string("/proc/self/net/tcp").is_ok_and(|table| lists_half_open(&table, address))
+}
+
+fn lists_half_open(table: &str, address: SocketAddrV4) -> bool {
+    // The kernel prints the address as a native-endian integer.
+    let number = u32::from_ne_bytes(address.ip().octets());
+    let local = format!("{number:08X}:{:04X}", address.port());
+    table.lines().any(|line| {
+        let mut fields = line.split_ascii_whitespace().skip(1);
+        fields.next() == Some(local.as_str()) && fields.nth(1) == Some(SYN_RECV)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_half_open_connections_in_proc_table() {
+        let table = "  sl  local_address rem_address   st tx_queue rx_queue\n   \
+            0: 0100007F:1F90 00000000:0000 0A 00000000:00000000\n   \
+            1: 0100007F:1F91 0100007F:A1B2 03 00000000:00000000\n   \
+            2: 0100007F:1F90 0100007F:A1B3 01 00000000:00000000\n";
+        let address = |port| SocketAddrV4::new([127, 0, 0, 1].into(), port);
+        assert!(lists_half_open(table, address(0x1F91)));
+        assert!(!lists_half_open(table, address(0x1F90)));
+        assert!(!lists_half_open(table, address(0xA1B2)));
+    }
+}

@@ -1,0 +1,382 @@
+//! The listener that all proxies share. It accepts connections, assigns their IDs, and tracks them
+//! until both sides have closed.
+
+use std::future::Future;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use rehearsal_core::ids::{Caller, ConnectionId, DependencyName};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::control::ListenerControl;
+use super::drain::drain;
+use super::{Gate, Interceptor};
+use crate::tls::{Authority, Remote, Stream, Tls, is_tls_error};
+
+/// The configuration shared by all connections of one proxy.
+#[derive(Clone)]
+pub struct ProxyContext {
+    /// The caller that connects to this proxy.
+    pub caller: Caller,
+    pub dependency: DependencyName,
+    /// The dependency's real address.
+    pub upstream: SocketAddr,
+    /// The IP address at which the caller reaches this machine.
+    pub listen_ip: IpAddr,
+    pub interceptor: Arc<dyn Interceptor>,
+    /// The gate of the caller's incarnation.
+    pub gate: Arc<Gate>,
+    pub tls: Tls,
+}
+
+impl ProxyContext {
+    /// Connects to the dependency. The connection is reported to the interceptor even if this
+    /// future is dropped, because the dependency may already have logged it.
+    ///
+    /// # Errors
+    /// Fails if the dependency is unreachable or the TLS handshake fails.
+    pub async fn connect(&self) -> io::Result<Stream> {
+        let (upstream, dependency) = (self.upstream, self.dependency.clone());
+        let interceptor = Arc::clone(&self.interceptor);
+        let connecting = tokio::spawn(async move {
+            let stream = TcpStream::connect(upstream).await?;
+            interceptor.on_upstream_connect(&dependency, stream.local_addr()?);
+            stream.set_nodelay(true)?;
+            io::Result::Ok(stream)
+        });
+        let mut stream = Stream::from(connecting.await.map_err(io::Error::other)??);
+        if let Some(remote) = &self.tls.remote {
+            let secured = Box::pin(remote.start_tls(&mut stream)).await;
+            if let Some(error) = secured.as_ref().err().filter(|error| is_tls_error(error)) {
+                let (name, hint) = (&self.dependency, Remote::hint(error));
+                let reason = format!("cannot connect to `{name}` over TLS: {error}; {hint}");
+                self.interceptor.on_tls_error(&reason);
+            }
+            secured?;
+        }
+        Ok(stream)
+    }
+
+    /// Performs the server side of a client's TLS handshake.
+    pub async fn accept(&self, authority: &Authority, client: &mut Stream) -> io::Result<()> {
+        let accepted = Box::pin(authority.accept(client)).await;
+        if let Some(error) = accepted.as_ref().err().filter(|error| is_tls_error(error)) {
+            let role = self
+                .caller
+                .incarnation()
+                .map_or("client", |it| it.role.as_str());
+            let name = &self.dependency;
+            self.interceptor.on_tls_error(&format!(
+                "the TLS handshake between the {role} and the proxy for `{name}` failed: \
+                 {error}; configure the {role} to trust the file `${{{name}.ca}}`"
+            ));
+        }
+        accepted
+    }
+}
+
+/// The context of one accepted connection.
+#[derive(Clone)]
+pub struct ConnectionContext {
+    pub proxy: ProxyContext,
+    pub id: ConnectionId,
+    /// Cancelled when the proxy closes. The handler then acts as if the client had disconnected.
+    pub closing: CancellationToken,
+    /// Cancelled before `closing` if the connection must end with a reset.
+    pub reset: CancellationToken,
+}
+
+impl ConnectionContext {
+    /// Starts TLS if the proxy offers it and the client opens with a handshake. The error is the
+    /// reason that the connection ends.
+    async fn negotiate_tls(&self, client: &mut Stream) -> Result<(), String> {
+        let Some(authority) = &self.proxy.tls.authority else {
+            return Ok(());
+        };
+        let handshake = async {
+            if !client.begins_handshake().await {
+                return Ok(());
+            }
+            self.proxy.accept(authority, client).await
+        };
+        if let Some(result) = self.closing.run_until_cancelled(handshake).await {
+            return result.map_err(|error| format!("the TLS handshake failed: {error}"));
+        }
+        if self.reset.is_cancelled() {
+            let _ = client.reset_on_close();
+        }
+        Err("the proxy was closed".to_owned())
+    }
+}
+
+/// A listening proxy between one caller and one dependency.
+pub struct Proxy {
+    address: SocketAddr,
+    accepting: CancellationToken,
+    closing: CancellationToken,
+    connections: TaskTracker,
+    control: ListenerControl,
+}
+
+const BACKLOG: u32 = 4096;
+
+impl Proxy {
+    /// Listens on a free port and passes each connection to `handle`. The handler must not return
+    /// until both sides of the connection have closed. It returns the reason that the connection
+    /// ended.
+    ///
+    /// # Errors
+    /// Fails if no port is available.
+    pub async fn open<H, F>(context: ProxyContext, handle: H) -> io::Result<Self>
+    where
+        H: Fn(Stream, ConnectionContext) -> F + Send + Sync + 'static,
+        F: Future<Output = String> + Send + 'static,
+    {
+        let listener = TcpListener::bind((context.listen_ip, 0)).await?;
+        // Tokio's default backlog is 128. In a larger burst, clients would wait a second to retry.
+        socket2::SockRef::from(&listener).listen(BACKLOG.cast_signed())?;
+        let proxy = Self {
+            address: listener.local_addr()?,
+            accepting: CancellationToken::new(),
+            closing: CancellationToken::new(),
+            connections: TaskTracker::new(),
+            control: ListenerControl::default(),
+        };
+        let accept_loop = AcceptLoop {
+            context,
+            handle: Arc::new(handle),
+            control: proxy.control.clone(),
+            closing: proxy.closing.clone(),
+            connections: proxy.connections.clone(),
+        };
+        let accepting = proxy.accepting.clone();
+        let address = proxy.address;
+        proxy.connections.spawn(async move {
+            tokio::select! {
+                biased;
+                () = accepting.cancelled() => {}
+                () = accept_loop.run(listener, address) => {}
+            }
+        });
+        Ok(proxy)
+    }
+
+    /// Returns a handle for refusing or resetting client connections.
+    pub fn control(&self) -> ListenerControl {
+        self.control.clone()
+    }
+
+    /// Returns the address that clients connect to.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Stops accepting and waits until every connection has ended on both sides. Call this after
+    /// the caller has exited.
+    pub async fn drain(&self) {
+        self.accepting.cancel();
+        self.control.stop();
+        self.connections.close();
+        self.connections.wait().await;
+    }
+
+    /// Stops accepting, ends every connection as if its client had closed it, and waits until all
+    /// have ended on both sides.
+    pub async fn close(&self) {
+        self.closing.cancel();
+        self.drain().await;
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        self.accepting.cancel();
+        self.control.stop();
+        self.closing.cancel();
+    }
+}
+
+/// The state of a proxy's accept loop.
+struct AcceptLoop<H> {
+    context: ProxyContext,
+    handle: Arc<H>,
+    control: ListenerControl,
+    closing: CancellationToken,
+    connections: TaskTracker,
+}
+
+impl<H, F> AcceptLoop<H>
+where
+    H: Fn(Stream, ConnectionContext) -> F + Send + Sync + 'static,
+    F: Future<Output = String> + Send + 'static,
+{
+    async fn run(self, mut listener: TcpListener, address: SocketAddr) {
+        loop {
+            tokio::select! {
+                biased;
+                () = self.control.wait_for_request(true) => {
+                    let Some(reopened) = self.refuse(listener, address).await else { return };
+                    listener = reopened;
+                }
+                // Ignore a client that disconnected before it was accepted.
+                accepted = listener.accept() => if let Ok((client, _)) = accepted {
+                    self.spawn_connection(client);
+                }
+            }
+        }
+    }
+
+    /// Refuses connections until asked to accept again. The port stays bound, so that no other
+    /// process can take it.
+    async fn refuse(&self, listener: TcpListener, address: SocketAddr) -> Option<TcpListener> {
+        drain(listener.into_std().ok()?, |client| {
+            self.spawn_connection(client)
+        })
+        .await;
+        let bound = loop {
+            if let Ok(bound) = bind(address) {
+                break bound;
+            }
+            tokio::task::yield_now().await;
+        };
+        self.control.confirm_refusing(true);
+        self.control.wait_for_request(false).await;
+        let listener = bound.listen(BACKLOG).ok()?;
+        self.control.confirm_refusing(false);
+        Some(listener)
+    }
+
+    fn spawn_connection(&self, client: TcpStream) {
+        let _ = client.set_nodelay(true);
+        let context = &self.context;
+        let id = context
+            .interceptor
+            .on_connect(&context.caller, &context.dependency);
+        let gate = context.gate.child();
+        if let (Ok(from), Ok(to)) = (client.peer_addr(), client.local_addr()) {
+            context.interceptor.on_accept(id, (from, to), &gate);
+        }
+        let connection = ConnectionContext {
+            proxy: ProxyContext {
+                gate,
+                ..context.clone()
+            },
+            id,
+            closing: self.closing.child_token(),
+            reset: CancellationToken::new(),
+        };
+        let guard = self
+            .control
+            .register(id, connection.closing.clone(), connection.reset.clone());
+        let interceptor = Arc::clone(&context.interceptor);
+        let handle = Arc::clone(&self.handle);
+        self.connections.spawn(async move {
+            let mut client = Stream::from(client);
+            let reason = match connection.negotiate_tls(&mut client).await {
+                Ok(()) => handle(client, connection).await,
+                Err(reason) => reason,
+            };
+            drop(guard);
+            interceptor.on_disconnect(id, &reason);
+        });
+    }
+}
+
+/// Binds a port without listening on it.
+fn bind(address: SocketAddr) -> io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    Ok(socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt;
+
+    use super::*;
+    use crate::intercept::Passthrough;
+
+    /// Opens a proxy that sends `a` on each connection and keeps it open.
+    async fn proxy() -> Proxy {
+        let context = ProxyContext {
+            caller: Caller::Client,
+            dependency: "external".into(),
+            upstream: (std::net::Ipv4Addr::LOCALHOST, 1).into(),
+            listen_ip: std::net::Ipv4Addr::LOCALHOST.into(),
+            interceptor: Arc::new(Passthrough::default()),
+            gate: Arc::default(),
+            tls: Tls::default(),
+        };
+        Proxy::open(
+            context,
+            |client: Stream, connection: ConnectionContext| async move {
+                let _ = client.write(b"a").await;
+                connection.closing.cancelled().await;
+                if connection.reset.is_cancelled() {
+                    let _ = client.reset_on_close();
+                }
+                "done".to_owned()
+            },
+        )
+        .await
+        .unwrap()
+    }
+
+    #[tokio::test]
+    async fn refusing_keeps_existing_connections_and_port() {
+        let proxy = proxy().await;
+        let mut before = TcpStream::connect(proxy.address()).await.unwrap();
+        for _ in 0..20 {
+            proxy.control().refuse().await;
+            let refused = TcpStream::connect(proxy.address()).await.unwrap_err();
+            assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+            proxy.control().accept().await;
+            let mut after = TcpStream::connect(proxy.address()).await.unwrap();
+            assert_eq!(after.read_u8().await.unwrap(), b'a');
+        }
+        assert_eq!(before.read_u8().await.unwrap(), b'a');
+        proxy.close().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+    async fn switch_to_refusing_never_resets_a_client() {
+        let proxy = proxy().await;
+        let address = proxy.address();
+        for _ in 0..5 {
+            let clients: Vec<_> = (0..50)
+                .map(|_| {
+                    tokio::spawn(async move {
+                        let mut client = TcpStream::connect(address).await?;
+                        client.read_u8().await
+                    })
+                })
+                .collect();
+            proxy.control().refuse().await;
+            for client in clients {
+                match client.await.unwrap() {
+                    Ok(byte) => assert_eq!(byte, b'a'),
+                    Err(error) => assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused),
+                }
+            }
+            proxy.control().accept().await;
+        }
+        proxy.close().await;
+    }
+
+    #[tokio::test]
+    async fn reset_drops_existing_connections_only() {
+        let proxy = proxy().await;
+        let mut client = TcpStream::connect(proxy.address()).await.unwrap();
+        assert_eq!(client.read_u8().await.unwrap(), b'a');
+        proxy.control().reset_connections();
+        let reset = client.read_u8().await.unwrap_err();
+        assert_eq!(reset.kind(), io::ErrorKind::ConnectionReset);
+        let mut after = TcpStream::connect(proxy.address()).await.unwrap();
+        assert_eq!(after.read_u8().await.unwrap(), b'a');
+        proxy.close().await;
+    }
+}

@@ -1,0 +1,38 @@
+//! An interceptor for calls that are not part of a rehearsal.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use futures::future::BoxFuture;
+use rehearsal_core::call::{Extent, Side};
+use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName};
+
+use super::{Call, Interceptor, Reply, ReplyAction, RequestAction};
+
+/// Forwards everything and records nothing.
+#[derive(Default)]
+pub struct Passthrough(AtomicU64);
+
+impl Interceptor for Passthrough {
+    fn next_call_id(&self) -> CallId {
+        CallId(self.0.fetch_add(1, Ordering::Relaxed))
+    }
+
+    fn on_connect(&self, _: &Caller, _: &DependencyName) -> ConnectionId {
+        ConnectionId(self.0.fetch_add(1, Ordering::Relaxed))
+    }
+
+    fn on_disconnect(&self, _: ConnectionId, _: &str) {}
+
+    fn before(&self, _: Arc<Call>) -> BoxFuture<'static, RequestAction> {
+        Box::pin(async { RequestAction::Forward })
+    }
+
+    fn on_forwarded(&self, _: &Call, _: Extent) {}
+
+    fn after(&self, _: Arc<Call>, _: Arc<Reply>, _: bool) -> BoxFuture<'static, ReplyAction> {
+        Box::pin(async { ReplyAction::Deliver })
+    }
+
+    fn on_abandoned(&self, _: &Call, _: Side) {}
+}

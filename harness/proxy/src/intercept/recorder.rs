@@ -1,0 +1,310 @@
+//! An interceptor for proxy tests. It records events and makes the decisions that the test scripts.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use rehearsal_core::call::{Extent, Side};
+use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName};
+use tokio::sync::{oneshot, watch};
+
+use super::{Call, Interceptor, Reply, ReplyAction, RequestAction};
+
+/// Expires only if an expected event never happens.
+const TIMEOUT: Duration = Duration::from_mins(1);
+
+/// An event that a proxy reported to its interceptor.
+#[derive(Clone, Debug)]
+pub enum ProxyEvent {
+    Connected(ConnectionId),
+    Disconnected(ConnectionId, String),
+    Before(Arc<Call>),
+    Forwarded(CallId, Extent),
+    /// The flag is whether the reply is deliverable.
+    After(CallId, Arc<Reply>, bool),
+    Abandoned(CallId, Side),
+    /// The proxy asked whether a call is delayed, and it was.
+    Delayed(CallId),
+    /// The length of the body, its SHA-256 digest, and whether it was complete.
+    Streamed(Side, u64, Vec<u8>, bool),
+    InvalidAnnouncement(String),
+    /// The channel and the payload.
+    Notified(String),
+    MutationResult(Result<String, String>),
+}
+
+impl ProxyEvent {
+    /// Returns a short label, for asserting on the order of events.
+    pub fn label(&self) -> String {
+        match self {
+            Self::Connected(_) => "connected".to_owned(),
+            Self::Disconnected(..) => "disconnected".to_owned(),
+            Self::Before(_) => "before".to_owned(),
+            Self::Forwarded(_, extent) => format!("forwarded {extent:?}"),
+            Self::After(_, reply, deliverable) => {
+                let kind = reply.response().map_or("broken", |_| "after");
+                let suffix = if *deliverable { "" } else { " undeliverable" };
+                format!("{kind}{suffix}")
+            }
+            Self::Abandoned(_, side) => format!("abandoned {side:?}"),
+            Self::Delayed(_) => "late".to_owned(),
+            Self::Streamed(side, _, _, true) => format!("streamed {side:?}"),
+            Self::Streamed(side, _, _, false) => format!("truncated {side:?}"),
+            Self::InvalidAnnouncement(_) => "invalid announcement".to_owned(),
+            Self::Notified(_) => "notified".to_owned(),
+            Self::MutationResult(_) => "mutation result".to_owned(),
+        }
+    }
+}
+
+type Rule<Input, Decision> = Box<dyn Fn(&Input) -> Option<BoxFuture<'static, Decision>> + Send>;
+
+/// The decisions for one side of a call. Queued decisions are used first, then the rule.
+struct Decisions<Input, Decision> {
+    queued: VecDeque<oneshot::Receiver<Decision>>,
+    rule: Option<Rule<Input, Decision>>,
+}
+
+impl<Input, Decision> Default for Decisions<Input, Decision> {
+    fn default() -> Self {
+        Self {
+            queued: VecDeque::new(),
+            rule: None,
+        }
+    }
+}
+
+impl<Input, Decision: Send + 'static> Decisions<Input, Decision> {
+    fn hold(&mut self) -> oneshot::Sender<Decision> {
+        let (release, held) = oneshot::channel();
+        self.queued.push_back(held);
+        release
+    }
+
+    fn next(&mut self, input: &Input, default: Decision) -> BoxFuture<'static, Decision> {
+        if let Some(held) = self.queued.pop_front() {
+            return Box::pin(async { held.await.unwrap_or(default) });
+        }
+        let from_rule = self.rule.as_ref().and_then(|rule| rule(input));
+        from_rule.unwrap_or_else(|| Box::pin(async { default }))
+    }
+}
+
+/// An interceptor that records all events. By default it forwards everything.
+#[derive(Default)]
+pub struct Recorder {
+    calls: AtomicU64,
+    connections: AtomicU64,
+    log: watch::Sender<Vec<ProxyEvent>>,
+    before: Mutex<Decisions<Call, RequestAction>>,
+    after: Mutex<Decisions<Reply, ReplyAction>>,
+    streams_bodies: AtomicBool,
+    is_delayed: AtomicBool,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Recorder {
+    pub fn new() -> Arc<Self> {
+        Arc::default()
+    }
+
+    /// Allows long request bodies to be streamed.
+    pub fn allow_streaming(&self) {
+        self.streams_bodies.store(true, Ordering::Relaxed);
+    }
+
+    /// Treats held calls as delayed from now on.
+    pub fn delay_held_calls(&self) {
+        self.is_delayed.store(true, Ordering::Relaxed);
+    }
+
+    /// Queues a decision for the next undecided call.
+    pub fn decide_before(&self, decision: RequestAction) {
+        let _ = self.hold_before().send(decision);
+    }
+
+    /// Queues a decision for the next undecided reply.
+    pub fn decide_after(&self, decision: ReplyAction) {
+        let _ = self.hold_after().send(decision);
+    }
+
+    /// Holds the next undecided call until a decision is sent or the sender is dropped.
+    pub fn hold_before(&self) -> oneshot::Sender<RequestAction> {
+        locked(&self.before).hold()
+    }
+
+    /// Like [`Self::hold_before`], for the next undecided reply.
+    pub fn hold_after(&self) -> oneshot::Sender<ReplyAction> {
+        locked(&self.after).hold()
+    }
+
+    /// Sets the rule for calls that have no queued decision.
+    pub fn rule_before(
+        &self,
+        rule: impl Fn(&Call) -> Option<BoxFuture<'static, RequestAction>> + Send + 'static,
+    ) {
+        locked(&self.before).rule = Some(Box::new(rule));
+    }
+
+    /// Sets the rule for replies that have no queued decision.
+    pub fn rule_after(
+        &self,
+        rule: impl Fn(&Reply) -> Option<BoxFuture<'static, ReplyAction>> + Send + 'static,
+    ) {
+        locked(&self.after).rule = Some(Box::new(rule));
+    }
+
+    pub fn events(&self) -> Vec<ProxyEvent> {
+        self.log.borrow().clone()
+    }
+
+    pub fn filter_events<T>(&self, pick: impl FnMut(ProxyEvent) -> Option<T>) -> Vec<T> {
+        self.events().into_iter().filter_map(pick).collect()
+    }
+
+    pub fn labels(&self) -> Vec<String> {
+        self.filter_events(|event| Some(event.label()))
+    }
+
+    pub fn calls(&self) -> Vec<Arc<Call>> {
+        self.filter_events(|event| match event {
+            ProxyEvent::Before(call) => Some(call),
+            _ => None,
+        })
+    }
+
+    pub fn replies(&self) -> Vec<Arc<Reply>> {
+        self.filter_events(|event| match event {
+            ProxyEvent::After(_, reply, _) => Some(reply),
+            _ => None,
+        })
+    }
+
+    /// Returns the reasons that connections ended.
+    pub fn disconnect_reasons(&self) -> Vec<String> {
+        self.filter_events(|event| match event {
+            ProxyEvent::Disconnected(_, reason) => Some(reason),
+            _ => None,
+        })
+    }
+
+    pub fn clear(&self) {
+        self.log.send_modify(Vec::clear);
+    }
+
+    /// Waits until `find` returns a value for the events so far.
+    ///
+    /// # Panics
+    /// Panics after one minute.
+    pub async fn wait_until<T>(&self, mut find: impl FnMut(&[ProxyEvent]) -> Option<T>) -> T {
+        let mut events = self.log.subscribe();
+        let mut found = None;
+        let waiting = events.wait_for(|events| {
+            found = find(events);
+            found.is_some()
+        });
+        drop(tokio::time::timeout(TIMEOUT, waiting).await);
+        found.unwrap_or_else(|| panic!("timed out waiting for an event; got {:#?}", self.events()))
+    }
+
+    /// Waits for an event with this [label](ProxyEvent::label).
+    pub async fn wait_for(&self, label: &str) {
+        self.wait_for_count(label, 1).await;
+    }
+
+    pub async fn wait_for_count(&self, label: &str, times: usize) {
+        self.wait_until(|events| {
+            events
+                .iter()
+                .filter(|events| events.label() == label)
+                .nth(times - 1)
+                .map(drop)
+        })
+        .await;
+    }
+
+    fn record(&self, event: ProxyEvent) {
+        self.log.send_modify(|all| all.push(event));
+    }
+}
+
+impl Interceptor for Recorder {
+    fn next_call_id(&self) -> CallId {
+        CallId(self.calls.fetch_add(1, Ordering::Relaxed) + 1)
+    }
+
+    fn on_connect(&self, _: &Caller, _: &DependencyName) -> ConnectionId {
+        let id = ConnectionId(self.connections.fetch_add(1, Ordering::Relaxed) + 1);
+        self.record(ProxyEvent::Connected(id));
+        id
+    }
+
+    fn on_disconnect(&self, connection: ConnectionId, reason: &str) {
+        self.record(ProxyEvent::Disconnected(connection, reason.to_owned()));
+    }
+
+    fn before(&self, call: Arc<Call>) -> BoxFuture<'static, RequestAction> {
+        let decision = locked(&self.before).next(&call, RequestAction::Forward);
+        self.record(ProxyEvent::Before(call));
+        decision
+    }
+
+    fn on_forwarded(&self, call: &Call, extent: Extent) {
+        self.record(ProxyEvent::Forwarded(call.id, extent));
+    }
+
+    fn after(
+        &self,
+        call: Arc<Call>,
+        reply: Arc<Reply>,
+        deliverable: bool,
+    ) -> BoxFuture<'static, ReplyAction> {
+        let decision = locked(&self.after).next(&reply, ReplyAction::Deliver);
+        self.record(ProxyEvent::After(call.id, reply, deliverable));
+        decision
+    }
+
+    fn needs_request_bodies(&self, _: &DependencyName) -> bool {
+        !self.streams_bodies.load(Ordering::Relaxed)
+    }
+
+    fn on_body_streamed(&self, _: &Call, side: Side, len: u64, sha256: &[u8], is_complete: bool) {
+        self.record(ProxyEvent::Streamed(
+            side,
+            len,
+            sha256.to_vec(),
+            is_complete,
+        ));
+    }
+
+    fn on_invalid_announcement(&self, _: &Caller, reason: &str) {
+        self.record(ProxyEvent::InvalidAnnouncement(reason.to_owned()));
+    }
+
+    fn is_delayed(&self, call: &Call) -> bool {
+        let is_delayed = self.is_delayed.load(Ordering::Relaxed);
+        if is_delayed {
+            self.record(ProxyEvent::Delayed(call.id));
+        }
+        is_delayed
+    }
+
+    fn on_notify(&self, _: &Caller, _: &DependencyName, channel: &str, payload: &str) {
+        self.record(ProxyEvent::Notified(format!("{channel} {payload}")));
+    }
+
+    fn on_mutation_result(&self, _: &Call, outcome: Result<&str, &str>) {
+        self.record(ProxyEvent::MutationResult(
+            outcome.map(str::to_owned).map_err(str::to_owned),
+        ));
+    }
+
+    fn on_abandoned(&self, call: &Call, side: Side) {
+        self.record(ProxyEvent::Abandoned(call.id, side));
+    }
+}

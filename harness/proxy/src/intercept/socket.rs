@@ -1,0 +1,145 @@
+//! Buffered sockets and forwarding helpers for the proxies of binary protocols.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use rehearsal_core::call::{Extent, Side};
+
+use super::{Call, ConnectionContext, RequestAction};
+use crate::tls::Stream;
+
+/// A socket with a read buffer. The fields can be borrowed separately, so that a read and a write
+/// can run concurrently.
+#[derive(Debug)]
+pub struct BufferedSocket {
+    pub stream: Stream,
+    pub buffer: BytesMut,
+    /// The reason that the peer disconnected, if one of its calls is still in progress.
+    pub close_reason: Option<String>,
+}
+
+impl BufferedSocket {
+    pub fn new(stream: impl Into<Stream>) -> Self {
+        Self {
+            stream: stream.into(),
+            buffer: BytesMut::with_capacity(Stream::READ_SIZE),
+            close_reason: None,
+        }
+    }
+
+    /// Waits for data and appends it to the buffer. Returns 0 at the end of the stream. Cancel
+    /// safe.
+    pub async fn fill(&mut self) -> io::Result<usize> {
+        self.stream.read(&mut self.buffer).await
+    }
+
+    /// Reads until the peer disconnects and returns the reason. Never resolves once `limit` bytes
+    /// are buffered, or if the disconnect is already recorded.
+    pub async fn wait_closed(&mut self, limit: usize) -> String {
+        loop {
+            if self.buffer.len() >= limit || self.close_reason.is_some() {
+                std::future::pending::<()>().await;
+            }
+            match self.fill().await {
+                Ok(0) => return "closed its connection".to_owned(),
+                Ok(_) => {}
+                Err(error) => return format!("lost its connection: {error}"),
+            }
+        }
+    }
+
+    /// Discards incoming data until the peer disconnects.
+    pub async fn drain(&mut self) {
+        loop {
+            self.buffer.clear();
+            if matches!(self.fill().await, Ok(0) | Err(_)) {
+                return;
+            }
+        }
+    }
+
+    /// Closes the write side. Errors are ignored, because the peer may be gone.
+    pub async fn shutdown(&mut self) {
+        let _ = self.stream.shutdown().await;
+    }
+}
+
+/// Returns the reason that a stream ended, if this read reached its end.
+pub fn close_reason(read: io::Result<usize>) -> Option<String> {
+    match read {
+        Ok(0) => Some("closed its connection".to_owned()),
+        Ok(_) => None,
+        Err(error) => Some(format!("lost its connection: {error}")),
+    }
+}
+
+/// The reason that forwarding stopped early.
+#[derive(Debug)]
+pub enum Interrupted {
+    GateClosed,
+    /// The client disconnected.
+    Client(String),
+    /// The proxy is closing.
+    Closing,
+}
+
+/// Waits for the interceptor's decision on a call. Fails if the client disconnects first, unless
+/// the call is only delayed. Buffers at most `read_ahead` bytes from the client.
+pub async fn await_decision(
+    call: &Arc<Call>,
+    context: &ConnectionContext,
+    client: &mut BufferedSocket,
+    read_ahead: usize,
+) -> Result<RequestAction, Interrupted> {
+    let interceptor = &context.proxy.interceptor;
+    let mut decision = interceptor.before(Arc::clone(call));
+    let interrupted = loop {
+        tokio::select! {
+            biased;
+            decision = &mut decision => return Ok(decision),
+            reason = client.wait_closed(read_ahead) => {
+                if !interceptor.is_delayed(call) {
+                    break Interrupted::Client(reason);
+                }
+                client.close_reason = Some(reason);
+            }
+            () = context.closing.cancelled() => break Interrupted::Closing,
+        }
+    };
+    interceptor.on_abandoned(call, Side::Before);
+    Err(interrupted)
+}
+
+/// Writes to the dependency through the gate. It also reads from the dependency, which may block on
+/// sending a reply before it reads more. Buffers at most `read_ahead` bytes from the client.
+pub async fn forward(
+    bytes: &[u8],
+    context: &ConnectionContext,
+    upstream: &mut BufferedSocket,
+    client: &mut BufferedSocket,
+    read_ahead: usize,
+) -> (Extent, Option<Interrupted>) {
+    let BufferedSocket { stream, buffer, .. } = upstream;
+    let stream = &*stream;
+    let forwarding = context.proxy.gate.forward(stream.write(bytes));
+    tokio::pin!(forwarding);
+    let mut reading = true;
+    loop {
+        tokio::select! {
+            biased;
+            written = &mut forwarding => return match written {
+                Ok(Extent::Full) => (Extent::Full, None),
+                Ok(extent) => (extent, Some(Interrupted::GateClosed)),
+                // The dependency closed the connection. The caller still reads any remaining data,
+                // and then sees the end of the stream.
+                Err(_) => (Extent::Partial, None),
+            },
+            read = stream.read(buffer), if reading => reading = close_reason(read).is_none(),
+            reason = client.wait_closed(read_ahead) => {
+                return (Extent::Partial, Some(Interrupted::Client(reason)));
+            }
+            () = context.closing.cancelled() => return (Extent::Partial, Some(Interrupted::Closing)),
+        }
+    }
+}

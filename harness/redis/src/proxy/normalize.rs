@@ -1,0 +1,74 @@
+//! Normalizes commands by replacing the IDs in their keys, as in `HSET job:{}`.
+
+use rehearsal_core::normalized::commands::without_ids;
+
+use super::RedisRequest;
+
+/// Returns each command of a request in normalized form.
+pub(super) fn normalized_commands(request: &RedisRequest) -> Vec<String> {
+    let commands = request.commands.iter().map(|command| {
+        let keys = command.keys().into_iter();
+        let keys = keys.map(|key| without_ids(&String::from_utf8_lossy(key)));
+        let words = std::iter::once(command.name.clone()).chain(keys);
+        words.collect::<Vec<_>>().join(" ")
+    });
+    commands.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proxy::Command;
+    use rehearsal_core::normalized::commands::contains_all;
+    use rehearsal_manifest::protocol::redis::call_pattern::{are_commands, parse_commands};
+
+    #[test]
+    fn normalization_removes_ids_from_keys() {
+        let request = RedisRequest {
+            commands: vec![
+                Command::new(&[b"lpush", b"jobs", b"7"]),
+                Command::new(&[b"HSET", b"job:7", b"state", b"new"]),
+            ],
+            transaction: true,
+        };
+        let normalized_commands = normalized_commands(&request);
+        assert_eq!(normalized_commands, ["LPUSH jobs", "HSET job:{}"]);
+        for pattern in [
+            "LPUSH",
+            "LPUSH jobs",
+            "HSET job:M1",
+            "LPUSH jobs; HSET job:{}",
+            "HSET job:{job}",
+        ] {
+            assert!(are_commands(pattern), "{pattern}");
+            assert!(
+                contains_all(&parse_commands(pattern), &normalized_commands),
+                "{pattern}"
+            );
+        }
+        assert!(!contains_all(
+            &parse_commands("LPUSH other"),
+            &normalized_commands
+        ));
+        assert!(!contains_all(
+            &parse_commands("LPUSH jobs; DEL job:1"),
+            &normalized_commands
+        ));
+    }
+
+    #[test]
+    fn ignores_calls_of_other_protocols() {
+        for pattern in [
+            "GET /parcels",
+            "update parcels",
+            "DeleteMessage",
+            "COPY parcels FROM stdin",
+            "SET a = 1",
+            "SELECT 1",
+            "DELETE FROM jobs",
+            "insert into jobs",
+        ] {
+            assert!(!are_commands(pattern), "{pattern}");
+        }
+    }
+}

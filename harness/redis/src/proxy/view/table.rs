@@ -1,0 +1,309 @@
+//! An indexed table of all unfinished queue elements.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use rehearsal_core::ids::{CallId, Caller, ConnectionId};
+use rehearsal_core::index::Index;
+use rustc_hash::FxHashMap;
+
+use super::element::{Location, TrackedElement};
+use super::text_index::TextIndex;
+
+/// A key by which elements are indexed. A `String` is a queue name unless stated otherwise.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum IndexKey {
+    /// The element with this queue message ID.
+    Id(String),
+    Entry(String, Bytes),
+    /// Elements of this queue, wherever they currently are.
+    Queue(String),
+    /// Elements in the queue's own Redis key: waiting, claimed or read.
+    InQueueKey(String),
+    /// Waiting elements with this text.
+    Waiting(String, Bytes),
+    /// Waiting elements that have no push in progress.
+    Ready(String),
+    /// Like `Ready`, with this text.
+    ReadyWithText(String, Bytes),
+    /// Waiting elements with a push in progress. The queue is set for a new element, and `None` for
+    /// one that is being moved.
+    Arriving(Option<String>, Bytes),
+    PushedBy(CallId),
+    PushedWithText(CallId, Bytes),
+    /// Elements that this caller has popped or is processing.
+    InFlight(Caller, String),
+    /// Popped or processing elements with this text and no push in progress. The caller is `None`
+    /// if the owner is gone.
+    InFlightWithText(Option<Caller>, Bytes),
+    /// Elements that were popped on this connection and are not stored in any key.
+    Popped(Caller, ConnectionId, String),
+    /// Elements in this processing key.
+    Processing(Bytes),
+    /// Elements in this processing key under this member name.
+    ProcessingWithName(Bytes, Bytes),
+    /// Elements that are claimed with this key.
+    ClaimedAt(Bytes),
+    /// Claimed elements with this text.
+    ClaimedWithText(Bytes),
+}
+
+fn index_keys(element: &TrackedElement) -> BTreeSet<IndexKey> {
+    let (queue, text) = (|| element.queue.clone(), || element.text.clone());
+    let mut index_keys =
+        BTreeSet::from([IndexKey::Id(element.id.clone()), IndexKey::Queue(queue())]);
+    index_keys.extend(
+        element
+            .entry
+            .clone()
+            .map(|entry| IndexKey::Entry(queue(), entry)),
+    );
+    if let Some((call, _)) = element.pushing {
+        index_keys.extend([
+            IndexKey::PushedBy(call),
+            IndexKey::PushedWithText(call, text()),
+        ]);
+    }
+    if matches!(
+        element.location,
+        Location::Popped(..) | Location::Processing(_)
+    ) {
+        index_keys.extend(
+            element
+                .owner
+                .clone()
+                .map(|owner| IndexKey::InFlight(owner, queue())),
+        );
+        if element.pushing.is_none() {
+            index_keys.insert(IndexKey::InFlightWithText(element.owner.clone(), text()));
+        }
+    } else {
+        index_keys.insert(IndexKey::InQueueKey(queue()));
+    }
+    match &element.location {
+        Location::Waiting => {
+            index_keys.insert(IndexKey::Waiting(queue(), text()));
+            if let Some((_, before)) = &element.pushing {
+                index_keys.insert(IndexKey::Arriving(before.is_none().then(queue), text()));
+            } else {
+                index_keys.extend([
+                    IndexKey::Ready(queue()),
+                    IndexKey::ReadyWithText(queue(), text()),
+                ]);
+            }
+        }
+        Location::Popped(_, connection) => {
+            let popped = |owner| IndexKey::Popped(owner, *connection, queue());
+            index_keys.extend(element.owner.clone().map(popped));
+        }
+        Location::Processing(locations) => {
+            for (key, name) in locations {
+                index_keys.extend([
+                    IndexKey::Processing(key.clone()),
+                    IndexKey::ProcessingWithName(key.clone(), name.clone()),
+                ]);
+            }
+        }
+        Location::Claimed(key) => {
+            index_keys.extend([
+                IndexKey::ClaimedAt(key.clone()),
+                IndexKey::ClaimedWithText(text()),
+            ]);
+        }
+        Location::Read { .. } => {}
+    }
+    index_keys
+}
+
+/// Elements, numbered in the order in which they were first seen. Every update goes through
+/// `update`, which keeps the indexes consistent.
+#[derive(Debug, Default)]
+pub(super) struct ElementTable {
+    all: BTreeMap<u64, TrackedElement>,
+    added: u64,
+    indexed: Index<IndexKey, u64>,
+    /// A text index per index key. It is built on the first search and dropped once it is empty.
+    texts: FxHashMap<IndexKey, TextIndex>,
+}
+
+impl std::ops::Index<u64> for ElementTable {
+    type Output = TrackedElement;
+
+    fn index(&self, number: u64) -> &TrackedElement {
+        &self.all[&number]
+    }
+}
+
+impl ElementTable {
+    pub(super) fn add(&mut self, element: TrackedElement) -> u64 {
+        self.added += 1;
+        for index_key in index_keys(&element) {
+            self.add_to_index(index_key, self.added, &element.text);
+        }
+        self.all.insert(self.added, element);
+        self.added
+    }
+
+    pub(super) fn remove(&mut self, number: u64) -> TrackedElement {
+        let element = self
+            .all
+            .remove(&number)
+            .expect("the element should be in the table");
+        for index_key in index_keys(&element) {
+            self.remove_from_index(&index_key, number);
+        }
+        element
+    }
+
+    pub(super) fn update<R>(
+        &mut self,
+        number: u64,
+        apply: impl FnOnce(&mut TrackedElement) -> R,
+    ) -> R {
+        let element = self
+            .all
+            .get_mut(&number)
+            .expect("the element should be in the table");
+        let (before, text_before) = (index_keys(element), element.text.clone());
+        let result = apply(element);
+        let (mut after, text) = (index_keys(element), element.text.clone());
+        let same_text = text == text_before;
+        for index_key in before {
+            if !(same_text && after.remove(&index_key)) {
+                self.remove_from_index(&index_key, number);
+            }
+        }
+        for index_key in after {
+            self.add_to_index(index_key, number, &text);
+        }
+        result
+    }
+
+    fn add_to_index(&mut self, index_key: IndexKey, number: u64, text: &Bytes) {
+        if let Some(texts) = self.texts.get_mut(&index_key) {
+            texts.insert(number, text);
+        }
+        self.indexed.insert(index_key, number);
+    }
+
+    fn remove_from_index(&mut self, index_key: &IndexKey, number: u64) {
+        if let Some(texts) = self.texts.get_mut(index_key) {
+            texts.remove(number);
+            if texts.is_empty() {
+                self.texts.remove(index_key);
+            }
+        }
+        self.indexed.remove(index_key, &number);
+    }
+
+    pub(super) fn matching(&self, index_key: &IndexKey) -> &BTreeSet<u64> {
+        self.indexed.get(index_key)
+    }
+
+    /// Returns the earliest element that has any of these index keys.
+    pub(super) fn first(&self, index_keys: impl IntoIterator<Item = IndexKey>) -> Option<u64> {
+        let first = |index_key| self.matching(&index_key).first().copied();
+        index_keys.into_iter().filter_map(first).min()
+    }
+
+    /// Returns the earliest element that has this index key and satisfies the predicate.
+    pub(super) fn find(
+        &self,
+        index_key: &IndexKey,
+        predicate: impl Fn(&TrackedElement) -> bool,
+    ) -> Option<u64> {
+        let mut numbers = self.matching(index_key).iter().copied();
+        numbers.find(|number| predicate(&self[*number]))
+    }
+
+    /// Returns the earliest element that has this index key and whose text matches `other`, which
+    /// is a member name or value from another Redis key.
+    pub(super) fn find_by_text(&mut self, index_key: IndexKey, other: &[u8]) -> Option<u64> {
+        let numbers = self.indexed.get(&index_key);
+        if numbers.is_empty() {
+            return None;
+        }
+        let texts = self.texts.entry(index_key).or_insert_with(|| {
+            let mut texts = TextIndex::default();
+            for number in numbers {
+                texts.insert(*number, &self.all[number].text);
+            }
+            texts
+        });
+        texts.first(other)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::super::processing_at;
+    use super::super::tests::worker;
+    use super::super::text_index::texts_match;
+    use super::*;
+
+    const TEXTS: [&str; 5] = ["a", "job1", "job1:x", "job2", "[job2]"];
+
+    fn element() -> impl Strategy<Value = TrackedElement> {
+        let text = || proptest::sample::select(TEXTS.to_vec()).prop_map(Bytes::from);
+        let at = || {
+            (0..4, text(), text()).prop_map(|(kind, key, name)| match kind {
+                0 => Location::Waiting,
+                1 => Location::Popped(CallId(1), ConnectionId(1)),
+                2 => processing_at(&key, &name),
+                _ => Location::Claimed(key),
+            })
+        };
+        let pushing = ((1..3_u64).prop_map(CallId), proptest::option::of(at()));
+        let parts = (
+            (0..9_u8, 0..2_u8, text(), proptest::option::of(text())),
+            (at(), proptest::option::of(pushing)),
+            proptest::option::of((1..3_u32).prop_map(worker)),
+        );
+        parts.prop_map(
+            |((id, queue, text, entry), (location, pushing), owner)| TrackedElement {
+                id: id.to_string(),
+                queue: queue.to_string(),
+                text,
+                fields: Vec::new(),
+                entry,
+                location,
+                pushing,
+                deliveries: 0,
+                owner,
+            },
+        )
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(48))]
+
+        #[test]
+        fn indexes_agree_with_a_plain_scan(steps in vec((0..5_u8, any::<usize>(), element()), 0..70)) {
+            let (mut table, mut ever) = (ElementTable::default(), BTreeSet::new());
+            let mut plain: Vec<(u64, Bytes, BTreeSet<IndexKey>)> = Vec::new();
+            for (step, pick, element) in steps {
+                let (text, own) = (element.text.clone(), index_keys(&element));
+                ever.extend(own.clone());
+                match (step, pick.checked_rem(plain.len())) {
+                    (0, Some(at)) => drop(table.remove(plain.remove(at).0)),
+                    (1, Some(at)) => {
+                        table.update(plain[at].0, |old| *old = element);
+                        plain[at] = (plain[at].0, text, own);
+                    }
+                    _ => plain.push((table.add(element), text, own)),
+                }
+                let other = TEXTS[pick % TEXTS.len()].as_bytes();
+                for index_key in &ever {
+                    let mut indexed = plain.iter().filter(|one| one.2.contains(index_key));
+                    let numbers = indexed.clone().map(|one| &one.0);
+                    prop_assert!(table.matching(index_key).iter().eq(numbers), "{:?}", index_key);
+                    let find_by_text = indexed.find(|one| texts_match(&one.1, other));
+                    prop_assert_eq!(table.find_by_text(index_key.clone(), other), find_by_text.map(|one| one.0));
+                }
+            }
+        }
+    }
+}
