@@ -1,31 +1,31 @@
--- What clients submitted, and what became of it.
+-- Submitted jobs and their states.
 create table jobs (
     id           uuid primary key,
-    -- The client's own name for its request: a retry finds the same job.
+    -- The client's idempotency key. A retry with the same key finds the same job.
     request_key  text not null unique,
-    -- Digest of the request's canonical JSON: the same key with another meaning is refused.
+    -- The digest of the request's canonical JSON, used to reject a key that is reused with different content.
     request_hash bytea not null,
     document     text not null,
     metadata     jsonb,
     state        text not null default 'pending'
         check (state in ('pending', 'succeeded', 'failed', 'quarantined')),
     label        text,
-    -- A replay begins a new series: the count of failures starts afresh.
+    -- Incremented by each replay. Failures are counted per series.
     series       integer not null default 1,
     submitted_at timestamptz not null default now(),
     ended_at     timestamptz
 );
 
--- "Enqueue this job", written in the job's own transaction.
+-- Messages to send to the queue. Each row is written in the same transaction as its job.
 create table outbox (
     id          bigint generated always as identity primary key,
     job_id      uuid not null references jobs,
     body        text not null,
     state       text not null default 'unsent'
         check (state in ('unsent', 'delivered', 'unsendable')),
-    -- How often the queue refused this entry for good.
+    -- The number of times that the queue rejected this message.
     refusals    integer not null default 0,
-    -- How often sending failed for a passing reason.
+    -- The number of transient send failures.
     failures    integer not null default 0,
     next_try_at timestamptz not null default now(),
     last_error  text,
@@ -36,11 +36,11 @@ create table outbox (
 create index outbox_unsent on outbox (next_try_at) where state = 'unsent';
 create index outbox_of_job on outbox (job_id);
 
--- What the workers produced. The primary key is the duplicate guard.
+-- The extracted text. The primary key prevents a second result for a job.
 create table results (
     job_id     uuid primary key references jobs,
     text       text,
-    -- The attempt that made it; null where an operator completed the job.
+    -- The attempt that produced the result, or null if an operator completed the job.
     message_id text,
     number     integer,
     saved_at   timestamptz not null default now()

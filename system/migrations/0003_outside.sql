@@ -1,31 +1,30 @@
--- The one write per job to the outside service. The row is durable before the request
--- leaves; a row that is `intended` without an answer is an unknown outcome.
+-- Each job's write to the external service. The row is committed before the request is sent.
+-- If it is still `intended` when its owner dies, the outcome is unknown.
 create table outside_writes (
     job_id      uuid primary key references jobs,
     state       text not null
         check (state in ('intended', 'performed', 'not_performed', 'unknown')),
     message_id  text not null,
     number      integer not null,
-    -- The text that was extracted before the request left: `resolve done` completes the
-    -- job with it, without another write.
+    -- The extracted text, which lets `resolve done` complete the job without another write.
     text        text not null,
     answer      text,
     intended_at timestamptz not null default clock_timestamp(),
     answered_at timestamptz
 );
 
--- What the workers gave up. Nothing here is ever deleted.
+-- Jobs and messages that need an operator's attention. Rows are never deleted.
 create table quarantine (
     id            bigint generated always as identity primary key,
     message_id    text not null,
     label         text not null check (label in ('attempt limit', 'timed out', 'outcome unknown',
                                                  'undecodable', 'unknown job')),
-    -- Null where the message names no job of ours.
+    -- Null if the message has no known job.
     job_id        uuid references jobs,
     series        integer,
-    -- The message as the queue delivered it.
+    -- The body of the queue message.
     body          bytea not null,
-    -- What the message is about: the document, or the body itself where there is none.
+    -- The document, or the message body if there is no document.
     content       bytea not null,
     media_type    text,
     counted       integer not null,
@@ -43,7 +42,7 @@ create table quarantine (
 create unique index quarantine_of_job on quarantine (job_id, series) where job_id is not null;
 create unique index quarantine_of_message on quarantine (message_id) where job_id is null;
 
--- Answers that came after their attempt had been judged.
+-- Responses and reports that arrived after their attempt was closed.
 create table evidence (
     id         bigint generated always as identity primary key,
     job_id     uuid not null references jobs,
@@ -53,7 +52,7 @@ create table evidence (
     seen_at    timestamptz not null default now()
 );
 
--- What people did, in order.
+-- The audit log of operator commands.
 create table operator_actions (
     id      bigint generated always as identity primary key,
     job_id  uuid references jobs,

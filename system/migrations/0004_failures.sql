@@ -1,10 +1,10 @@
--- Jobs whose normal retries ended in the dead-letter queue, with all that is known of why.
+-- Jobs that the reconciler marked as failed after they reached the dead-letter queue.
 create table failures (
     job_id     uuid not null references jobs,
     series     integer not null,
     message_id text not null,
     body       bytea not null,
-    -- `never attempted`, or how often and with which last error.
+    -- The number of attempts and the last error, or `never attempted`.
     summary    text not null,
     receives   integer,
     attempts   jsonb not null,

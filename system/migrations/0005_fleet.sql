@@ -1,30 +1,30 @@
--- Whether workers may take messages, and how many. One row; stopped > paused > trial > normal.
+-- The mode shared by all workers, in a single row. Precedence: stopped, paused, trial, normal.
 create table fleet (
     only_row       boolean primary key default true check (only_row),
-    -- Set when going on would lose or condemn messages. An operator resumes.
+    -- Set if continuing would lose messages or quarantine too many jobs. Only an operator clears it.
     stopped_reason text,
     stopped_at     timestamptz,
-    -- A dependency's name, `several deaths`, or `operator`.
+    -- A dependency's name, `several crashes` or `operator`.
     paused_reason  text,
     paused_at      timestamptz,
-    -- How many messages must still end without a crash, with one in hand.
+    -- The number of messages that must still finish without a crash to end the trial.
     trial_left     integer,
     trial_at       timestamptz,
-    -- What the brake and the probes after deaths looked at already.
+    -- The quarantine rate and the crash count ignore events before these times.
     brake_since    timestamptz not null default '-infinity',
     deaths_since   timestamptz not null default '-infinity'
 );
 insert into fleet default values;
 
--- What workers depend on. Written only when something changes, so that nobody waits for
--- this row while all is well.
+-- The health of each dependency. A row is written only when its state changes, so workers
+-- do not contend for it during normal operation.
 create table dependencies (
     name            text primary key,
     failing         boolean not null default false,
     last_success_at timestamptz not null default '-infinity',
-    -- An outage was declared since the last success.
+    -- Whether an outage has been declared since the last success.
     outage          boolean not null default false,
-    -- Whoever started before this may still fail because of it.
+    -- An attempt that started before this time may still fail because of the outage.
     outage_ended_at timestamptz not null default '-infinity'
 );
 insert into dependencies (name) values ('document store'), ('outside service');

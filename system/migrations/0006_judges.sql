@@ -1,5 +1,5 @@
--- A judge whose own lease is over was away itself, and may be the first to wake: before it has
--- reported back it knows nothing of the others.
+-- An observer whose own lease has expired may be the first to return from a shared outage.
+-- It must renew its lease before it can treat another expired lease as a crash.
 create or replace function is_dead(owner uuid, judge uuid) returns boolean
 language sql volatile as $$
     select o.ended_at is not null

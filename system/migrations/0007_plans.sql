@@ -1,5 +1,5 @@
--- The same functions in PL/pgSQL, which keeps a statement's plan for the session. In the language
--- `sql` they were parsed and planned at every call, and each message calls them seven times.
+-- Redefines the functions in PL/pgSQL, which caches query plans per session. As SQL functions,
+-- they were planned on every call, and each message makes seven calls.
 create or replace function lock_is_held(incarnation_number integer) returns boolean
 language plpgsql volatile as $$ begin
     return exists (
@@ -34,8 +34,8 @@ language plpgsql volatile as $$ begin
     );
 end $$;
 
--- Asked before every receive. Only a plain index scan strikes ended attempts from `attempts_in_hand`
--- as it meets them; any other plan reads them again and again until the table is vacuumed.
+-- Called before every receive. Only a plain index scan marks the dead entries of `attempts_in_flight`
+-- as it passes them. Any other plan would reread them until the table is vacuumed.
 create or replace function died_in_hand(judge uuid) returns setof incarnations
 language plpgsql volatile set enable_bitmapscan = off set enable_seqscan = off as $$ begin
     return query
@@ -46,6 +46,6 @@ language plpgsql volatile set enable_bitmapscan = off set enable_seqscan = off a
           and is_dead(i.id, judge);
 end $$;
 
--- In the order in which rows are claimed, so that a claim does not sort the whole backlog.
+-- Matches the order in which rows are claimed, so that a claim does not sort the whole backlog.
 drop index outbox_unsent;
 create index outbox_unsent on outbox (next_try_at, id) where state = 'unsent';

@@ -1,20 +1,19 @@
-//! Announces stages that cross no wire to a rehearsal, when one is watching.
+//! Reports checkpoints to the test harness, for stages that cause no network traffic.
 //!
-//! `REHEARSE_CHECKPOINT_URL` is unset in production: then this is nothing at all.
+//! Does nothing unless `REHEARSE_CHECKPOINT_URL` is set.
 
 use std::time::Duration;
 
 use serde_json::json;
 use uuid::Uuid;
 
-/// The rehearsal may hold a process here for as long as a scenario needs.
+/// The request timeout. It is long because a scenario can hold the process at a checkpoint.
 const PATIENCE: Duration = Duration::from_mins(10);
 
-/// Where stages are announced, if anywhere.
+/// A client for the harness's checkpoint endpoint, if one is configured.
 pub(crate) struct Checkpoint(Option<(reqwest::Client, String)>);
 
 impl Checkpoint {
-    /// Looks for a rehearsal in the environment.
     pub(crate) fn from_environment() -> Result<Self, reqwest::Error> {
         match std::env::var("REHEARSE_CHECKPOINT_URL") {
             Ok(url) if !url.is_empty() => {
@@ -28,8 +27,7 @@ impl Checkpoint {
         }
     }
 
-    /// Says that a message, of `job` as far as that is known, is about to enter `stage`, and
-    /// goes on when the rehearsal lets it.
+    /// Reports that a message is about to enter `stage`, and waits until the harness replies.
     pub(crate) async fn reached(&self, stage: &str, job: Option<Uuid>, message_id: &str) {
         let Some((client, url)) = &self.0 else { return };
         let announced = client

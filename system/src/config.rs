@@ -1,4 +1,4 @@
-//! Every setting of every role: an environment variable with a documented default.
+//! The settings of each role, read from flags or environment variables.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -7,10 +7,10 @@ use clap::{Args, Subcommand};
 
 use crate::duration;
 
-/// The database that all roles share.
+/// Database settings, shared by all roles.
 #[derive(Args, Clone)]
 pub(crate) struct Database {
-    /// `PostgreSQL` connection URL.
+    /// PostgreSQL connection URL.
     #[arg(
         id = "database_url",
         long = "database-url",
@@ -18,28 +18,27 @@ pub(crate) struct Database {
         hide_env_values = true
     )]
     pub(crate) url: String,
-    /// How long one statement, or the wait for a connection, may take.
+    /// Timeout for running a statement or acquiring a connection.
     #[arg(id = "database_timeout", long = "database-timeout", env = "DATABASE_TIMEOUT", default_value = "5s", value_parser = duration::parse)]
     pub(crate) timeout: Duration,
-    /// The longest wait between two tries while the database is ill.
+    /// Maximum delay between retries while the database is unavailable.
     #[arg(id = "database_retry", long = "database-retry", env = "DATABASE_RETRY", default_value = "1s", value_parser = duration::parse)]
     pub(crate) retry: Duration,
-    /// How long a connection may rest and be taken on trust; one that rested longer is
-    /// tested first.
+    /// Ping a pooled connection before use if it has been idle for this long.
     #[arg(id = "database_trust", long = "database-trust", env = "DATABASE_TRUST", default_value = "1s", value_parser = duration::parse)]
     pub(crate) trust: Duration,
 }
 
-/// How queues are spoken to.
+/// SQS client settings.
 #[derive(Args, Clone)]
 pub(crate) struct Sqs {
-    /// Where SQS answers, over plain HTTP.
+    /// SQS endpoint URL (plain HTTP only).
     #[arg(id = "queue_endpoint", long = "queue-endpoint", env = "QUEUE_ENDPOINT")]
     pub(crate) endpoint: String,
-    /// The region that requests are signed for.
+    /// AWS region used to sign requests.
     #[arg(long, env = "AWS_REGION", default_value = "us-east-1")]
     pub(crate) region: String,
-    /// The access key that requests are signed with.
+    /// AWS access key ID used to sign requests.
     #[arg(
         long,
         env = "AWS_ACCESS_KEY_ID",
@@ -47,7 +46,7 @@ pub(crate) struct Sqs {
         hide_env_values = true
     )]
     pub(crate) access_key_id: String,
-    /// Its secret.
+    /// AWS secret access key used to sign requests.
     #[arg(
         long,
         env = "AWS_SECRET_ACCESS_KEY",
@@ -55,99 +54,99 @@ pub(crate) struct Sqs {
         hide_env_values = true
     )]
     pub(crate) secret_access_key: String,
-    /// How long one call may take, beyond the wait of a long poll.
+    /// Timeout for an SQS call, not counting the long-poll wait.
     #[arg(id = "queue_timeout", long = "queue-timeout", env = "QUEUE_TIMEOUT", default_value = "5s", value_parser = duration::parse)]
     pub(crate) timeout: Duration,
-    /// How long to wait after the queue refused a receive.
+    /// Delay after a failed receive.
     #[arg(id = "queue_pause", long = "queue-pause", env = "QUEUE_PAUSE", default_value = "1s", value_parser = duration::parse)]
     pub(crate) pause: Duration,
 }
 
-/// `api`.
+/// Settings of the `api` role.
 #[derive(Args)]
 pub(crate) struct Api {
     #[command(flatten)]
     pub(crate) database: Database,
-    /// The address to listen on.
+    /// Address to listen on.
     #[arg(long, env = "LISTEN", default_value = "127.0.0.1:8080")]
     pub(crate) listen: SocketAddr,
-    /// How many database connections it may hold.
+    /// Maximum number of database connections.
     #[arg(long, env = "DATABASE_CONNECTIONS", default_value_t = 8)]
     pub(crate) database_connections: u32,
     #[command(flatten)]
     pub(crate) outbox: Outbox,
 }
 
-/// How late the outbox may be.
+/// Settings for monitoring the outbox.
 #[derive(Args, Clone, Copy)]
 pub(crate) struct Outbox {
-    /// How long a row may wait before the outbox counts as lagging.
+    /// Report the outbox as lagging if an unsent row is older than this.
     #[arg(long, env = "OUTBOX_LAG", default_value = "1m", value_parser = duration::parse)]
     pub(crate) outbox_lag: Duration,
 }
 
-/// `publisher`.
+/// Settings of the `publisher` role.
 #[derive(Args)]
 pub(crate) struct Publisher {
     #[command(flatten)]
     pub(crate) database: Database,
     #[command(flatten)]
     pub(crate) sqs: Sqs,
-    /// The URL of the queue with the jobs.
+    /// URL of the job queue.
     #[arg(long, env = "QUEUE_URL")]
     pub(crate) queue_url: String,
-    /// How often the outbox is read while it is empty.
+    /// How often to poll the outbox while it is empty.
     #[arg(long, env = "POLL_INTERVAL", default_value = "200ms", value_parser = duration::parse)]
     pub(crate) poll_interval: Duration,
-    /// How many rows are sent in one call, 1 to 10.
+    /// Maximum number of rows to send in one call (1 to 10).
     #[arg(long, env = "PUBLISH_BATCH", default_value_t = 1,
           value_parser = clap::value_parser!(u8).range(1..=10))]
     pub(crate) batch: u8,
-    /// The first wait after a send failed for a passing reason; it doubles up to a minute.
+    /// Initial delay after a transient send failure. Doubles each time, up to one minute.
     #[arg(long, env = "PUBLISH_BACKOFF", default_value = "500ms", value_parser = duration::parse)]
     pub(crate) backoff: Duration,
 }
 
-/// When handing over to quarantine would make things worse.
+/// Limits on quarantine. Reaching one of them stops the fleet.
 #[derive(Args, Clone, Copy)]
 pub(crate) struct Quarantine {
-    /// How many open records quarantine holds; at more the fleet stops.
+    /// Maximum number of open quarantine records. The fleet stops instead of exceeding it.
     #[arg(long, env = "QUARANTINE_CAPACITY", default_value_t = 1000)]
     pub(crate) quarantine_capacity: u32,
-    /// The brake: the fleet stops when more than this percentage of the last 50 jobs ended
-    /// at the attempt limit or timed out. 100 is off.
+    /// Stop the fleet if more than this percentage of the last 50 jobs was quarantined as `attempt
+    /// limit` or `timed out`. Use 100 to disable the check.
     #[arg(long, env = "QUARANTINE_SHARE", default_value_t = 20,
           value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) quarantine_share: u32,
 }
 
-/// `worker`.
+/// Settings of the `worker` role.
 #[derive(Args, Clone)]
 pub(crate) struct Worker {
     #[command(flatten)]
     pub(crate) database: Database,
     #[command(flatten)]
     pub(crate) sqs: Sqs,
-    /// The URL of the queue with the jobs.
+    /// URL of the job queue.
     #[arg(long, env = "QUEUE_URL")]
     pub(crate) queue_url: String,
-    /// Where documents are read: `GET {url}/documents/{reference}`.
+    /// Base URL of the document store. Documents are read with `GET {url}/documents/{reference}`.
     #[arg(long, env = "DOCUMENT_STORE_URL")]
     pub(crate) document_store_url: String,
-    /// How long reading one document may take.
+    /// Timeout for reading a document.
     #[arg(long, env = "DOCUMENT_TIMEOUT", default_value = "10s", value_parser = duration::parse)]
     pub(crate) document_timeout: Duration,
-    /// The outside service that is notified: `POST {url}/notifications`.
+    /// Base URL of the external service, which is notified with `POST {url}/notifications`.
     #[arg(long, env = "OUTSIDE_URL")]
     pub(crate) outside_url: String,
-    /// A header that carries the job id as an idempotency key, if the service honours one.
-    /// It permits no repetition by itself.
+    /// Header in which to send the job ID as an idempotency key. Setting it does not enable
+    /// retries.
     #[arg(long, env = "OUTSIDE_IDEMPOTENCY_HEADER", default_value = "")]
     pub(crate) outside_idempotency_header: String,
-    /// How long the outside service may take to answer before the outcome is unknown.
+    /// Timeout for the external service. After a timeout, the outcome of the write is unknown.
     #[arg(long, env = "OUTSIDE_TIMEOUT", default_value = "10s", value_parser = duration::parse)]
     pub(crate) outside_timeout: Duration,
-    /// Status codes by which the outside service says that it performed nothing.
+    /// Status codes that guarantee that the external service did not perform the write.
     #[arg(
         long,
         env = "OUTSIDE_NOT_PERFORMED",
@@ -155,95 +154,94 @@ pub(crate) struct Worker {
         value_delimiter = ','
     )]
     pub(crate) outside_not_performed: Vec<u16>,
-    /// Failed attempts of a job before it is quarantined.
+    /// Number of failed attempts after which a job is quarantined.
     #[arg(long, env = "ATTEMPT_LIMIT", default_value_t = 3,
           value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) attempt_limit: u32,
-    /// How many messages are in hand at once.
+    /// Maximum number of messages in flight.
     #[arg(long, env = "CONCURRENCY", default_value_t = 1,
           value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) concurrency: u32,
-    /// How long a received message stays invisible; extended while the job works.
+    /// Visibility timeout of a received message. It is extended while the job runs.
     #[arg(long, env = "VISIBILITY_TIMEOUT", default_value = "30s", value_parser = duration::parse)]
     pub(crate) visibility_timeout: Duration,
-    /// How long one receive waits for a message, at most `20s`.
+    /// Long-poll wait for each receive (at most `20s`).
     #[arg(long, env = "WAIT_TIME", default_value = "20s", value_parser = duration::parse)]
     pub(crate) wait_time: Duration,
-    /// The first back-off after a failure; it doubles with every further one, up to 15
-    /// minutes. SQS counts whole seconds.
+    /// Initial delay after a failed attempt. Doubles each time, up to 15 minutes, and is rounded up
+    /// to whole seconds.
     #[arg(long, env = "RETRY_BACKOFF", default_value = "10s", value_parser = duration::parse)]
     pub(crate) retry_backoff: Duration,
-    /// How long reading and extracting may take before the attempt is `timed out`.
+    /// Time limit for reading a document and extracting its text.
     #[arg(long, env = "JOB_DEADLINE", default_value = "5m", value_parser = duration::parse)]
     pub(crate) job_deadline: Duration,
-    /// How many messages must end without a crash before a fleet on trial takes more than
-    /// one at a time again.
+    /// Number of messages in a row that must finish without a crash to end a trial. During a trial,
+    /// each worker takes one message at a time.
     #[arg(long, env = "TRIAL_LENGTH", default_value_t = 5,
           value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) trial_length: u32,
-    /// How many different messages failing against one dependency are an outage; also how
-    /// many killing workers close together are suspicious.
+    /// Declare an outage after this many different jobs fail against one dependency. The same
+    /// number of jobs crashing workers triggers a health check.
     #[arg(long, env = "OUTAGE_AFTER", default_value_t = 3,
           value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) outage_after: u32,
-    /// How close together deaths are suspicious.
+    /// Time window in which crashes count toward a health check.
     #[arg(long, env = "DEATH_WINDOW", default_value = "1m", value_parser = duration::parse)]
     pub(crate) death_window: Duration,
-    /// The path of the dependencies that answers health probes.
+    /// Path of the health endpoint on each dependency.
     #[arg(long, env = "PROBE_PATH", default_value = "/healthz")]
     pub(crate) probe_path: String,
-    /// How often the fleet's state is looked at, and an ill dependency probed, while
-    /// nothing may be received.
+    /// How often to check the fleet's mode and probe dependencies while the worker cannot receive.
     #[arg(long, env = "PROBE_INTERVAL", default_value = "1s", value_parser = duration::parse)]
     pub(crate) probe_interval: Duration,
-    /// How long a health probe may take.
+    /// Timeout for a health probe.
     #[arg(long, env = "PROBE_TIMEOUT", default_value = "2s", value_parser = duration::parse)]
     pub(crate) probe_timeout: Duration,
-    /// How long a pause lasts at least, also when probes find nothing.
+    /// Minimum pause after an outage, even if the dependency's health probe succeeds.
     #[arg(long, env = "OUTAGE_PAUSE", default_value = "5s", value_parser = duration::parse)]
     pub(crate) outage_pause: Duration,
     #[command(flatten)]
     pub(crate) quarantine: Quarantine,
-    /// Receives of one message that fail nobody, to expect beyond the limit: stops, deaths
-    /// with several in hand, step-backs. Only for the warning about `maxReceiveCount`.
+    /// Expected number of receives per message that do not count as failures, such as shutdowns and
+    /// step-backs. Used only to warn if `maxReceiveCount` is too low.
     #[arg(long, env = "EXPECTED_SETBACKS", default_value_t = 3)]
     pub(crate) expected_setbacks: u32,
-    /// How long this process counts as alive after its last sign, in database time.
+    /// How long this process counts as alive after its last heartbeat, in database time.
     #[arg(long, env = "LEASE", default_value = "15s", value_parser = duration::parse)]
     pub(crate) lease: Duration,
-    /// How long work in hand may go on after SIGTERM.
+    /// How long work in flight may continue after SIGTERM.
     #[arg(long, env = "GRACE", default_value = "20s", value_parser = duration::parse)]
     pub(crate) grace: Duration,
 }
 
-/// `reconciler`, and `operator reconcile`.
+/// Settings shared by the `reconciler` role and `operator reconcile`.
 #[derive(Args, Clone)]
 pub(crate) struct Reconciler {
     #[command(flatten)]
     pub(crate) sqs: Sqs,
-    /// The URL of the dead-letter queue.
+    /// URL of the dead-letter queue.
     #[arg(long, env = "DEAD_LETTER_URL")]
     pub(crate) dead_letter_url: String,
-    /// Where documents are read, for the record of a job whose outcome is unknown.
+    /// Base URL of the document store. Used to copy a document into its quarantine record.
     #[arg(long, env = "DOCUMENT_STORE_URL")]
     pub(crate) document_store_url: String,
-    /// How long reading one document may take.
+    /// Timeout for reading a document.
     #[arg(long, env = "DOCUMENT_TIMEOUT", default_value = "10s", value_parser = duration::parse)]
     pub(crate) document_timeout: Duration,
-    /// How long one receive waits for a message, at most `20s`.
+    /// Long-poll wait for each receive (at most `20s`).
     #[arg(long, env = "WAIT_TIME", default_value = "20s", value_parser = duration::parse)]
     pub(crate) wait_time: Duration,
     #[command(flatten)]
     pub(crate) quarantine: Quarantine,
-    /// After how long a message is looked at again whose job can still be committed.
+    /// Delay before rechecking a dead letter if a worker can still commit its job.
     #[arg(long, env = "RECONCILE_AGAIN", default_value = "30s", value_parser = duration::parse)]
     pub(crate) again: Duration,
-    /// How long this process counts as alive after its last sign, in database time.
+    /// How long this process counts as alive after its last heartbeat, in database time.
     #[arg(long, env = "LEASE", default_value = "15s", value_parser = duration::parse)]
     pub(crate) lease: Duration,
 }
 
-/// `reconciler` as a process.
+/// Settings of the `reconciler` role.
 #[derive(Args)]
 pub(crate) struct ReconcilerRole {
     #[command(flatten)]
@@ -252,7 +250,7 @@ pub(crate) struct ReconcilerRole {
     pub(crate) reconciler: Reconciler,
 }
 
-/// `operator`.
+/// Settings of the `operator` role.
 #[derive(Args)]
 pub(crate) struct Operator {
     #[command(flatten)]
@@ -261,81 +259,80 @@ pub(crate) struct Operator {
     pub(crate) command: OperatorCommand,
 }
 
-/// What a person can do. A subject is a job id, or the `MessageId` of a message that
-/// names no job.
+/// The operator's subcommands.
 #[derive(Subcommand)]
 pub(crate) enum OperatorCommand {
-    /// Lists what is in quarantine.
+    /// List quarantine records.
     List {
-        /// One JSON array instead of a table.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Shows one record with its attempts, content and evidence.
+    /// Show a quarantine record with its attempts, content and evidence.
     Show {
-        /// Job id or `MessageId`.
+        /// Job ID, or the SQS `MessageId` if the message has no job.
         subject: String,
-        /// One JSON object; the content is base64, byte for byte.
+        /// Print JSON, with the exact content encoded as base64.
         #[arg(long)]
         json: bool,
     },
-    /// Records the cause that was found. A replay needs one.
+    /// Record why a job failed. This is required before a replay.
     Cause {
-        /// Job id.
+        /// Job ID.
         subject: String,
-        /// What was found.
+        /// Description of the cause.
         cause: String,
     },
-    /// Records what the outside service was found to have done.
+    /// Record whether the external service performed a job's write.
     Resolve {
-        /// Job id.
+        /// Job ID.
         subject: String,
-        /// `done` completes the job without another write; `not-done` permits a replay.
+        /// The result of your check.
         #[arg(value_enum)]
         resolution: Resolution,
-        /// What was checked, and where.
+        /// A note on what you checked.
         #[arg(long, default_value = "")]
         checked: String,
     },
-    /// Sends the job again, with a fresh count. The history stays.
+    /// Enqueue a quarantined job again. Resets its attempt count and keeps its history.
     Replay {
-        /// Job id.
+        /// Job ID.
         subject: String,
     },
-    /// Reconciles what stands in the dead-letter queue, once.
+    /// Reconcile the messages in the dead-letter queue, then exit.
     Reconcile {
         #[command(flatten)]
         reconciler: Reconciler,
-        /// One JSON object.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Mode of the fleet, why, since when, and what is in hand.
+    /// Show the fleet's mode and the number of workers and jobs.
     Status {
-        /// One JSON object.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Workers take nothing more until `resume`.
+    /// Pause all workers until you run `resume`.
     Pause,
-    /// Ends a stop or a pause, without a restart.
+    /// Resume a paused or stopped fleet.
     Resume,
-    /// How far behind the outbox is.
+    /// Show the outbox backlog.
     Outbox {
         #[command(flatten)]
         outbox: Outbox,
-        /// One JSON object.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
     },
 }
 
-/// What an operator found in the outside service.
+/// The result of an operator's check of the external service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Resolution {
-    /// The write was performed.
+    /// The write was performed. Completes the job without another write.
     Done,
-    /// The write was not performed.
+    /// The write was not performed. Allows a replay.
     #[value(alias = "not done", alias = "not_done")]
     NotDone,
 }

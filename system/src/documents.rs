@@ -1,38 +1,38 @@
-//! The document store: documents are read by reference over HTTP.
+//! The HTTP client for the document store.
 
 use std::time::Duration;
 
 use reqwest::header::CONTENT_TYPE;
 
-/// A document as the store holds it.
+/// A document's media type and raw bytes.
 #[derive(Debug)]
 pub(crate) struct Document {
     pub(crate) media_type: String,
     pub(crate) content: Vec<u8>,
 }
 
-/// The document could not be read.
+/// An error reading a document.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DocumentError {
-    /// The store is ill, or cannot be reached: it may work later.
+    /// A network error or a 5xx response. A retry may succeed.
     #[error("the document store is not well: {0}")]
     Unwell(String),
-    /// Too many requests for now: nobody's failure.
+    /// A 429 response, which does not count as a failure.
     #[error("the document store is asked too often")]
     Throttled,
-    /// The store answers that it will not give the document.
+    /// Any other unsuccessful response, such as 404.
     #[error("the document store answered {0}")]
     Refused(u16),
 }
 
-/// A client of the document store.
+/// A client for the document store.
 pub(crate) struct DocumentStore {
     client: reqwest::Client,
     base: reqwest::Url,
 }
 
 impl DocumentStore {
-    /// A client for the store at `url`; one read takes at most `timeout`.
+    /// Creates a client for the store at `url`. `timeout` applies to each read.
     pub(crate) fn new(url: &str, timeout: Duration) -> Result<Self, String> {
         let base = base(url)?;
         let client = reqwest::Client::builder()
@@ -46,7 +46,6 @@ impl DocumentStore {
         Ok(Self { client, base })
     }
 
-    /// Reads the document with this reference.
     pub(crate) async fn read(&self, reference: &str) -> Result<Document, DocumentError> {
         let mut url = self.base.clone();
         url.path_segments_mut()
@@ -79,7 +78,7 @@ impl DocumentStore {
     }
 }
 
-/// A URL that paths can be added to.
+/// Parses a base URL, which must use plain HTTP.
 pub(crate) fn base(url: &str) -> Result<reqwest::Url, String> {
     let base = reqwest::Url::parse(url).map_err(|error| format!("`{url}` is no URL: {error}"))?;
     if base.cannot_be_a_base() || base.scheme() != "http" {

@@ -1,11 +1,8 @@
-//! Durations as people write them in settings: `20ms`, `2s`, `5m`, `1h`.
+//! Parses durations in settings, such as `20ms`, `2s`, `5m` and `1h`.
 
 use std::time::Duration;
 
-/// Reads a whole number with its unit.
-///
-/// # Errors
-/// Says what was expected where the number or the unit is missing.
+/// Parses a whole number followed by a unit.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
     let (number, unit) = text.split_at(digits);

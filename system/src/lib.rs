@@ -1,14 +1,13 @@
-//! `document-service`: clients submit document references, workers extract the text.
+//! A service that extracts text from the documents that clients submit.
 //!
 //! ```text
 //! client ──► api ──► PostgreSQL ◄── publisher ──► SQS ──► worker ──► document store
-//!                        ▲                                  │ └────► outside service
+//!                        ▲                                  │ └────► external service
 //!                        └──────────────────────────────────┘
 //! ```
 //!
-//! One binary, one subcommand per role. Every durable effect of a role is one statement
-//! or one transaction in `store`, so that the places at which a crash matters can be
-//! read there.
+//! The binary has one subcommand per role. All database access is in `store`, where each change is
+//! a single statement or transaction. Start there to see what survives a crash.
 
 // With this feature, `main.rs` compiles a mutated copy of the library instead.
 #![cfg(not(feature = "defects"))]
@@ -39,7 +38,7 @@ use tracing::Level;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
 
-/// Extracts text from documents, once per job, whatever crashes.
+/// Extracts text from documents, without losing or repeating a job after a crash.
 #[derive(Parser)]
 #[command(version, about)]
 struct Arguments {
@@ -49,22 +48,22 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Role {
-    /// Takes submissions and answers for the state of jobs.
+    /// Accept jobs over HTTP and report their status.
     Api(config::Api),
-    /// Sends what the outbox holds to the queue.
+    /// Send outbox rows to the queue.
     Publisher(config::Publisher),
-    /// Receives messages and does the work.
+    /// Receive and process jobs.
     Worker(Box<config::Worker>),
-    /// Tells what the dead-letter queue holds apart, and settles it.
+    /// Resolve the messages in the dead-letter queue.
     Reconciler(config::ReconcilerRole),
-    /// What a person can look at and decide.
+    /// Inspect and manage quarantine, the fleet and the outbox.
     Operator(config::Operator),
-    /// Brings the database's schema up to date.
+    /// Apply database migrations.
     Migrate(config::Database),
 }
 
-/// Runs the role that the command line names.
-// A role waits for its dependencies nearly all the time, and parsers have threads of their own.
+/// Runs the role given on the command line.
+// One thread is enough: roles mostly wait for I/O, and parsers run on the blocking pool.
 #[tokio::main(flavor = "current_thread")]
 pub async fn run() -> ExitCode {
     start_log();
@@ -83,12 +82,11 @@ pub async fn run() -> ExitCode {
             1
         }
     };
-    // A parser that never returns has a thread of its own, which must not keep a process
-    // alive that has nothing left to do.
+    // Exit directly, because dropping the runtime would wait forever for a stuck parser.
     std::process::exit(code)
 }
 
-/// `LOG` is a level, or levels by target: `warn,sqlx=debug`.
+/// Sets up logging. `LOG` is a level or a list of filters, such as `warn,sqlx=debug`.
 fn start_log() {
     let chosen = std::env::var("LOG").ok().and_then(|it| it.parse().ok());
     let targets = chosen.unwrap_or_else(|| {
@@ -104,7 +102,7 @@ fn start_log() {
         .init();
 }
 
-/// A command for people: what stands in the way is said in one plain line.
+/// Runs an operator command. Errors are printed as plain text instead of being logged.
 async fn operator(settings: config::Operator) -> ExitCode {
     use std::io::Write;
 
@@ -124,7 +122,7 @@ async fn migrate(settings: &config::Database) -> Result<(), store::StoreError> {
         .await
 }
 
-/// An error with all its causes on one line.
+/// Formats an error and all its sources on one line.
 fn text(error: impl std::error::Error) -> String {
     let mut line = error.to_string();
     let mut cause = error.source();

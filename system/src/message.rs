@@ -1,4 +1,4 @@
-//! What the queue carries: the id of a job, and nothing else.
+//! The body of a queue message, which contains only a job ID.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -8,12 +8,12 @@ struct Body {
     job_id: Uuid,
 }
 
-/// The body that asks for this job.
+/// Returns the message body for `job`.
 pub(crate) fn body(job: Uuid) -> String {
     serde_json::to_string(&Body { job_id: job }).expect("an id is JSON")
 }
 
-/// The job that a body asks for.
+/// Returns the job ID in a message body.
 pub(crate) fn job(body: &str) -> Result<Uuid, serde_json::Error> {
     serde_json::from_str::<Body>(body).map(|body| body.job_id)
 }

@@ -1,8 +1,7 @@
-//! The outside service: one write per job, and what its answer means.
+//! The HTTP client for the external service, which receives one write per job.
 //!
-//! Nothing here repeats a request: no retries, no redirects, a fresh connection for each.
-//! A pooled connection could be closed under a request, and a client that then sends it
-//! again cannot know whether the first one arrived.
+//! The client never retries or follows redirects, and opens a new connection for each request. A
+//! pooled connection could close during a request, which would leave the outcome unknown.
 
 use std::error::Error;
 use std::io::ErrorKind;
@@ -14,38 +13,37 @@ use uuid::Uuid;
 
 use crate::documents::base;
 
-/// What is known once a request is over.
+/// The outcome of a request to the external service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// It was performed.
+    /// The write was performed.
     Performed(String),
-    /// It was not performed, and may be tried again later.
+    /// The write was not performed and can be retried.
     NotPerformed(String),
-    /// It was not performed: too many requests for now, nobody's failure.
+    /// The write was rate limited. This does not count as a failure.
     Throttled(String),
-    /// It was not performed, because of what was asked.
+    /// The service rejected the request with a 4xx status.
     Refused(String),
-    /// Nobody knows. Never repeat it.
+    /// The write may have been performed, so it must not be retried.
     Unknown {
-        /// What was seen.
         why: String,
-        /// Nothing was answered at all, which may be an outage.
+        /// Whether the request got no response at all, which may indicate an outage.
         silent: bool,
     },
 }
 
-/// A client of the outside service.
+/// A client for the external service.
 pub(crate) struct Outside {
     client: reqwest::Client,
     url: reqwest::Url,
     not_performed: Vec<u16>,
-    /// Carries the job id, where the service honours such keys.
+    /// The header that carries the job ID as an idempotency key.
     idempotency_header: Option<HeaderName>,
 }
 
 impl Outside {
-    /// A client for the service at `url`, which performs nothing when it answers with one
-    /// of `not_performed`.
+    /// Creates a client for the service at `url`. `not_performed` lists the status codes that
+    /// guarantee that no write happened.
     pub(crate) fn new(
         url: &str,
         timeout: Duration,
@@ -80,7 +78,7 @@ impl Outside {
         })
     }
 
-    /// Tells the service that the text of `job` is there.
+    /// Notifies the service that the text of `job` has been extracted.
     pub(crate) async fn notify(&self, job: Uuid, document: &str, characters: usize) -> Answer {
         let mut request = self.client.post(self.url.clone());
         if let Some(header) = &self.idempotency_header {
@@ -99,7 +97,7 @@ impl Outside {
     }
 }
 
-/// What a status code says about the write.
+/// Maps a status code to the outcome of the write.
 fn classify(status: u16, not_performed: &[u16]) -> Answer {
     let said = format!("it answered {status}");
     match status {
@@ -114,7 +112,7 @@ fn classify(status: u16, not_performed: &[u16]) -> Answer {
     }
 }
 
-/// Whether the connection was refused: then no byte of the request left.
+/// Returns whether the connection was refused, in which case the request was never sent.
 fn refused(error: &reqwest::Error) -> bool {
     let mut cause = error.source();
     while let Some(inner) = cause {

@@ -1,11 +1,11 @@
-//! Health probes: one GET that neither receives nor writes anything.
+//! Health probes. A probe is a single GET request with no side effects.
 
 use std::time::Duration;
 
 use crate::documents::base;
 use crate::store::dependencies::Dependency;
 
-/// Asks dependencies whether they are well.
+/// A client for the health endpoints of the dependencies.
 pub(crate) struct Probes {
     client: reqwest::Client,
     document_store: reqwest::Url,
@@ -13,8 +13,7 @@ pub(crate) struct Probes {
 }
 
 impl Probes {
-    /// Probes `path` of both dependencies; an answer that takes longer than `timeout` is
-    /// none.
+    /// Creates probes for `path` on both dependencies. A probe fails after `timeout`.
     pub(crate) fn new(
         document_store: &str,
         outside: &str,
@@ -46,7 +45,7 @@ impl Probes {
         })
     }
 
-    /// Whether it answers, with anything but a server's error.
+    /// Returns whether the dependency responds with a status other than 5xx.
     pub(crate) async fn is_well(&self, dependency: Dependency) -> bool {
         let url = match dependency {
             Dependency::DocumentStore => &self.document_store,

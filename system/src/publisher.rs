@@ -1,5 +1,7 @@
-//! The publisher: sends what the outbox holds, and marks a row delivered only after the
-//! queue accepted that row. A crash between the two sends again, which is harmless.
+//! The publisher, which sends outbox rows to the queue.
+//!
+//! A row is marked as delivered only after the queue accepts it. A crash between those two steps
+//! sends the row again, which is harmless.
 
 use std::time::Duration;
 
@@ -10,13 +12,12 @@ use crate::store::{Store, StoreError, outbox};
 
 const LONGEST_BACKOFF: Duration = Duration::from_mins(1);
 
-/// Why the publisher ended.
+/// A fatal error in the publisher.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PublisherError {
-    /// The signal handlers could not be installed.
     #[error("cannot listen for signals")]
     Signals(#[from] std::io::Error),
-    /// The database refuses what only a person can mend.
+    /// A database error that a retry cannot fix.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -50,7 +51,7 @@ pub(crate) async fn run(settings: config::Publisher) -> Result<(), PublisherErro
     Ok(())
 }
 
-/// Sends one batch; says how many rows it held.
+/// Sends one batch and returns the number of rows in it.
 async fn publish(
     rows: &mut outbox::Reader<'_>,
     queue: &Queue,
@@ -84,7 +85,7 @@ async fn publish(
     Ok(entries.len())
 }
 
-/// Doubles with every failure, up to a minute.
+/// Returns the retry delay, which doubles with each failure up to [`MAX_BACKOFF`].
 fn backoff(first: Duration, failures: i32) -> Duration {
     let doublings = u32::try_from(failures).unwrap_or(0).min(16);
     first.saturating_mul(1 << doublings).min(LONGEST_BACKOFF)

@@ -1,4 +1,4 @@
-//! The hand-over to quarantine, by whoever meets the message: a worker or the reconciler.
+//! Moves jobs and messages to quarantine. Used by both the worker and the reconciler.
 
 use std::time::Duration;
 
@@ -11,42 +11,41 @@ use crate::store::attempts::AttemptKey;
 use crate::store::quarantine::{HandOver, Kept};
 use crate::store::{Store, StoreError};
 
-/// Whether the record is durable.
+/// The result of trying to quarantine a job or message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HandedOver {
-    /// It is, by us or by somebody before us.
+    /// The record is committed, possibly by another process.
     Done,
-    /// The document cannot be read now. Content is never cut, so the hand-over waits for a
-    /// later receive.
+    /// The document is temporarily unreadable. The record must contain it, so a later receive tries
+    /// again.
     Waits,
-    /// The fleet is stopped; the message stays in its queue.
+    /// The fleet is stopped. The message stays in its queue.
     Stopped,
-    /// A failure that it rested on was taken back meanwhile: the next receive decides anew.
+    /// One of the job's failures no longer counts. The next receive makes a new decision.
     Reversed,
 }
 
-/// Why a job is given up.
+/// The grounds for quarantining a job.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ground {
     pub(crate) label: &'static str,
-    /// How many failures that rests on.
+    /// The number of counted failures that the decision was based on.
     pub(crate) failures: i64,
 }
 
-/// Where a message is handed over to, and within which limits.
+/// The clients and limits needed to write quarantine records.
 pub(crate) struct Quarantine<'a> {
     pub(crate) store: &'a Store,
     pub(crate) documents: &'a DocumentStore,
     pub(crate) limits: config::Quarantine,
 }
 
-/// How often a refused record is tried again before the fleet stops.
+/// The number of times that writing a record may fail before the fleet stops.
 const TRIES: u32 = 3;
-/// Between two tries.
 const RETRY: Duration = Duration::from_millis(100);
 
 impl Quarantine<'_> {
-    /// Puts a job into quarantine, with its document as the store holds it.
+    /// Quarantines a job together with a copy of its document.
     pub(crate) async fn hand_over(
         &self,
         delivery: &Delivery,
@@ -76,8 +75,7 @@ impl Quarantine<'_> {
             .await
     }
 
-    /// Puts a message into quarantine that names no job of ours. Where a worker met it,
-    /// its attempt ends with it.
+    /// Quarantines a message that has no known job, and ends `attempt` if there is one.
     pub(crate) async fn set_aside(
         &self,
         delivery: &Delivery,
@@ -90,8 +88,10 @@ impl Quarantine<'_> {
             .await
     }
 
-    /// Writes a record. A quarantine that refuses it while the database is well otherwise
-    /// stops the fleet: going on would lose messages.
+    /// Writes a record, retrying on errors.
+    ///
+    /// Stops the fleet if the write keeps failing while the database is reachable, because
+    /// continuing would lose messages.
     async fn keep<F>(&self, mut write: impl FnMut() -> F) -> Result<HandedOver, StoreError>
     where
         F: Future<Output = Result<Kept, StoreError>>,

@@ -1,4 +1,4 @@
-//! SQS. No call is repeated behind the caller's back, and every call has a time-out.
+//! The SQS client. Every call has a timeout, and the SDK's automatic retries are disabled.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use aws_sdk_sqs::types::{
 
 use crate::config;
 
-/// Codes by which SQS refuses a message for good.
+/// The error codes with which SQS permanently rejects a message.
 const REFUSALS: [&str; 4] = [
     "InvalidMessageContents",
     "InvalidParameterValue",
@@ -22,7 +22,7 @@ const REFUSALS: [&str; 4] = [
     "BatchRequestTooLong",
 ];
 
-/// One queue.
+/// A client for one queue.
 #[derive(Clone)]
 pub(crate) struct Queue {
     client: Client,
@@ -30,7 +30,7 @@ pub(crate) struct Queue {
     timeout: Duration,
 }
 
-/// One message as it was received.
+/// A received message.
 #[derive(Clone, Debug)]
 pub(crate) struct Delivery {
     pub(crate) message_id: String,
@@ -39,18 +39,18 @@ pub(crate) struct Delivery {
     pub(crate) receive_count: Option<i32>,
 }
 
-/// What the queue said to one entry.
+/// The result of sending one message.
 #[derive(Clone, Debug)]
 pub(crate) enum Sent {
-    /// Accepted under this `MessageId`.
+    /// SQS accepted the message and assigned this `MessageId`.
     Accepted(String),
-    /// Refused for what it is.
+    /// SQS rejected the message itself, for example because it is too large.
     Refused(String),
-    /// Not accepted, or nobody knows.
+    /// The send failed with a transient error, or its outcome is unknown.
     Failed(String),
 }
 
-/// The queue did not do what was asked.
+/// A failed SQS call.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {what}: {why}")]
 pub(crate) struct QueueError {
@@ -59,7 +59,6 @@ pub(crate) struct QueueError {
 }
 
 impl Queue {
-    /// A client for the queue at `url`.
     pub(crate) fn new(settings: &config::Sqs, url: &str) -> Self {
         let timeout = settings.timeout;
         let credentials = Credentials::new(
@@ -86,7 +85,7 @@ impl Queue {
         }
     }
 
-    /// Sends `bodies`, at most ten, and says for each what became of it.
+    /// Sends up to ten messages and returns the outcome of each.
     pub(crate) async fn send(&self, bodies: &[&str]) -> Vec<Sent> {
         match bodies {
             [body] => vec![self.send_one(body).await],
@@ -108,8 +107,8 @@ impl Queue {
         }
     }
 
-    /// Sends a batch. One that is refused as a whole is halved until what is refused stands
-    /// alone: it condemns nobody.
+    /// Sends a batch. If SQS rejects the whole batch, splits it in half repeatedly so that one bad
+    /// message does not fail the others.
     async fn send_batch(&self, bodies: &[&str]) -> Vec<Sent> {
         let mut outcomes: Vec<Sent> = bodies
             .iter()
@@ -131,7 +130,7 @@ impl Queue {
         outcomes
     }
 
-    /// One call for a part of `bodies`; writes down what became of each entry of it.
+    /// Sends `bodies[part]` in one call and stores each result in `outcomes`.
     async fn send_part(
         &self,
         bodies: &[&str],
@@ -170,7 +169,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Waits up to `wait` for up to `most` messages.
+    /// Receives up to `max_messages` messages, long-polling for at most `wait`.
     pub(crate) async fn receive(
         &self,
         most: usize,
@@ -199,8 +198,7 @@ impl Queue {
             .collect())
     }
 
-    /// How many receives the queue allows before it moves a message to its dead-letter
-    /// queue, if it has one.
+    /// Returns the `maxReceiveCount` of the queue's redrive policy, if it has one.
     pub(crate) async fn most_receives(&self) -> Result<Option<u32>, QueueError> {
         let answer = self
             .client
@@ -216,7 +214,6 @@ impl Queue {
         Ok(policy.and_then(|policy| most_receives(policy)))
     }
 
-    /// Deletes what was received under `receipt`.
     pub(crate) async fn delete(&self, receipt: &str) -> Result<(), QueueError> {
         self.client
             .delete_message()
@@ -228,7 +225,7 @@ impl Queue {
             .map_err(|error| refused("delete a message", &error))
     }
 
-    /// Lets a message be received again `after` this long from now.
+    /// Makes a message visible again `after` this delay.
     pub(crate) async fn reappear(&self, receipt: &str, after: Duration) -> Result<(), QueueError> {
         self.client
             .change_message_visibility()
@@ -242,7 +239,7 @@ impl Queue {
     }
 }
 
-/// SQS answers with a number or with a text, depending on who set the policy.
+/// Reads `maxReceiveCount`, which is a number or a string depending on how the policy was set.
 fn most_receives(policy: &str) -> Option<u32> {
     let policy: serde_json::Value = serde_json::from_str(policy).ok()?;
     match policy.get("maxReceiveCount")? {
@@ -287,7 +284,7 @@ where
         .as_service_error()
         .and_then(ProvideErrorMetadata::code)
         .unwrap_or_default();
-    // SQS says `AWS.SimpleQueueService.…` for some codes, and a shape's name for others.
+    // Some codes have the prefix `AWS.SimpleQueueService.`, so compare only the suffix.
     let refusal = REFUSALS.iter().any(|known| code.ends_with(known));
     let why = DisplayErrorContext(error).to_string();
     if refusal {

@@ -1,6 +1,7 @@
-//! The reconciler: the dead-letter queue says only that a message was received too often.
-//! What became of its job stands in the database, and is settled there before the message
-//! is removed.
+//! The reconciler, which resolves the messages in the dead-letter queue.
+//!
+//! A dead letter shows only that a message was received too often. The reconciler looks up the job
+//! and commits its final state before it deletes the message.
 
 use std::time::Duration;
 
@@ -17,37 +18,34 @@ use crate::store::unread::Unread;
 use crate::store::{Store, StoreError};
 use crate::{config, shutdown};
 
-/// Why a reconciliation ended early.
+/// A fatal error in the reconciler.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReconcilerError {
-    /// The signal handlers could not be installed.
     #[error("cannot listen for signals")]
     Signals(#[from] std::io::Error),
-    /// A setting makes no sense.
     #[error("a setting makes no sense: {0}")]
     Setting(String),
-    /// The database refuses what only a person can mend.
+    /// A database error that a retry cannot fix.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The queue does not answer.
     #[error(transparent)]
     Queue(#[from] QueueError),
 }
 
-/// What was done with the messages of one round.
+/// The number of dead letters with each outcome.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Reconciled {
-    /// Their jobs had ended before: the messages are removed, the states untouched.
+    /// The job had already finished, so the message was only deleted.
     pub(crate) ended: u32,
-    /// Their jobs became `failed`.
+    /// The job was marked as `failed`.
     pub(crate) failed: u32,
-    /// They went to quarantine: outcome unknown, undecodable, or no job of ours.
+    /// The job or message was quarantined.
     pub(crate) quarantined: u32,
-    /// Somebody may still commit them.
+    /// The message stays in the queue, for example because a worker can still commit the job.
     pub(crate) waiting: u32,
 }
 
-/// Carries messages of the dead-letter queue to their end.
+/// A consumer of the dead-letter queue.
 pub(crate) struct Reconciler {
     settings: config::Reconciler,
     store: Store,
@@ -90,7 +88,8 @@ pub(crate) async fn run(settings: config::ReconcilerRole) -> Result<(), Reconcil
 }
 
 impl Reconciler {
-    /// Begins an incarnation of its own: only somebody who is alive may judge.
+    /// Starts a reconciler with its own incarnation, because only a live process may declare
+    /// another one dead.
     pub(crate) async fn open(
         store: Store,
         settings: config::Reconciler,
@@ -109,7 +108,7 @@ impl Reconciler {
         })
     }
 
-    /// Settles what stands in the dead-letter queue now.
+    /// Reconciles messages until a receive returns none.
     pub(crate) async fn once(&self) -> Result<Reconciled, ReconcilerError> {
         let mut all = Reconciled::default();
         loop {
@@ -125,7 +124,7 @@ impl Reconciler {
         }
     }
 
-    /// Ends its incarnation.
+    /// Ends the reconciler's incarnation.
     pub(crate) async fn close(&self) -> Result<(), ReconcilerError> {
         Ok(self
             .store
@@ -141,7 +140,7 @@ impl Reconciler {
         let mut round = Reconciled::default();
         for delivery in batch {
             let Some(count) = self.reconcile(&delivery, &mut round).await? else {
-                // It comes back by itself after `again`.
+                // The message reappears when its visibility timeout expires.
                 round.waiting += 1;
                 continue;
             };
@@ -153,8 +152,8 @@ impl Reconciler {
         Ok(round)
     }
 
-    /// Settles one message; says where it counts, or nothing while its job may still be
-    /// committed.
+    /// Reconciles one message. Returns the counter to increment, or `None` if the message must stay
+    /// in the queue.
     async fn reconcile<'a>(
         &self,
         delivery: &Delivery,
@@ -202,8 +201,9 @@ impl Reconciler {
         })
     }
 
-    /// The job that a dead letter asks for, or why nobody can say. A body that killed a
-    /// worker which was to read it is not read here.
+    /// Returns the message's job ID, or the reason why it is unknown.
+    ///
+    /// If a worker crashed while decoding the body, the body is not decoded again.
     async fn job_of(&self, delivery: &Delivery) -> Result<Result<Uuid, String>, StoreError> {
         let message_id = &delivery.message_id;
         let unread = self
@@ -226,7 +226,7 @@ impl Reconciler {
     }
 }
 
-/// A message that could not be handed over now stays where it is.
+/// Returns the `quarantined` counter, or `None` if no record was written.
 fn kept_in(kept: HandedOver, round: &mut Reconciled) -> Option<&mut u32> {
     (kept == HandedOver::Done).then_some(&mut round.quarantined)
 }

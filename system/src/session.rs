@@ -1,4 +1,4 @@
-//! Keeps the incarnation's lock and lease for as long as the process runs.
+//! Holds the incarnation's lock and renews its lease for as long as the process runs.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use uuid::Uuid;
 
 use crate::store::incarnations::{Beat, Session};
 
-/// Between two tries to report back.
+/// The delay between attempts to reconnect.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// The task that gives signs of life, and a way to ask it for one now.
+/// A handle to the background task that renews the lease.
 #[derive(Clone)]
 pub(crate) struct Keeper {
     pub(crate) incarnation: Uuid,
@@ -18,7 +18,7 @@ pub(crate) struct Keeper {
 }
 
 impl Keeper {
-    /// Starts to keep `session`, with three signs of life in a lease.
+    /// Starts a task that renews the lease three times per lease period.
     pub(crate) fn start(session: Session, lease: Duration) -> Self {
         let incarnation = session.incarnation;
         let (wanted, requests) = mpsc::channel(16);
@@ -29,7 +29,7 @@ impl Keeper {
         }
     }
 
-    /// Completes once the lock is held and the lease renewed.
+    /// Requests a renewal and waits until the lock is held and the lease is renewed.
     pub(crate) async fn report_back(&self) {
         let (done, renewed) = oneshot::channel();
         if self.wanted.send(done).await.is_ok() {

@@ -1,13 +1,13 @@
-//! SIGTERM and SIGINT. Handlers are installed, so that the process obeys them also as
-//! the first process of a container, where signals without a handler are ignored.
+//! Handles SIGTERM and SIGINT.
+//!
+//! The handlers are also needed in containers, where PID 1 ignores signals that have no handler.
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-/// Is cancelled at the first request to stop.
+/// Installs the signal handlers and returns a token that is canceled by the first signal.
 ///
-/// # Errors
-/// When the handlers cannot be installed; call it before any work is taken.
+/// Call this before accepting any work.
 pub(crate) fn requested() -> std::io::Result<CancellationToken> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;

@@ -1,10 +1,9 @@
-//! The meaning of a request, independent of how its JSON is written.
+//! Hashes a JSON request independently of its formatting.
 
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-/// A digest that two requests share exactly when they mean the same: members of objects
-/// are sorted, white space is gone.
+/// Returns the SHA-256 digest of `request`, ignoring whitespace and the order of object keys.
 pub(super) fn digest(request: &Value) -> Vec<u8> {
     let mut text = String::new();
     write(request, &mut text);
@@ -43,7 +42,7 @@ fn separate(index: usize, text: &mut String) {
     }
 }
 
-/// Whether a NUL stands anywhere in it: `PostgreSQL` holds none in text.
+/// Returns whether any string or key contains a NUL, which PostgreSQL cannot store in text.
 pub(super) fn holds_nul(value: &Value) -> bool {
     match value {
         Value::String(text) => text.contains('\0'),

@@ -1,4 +1,4 @@
-//! The API: takes submissions, answers for the state of jobs.
+//! The HTTP API, which accepts jobs and reports their status.
 
 mod canonical;
 mod status;
@@ -15,18 +15,17 @@ use serde_json::json;
 use crate::store::{Store, StoreError};
 use crate::{config, shutdown};
 
-/// Why the API ended.
+/// A fatal error in the API.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApiError {
-    /// The address is taken, or the signal handlers could not be installed.
+    /// The address is in use, or the signal handlers could not be installed.
     #[error("cannot serve on {0}")]
     Serve(std::net::SocketAddr, #[source] std::io::Error),
-    /// The database could not be reached.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
-/// Serves until SIGTERM; requests in hand are answered first.
+/// Serves requests until SIGTERM, then finishes those in flight.
 pub(crate) async fn run(settings: config::Api) -> Result<(), ApiError> {
     let cannot = |error| ApiError::Serve(settings.listen, error);
     let stop = shutdown::requested().map_err(cannot)?;
@@ -53,7 +52,7 @@ pub(crate) async fn run(settings: config::Api) -> Result<(), ApiError> {
         .map_err(cannot)
 }
 
-/// What answering a request needs.
+/// The state shared by all request handlers.
 #[derive(Clone)]
 struct Api {
     store: Store,
@@ -70,7 +69,7 @@ async fn backlog(State(api): State<Api>) -> Result<Response, Unavailable> {
     Ok(Json(api.store.backlog(lag).await?).into_response())
 }
 
-/// The database could not say. Nothing was promised; the same request may be sent again.
+/// A database error, returned to the client as 503. The request is safe to retry.
 struct Unavailable(StoreError);
 
 impl From<StoreError> for Unavailable {

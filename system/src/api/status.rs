@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{Api, Unavailable, problem};
 
-/// The truth about a job as it stands in the database now.
+/// Returns the job's current status from the database.
 pub(super) async fn status(
     State(api): State<Api>,
     Path(job): Path<String>,

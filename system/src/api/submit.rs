@@ -16,15 +16,16 @@ const LONGEST_KEY: usize = 255;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Request {
-    /// The reference by which the document store knows the document.
+    /// The document's reference in the document store.
     document: String,
-    /// Whatever the client wants to find again with the job.
+    /// Arbitrary client data, returned with the job's status.
     #[serde(default)]
     metadata: Option<Value>,
 }
 
-/// Takes a submission. The answer names the job only once it is durable; the same
-/// request under the same key finds the same job.
+/// Creates a job and returns its ID once it is committed.
+///
+/// Repeating a request with the same idempotency key returns the same job.
 pub(super) async fn submit(
     State(api): State<Api>,
     headers: HeaderMap,

@@ -1,8 +1,8 @@
-//! The text of a page, as a reader would see it.
+//! Extracts the visible text of an HTML page.
 
 use super::ExtractError;
 
-/// Long enough that paragraphs stay on one line.
+/// The wrap width, large enough to keep each paragraph on one line.
 const WIDTH: usize = 10_000;
 
 pub(super) fn text(content: &[u8]) -> Result<String, ExtractError> {

@@ -1,22 +1,22 @@
-//! From a document to its text. Parsers are other people's code fed with other people's
-//! bytes: whatever they do to this process must not cost another message anything.
+//! Extracts text from documents.
+//!
+//! Third-party parsers run on untrusted input here, so they can crash the process. Such a crash
+//! must not count against other messages.
 
 mod html;
 mod pdf;
 mod plain;
 
-/// The document has no text that can be had.
+/// An error extracting text.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ExtractError {
-    /// No parser for it.
     #[error("there is no parser for `{0}`")]
     Unsupported(String),
-    /// The parser refused it.
     #[error("the {0} is malformed: {1}")]
     Malformed(&'static str, String),
 }
 
-/// Extracts the text of `content`.
+/// Extracts the text of `content` with the parser for `media_type`.
 pub(crate) fn extract(media_type: &str, content: &[u8]) -> Result<String, ExtractError> {
     let kind = media_type
         .split(';')

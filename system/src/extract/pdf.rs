@@ -1,5 +1,7 @@
-//! The text of a PDF. The parser follows a document's own structure without a bound on
-//! its depth: a form that draws itself overflows the stack and takes the process along.
+//! Extracts the text of a PDF.
+//!
+//! The parser has no recursion limit. A form that draws itself overflows the stack, which kills the
+//! process.
 
 use super::ExtractError;
 

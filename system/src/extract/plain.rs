@@ -1,9 +1,8 @@
-//! Plain text, in the encoding that its media type names.
+//! Decodes plain text, using the charset of its media type.
 
 use encoding_rs::{Encoding, UTF_8};
 
-/// Decodes `content`; what has no meaning in the encoding becomes U+FFFD. A byte order
-/// mark outweighs the media type.
+/// Decodes `content`, replacing invalid bytes with U+FFFD. A byte order mark overrides the charset.
 pub(super) fn text(media_type: &str, content: &[u8]) -> String {
     let encoding = charset(media_type)
         .and_then(|label| Encoding::for_label(label.as_bytes()))

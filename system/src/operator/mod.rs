@@ -1,5 +1,5 @@
-//! What a person can look at and decide. Looking changes nothing; every decision is one
-//! transaction, and is kept.
+//! Operator commands. Each command that changes state runs in one transaction and is recorded in
+//! `operator_actions`.
 
 mod show;
 
@@ -10,29 +10,25 @@ use crate::reconciler::{Reconciler, ReconcilerError};
 use crate::store::operator::{Decided, Refusal};
 use crate::store::{Store, StoreError};
 
-/// Why a command was not carried out.
+/// An error from an operator command.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OperatorError {
-    /// The database could not say.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The dead-letter queue could not be reconciled.
     #[error(transparent)]
     Reconciler(#[from] ReconcilerError),
-    /// Standard output is gone.
     #[error("cannot write the answer")]
     Output(#[from] io::Error),
-    /// The rules forbid it.
+    /// The record's current state does not allow the command.
     #[error("`{subject}`: {}", advice(*.refusal))]
     Refused {
-        /// The job or message.
+        /// The job ID or `MessageId`.
         subject: String,
-        /// Which rule.
         refusal: Refusal,
     },
 }
 
-/// Says what stands in the way, and what would remove it.
+/// Explains why a command was rejected and what to do next.
 fn advice(refusal: Refusal) -> &'static str {
     match refusal {
         Refusal::NotInQuarantine => "nothing in quarantine has this id; see `operator list`",
@@ -46,7 +42,6 @@ fn advice(refusal: Refusal) -> &'static str {
     }
 }
 
-/// Carries out one command.
 pub(crate) async fn run(settings: config::Operator) -> Result<(), OperatorError> {
     let store = Store::connect(&settings.database, "operator", 2).await?;
     match settings.command {

@@ -1,4 +1,4 @@
-//! `operator show`: one record with all that a decision needs.
+//! The `operator show` command.
 
 use std::io::{self, Write};
 
@@ -10,8 +10,9 @@ use super::{OperatorError, print_json};
 use crate::store::Store;
 use crate::store::operator::{Record, Refusal};
 
-/// Prints the latest record of `subject`. Content is base64 in JSON, byte for byte; for
-/// people it is shown as text as far as it is text.
+/// Prints the latest quarantine record for `subject`.
+///
+/// JSON output has the exact content as base64. Text output decodes it as lossy UTF-8.
 pub(super) async fn show(store: &Store, subject: &str, json: bool) -> Result<(), OperatorError> {
     let Some(record) = store.record(subject).await? else {
         return Err(OperatorError::Refused {
@@ -80,7 +81,7 @@ fn whole(record: &Record) -> Value {
     value
 }
 
-/// The members of an object that say something, on one line.
+/// Formats an object as `key=value` pairs, omitting nulls and `job_id`.
 fn line(object: &Value) -> String {
     let members = object.as_object().into_iter().flatten();
     let said = members.filter(|(name, value)| !value.is_null() && *name != "job_id");

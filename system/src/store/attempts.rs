@@ -1,4 +1,4 @@
-//! Attempts: one row per receive, written before anything else happens to a message.
+//! The `attempts` table, which gets one row per receive before the message is processed.
 
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -6,46 +6,46 @@ use uuid::Uuid;
 use super::dependencies::Dependency;
 use super::{Purpose, Store, StoreError};
 
-/// Which attempt: the n-th of a `MessageId`.
+/// Identifies an attempt by its `MessageId` and its number, counted from 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AttemptKey {
     pub(crate) message_id: String,
     pub(crate) number: i32,
 }
 
-/// A receive that is to be recorded.
+/// A receive to record.
 pub(crate) struct Received<'a> {
-    /// Made once per receive: recording it twice records it once.
+    /// A unique ID for this receive, which makes the insert idempotent.
     pub(crate) delivery: Uuid,
     pub(crate) message_id: &'a str,
     pub(crate) receive_count: Option<i32>,
 }
 
-/// What became of a step that only a living owner of an open attempt may take.
+/// The result of a step that requires an open attempt with a live owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// It is durable.
+    /// The step is committed.
     Taken,
-    /// The lock or the lease is lost, but nobody has judged the attempt yet.
+    /// The lock or lease was lost, but the attempt is still open.
     NotNow,
     /// The attempt is no longer open.
     Superseded,
 }
 
-/// How an attempt ended without a result.
+/// The outcome of an attempt that produced no result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ending {
-    /// One of the states of `attempts`.
+    /// The value for `attempts.state`.
     pub(crate) state: &'static str,
-    /// Whether it counts toward the limit.
+    /// Whether the attempt counts toward the attempt limit.
     pub(crate) counted: bool,
     pub(crate) reason: &'static str,
     pub(crate) diagnostics: String,
 }
 
 impl Store {
-    /// Records a whole batch as in hand, before any of it is looked at. Numbers come back
-    /// in the order of `batch`.
+    /// Records an attempt for each message in one transaction. Returns the attempt numbers in the
+    /// order of `batch`.
     pub(crate) async fn record_attempts(
         &self,
         incarnation: Uuid,
@@ -82,9 +82,9 @@ impl Store {
         .to("record attempts")
     }
 
-    /// The document was read and the parser is about to run: makes that the attempt's last
-    /// known stage. Also a sign that the document store is well, which costs no write
-    /// while it was well before.
+    /// Records that the document was read and the parser is about to run.
+    ///
+    /// Also marks the document store as healthy if it was failing.
     pub(crate) async fn enter_processing(&self, attempt: &AttemptKey) -> Result<Step, StoreError> {
         self.limit(async {
             let entered = sqlx::query(
@@ -109,7 +109,7 @@ impl Store {
         .to("record a stage")
     }
 
-    /// Steps back from an attempt that was not started.
+    /// Closes an attempt without starting it.
     pub(crate) async fn step_back(
         &self,
         attempt: &AttemptKey,
@@ -123,7 +123,7 @@ impl Store {
         .to("step back from an attempt")
     }
 
-    /// Ends an open attempt. One that somebody judged already stays as it was judged.
+    /// Ends an open attempt. Does nothing if another process has already closed it.
     pub(crate) async fn end_attempt(
         &self,
         attempt: &AttemptKey,
@@ -149,7 +149,7 @@ impl Store {
         .to("end an attempt")
     }
 
-    /// Tells a lost lock from a lost attempt.
+    /// Determines whether a step was rejected because of a lost lease or a closed attempt.
     pub(super) async fn why_refused(&self, attempt: &AttemptKey) -> Result<Step, sqlx::Error> {
         let open: bool = sqlx::query_scalar(
             "select state = 'started' from attempts where message_id = $1 and number = $2",
@@ -162,7 +162,7 @@ impl Store {
     }
 }
 
-/// Steps back inside a transaction that goes on.
+/// Closes an attempt without starting it, in the caller's transaction.
 pub(super) async fn step_back(
     connection: &mut PgConnection,
     attempt: &AttemptKey,
@@ -180,7 +180,7 @@ pub(super) async fn step_back(
     .map(|_| ())
 }
 
-/// `PostgreSQL` holds no NUL in text.
+/// Replaces NUL characters, which PostgreSQL cannot store in text.
 pub(super) fn without_nul(text: &str) -> String {
     text.replace('\0', "\u{fffd}")
 }

@@ -1,4 +1,4 @@
-//! The commit: result, job and attempt end together or not at all.
+//! Commits a job's result, its state and its attempt's state in one transaction.
 
 use uuid::Uuid;
 
@@ -6,9 +6,10 @@ use super::attempts::{AttemptKey, Step, without_nul};
 use super::{Purpose, Store, StoreError};
 
 impl Store {
-    /// Saves the result, while the job is pending and this attempt is the open one of a
-    /// living owner. Looks first whether an earlier try was committed whose answer was
-    /// lost, so that it is safe to repeat.
+    /// Commits the result if the job is pending, the attempt is open and its owner is alive.
+    ///
+    /// If `is_retry` is set, first checks whether an earlier commit succeeded and only its reply
+    /// was lost.
     pub(crate) async fn commit_result(
         &self,
         attempt: &AttemptKey,

@@ -1,5 +1,5 @@
-//! Time-outs on our side of the wire: the server may be frozen or out of reach, and then its
-//! own statement time-out does not fire.
+//! Client-side timeouts. The server's `statement_timeout` does not help if the server is suspended
+//! or unreachable.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use sqlx::{Connection as _, PgConnection};
 
-/// How long a piece of work on one pool may take. Clones are the same.
+/// The timeout for operations on one pool. Clones share their state.
 #[derive(Clone)]
 pub(super) struct Deadline {
     after: Duration,
@@ -26,7 +26,8 @@ impl Deadline {
         &self,
         work: impl Future<Output = Result<T, sqlx::Error>>,
     ) -> Result<T, sqlx::Error> {
-        // Dropping the work gives its connection back: the miss has to be noted before.
+        // Dropping the future returns its connection to the pool, so pin it here to record the
+        // timeout first.
         let mut work = pin!(work);
         let outcome = tokio::time::timeout(self.after, &mut work).await;
         outcome.unwrap_or_else(|_| {
@@ -35,8 +36,10 @@ impl Deadline {
         })
     }
 
-    /// Fails for a connection that stays silent after a miss. The pool's own test of what comes
-    /// back has no time-out, so such a one would keep its place for ever.
+    /// Pings a connection if any operation has timed out since the connection was opened.
+    ///
+    /// The pool's own check on release has no timeout, so an unresponsive connection would occupy
+    /// its slot forever.
     pub(super) async fn test(
         &self,
         connection: &mut PgConnection,

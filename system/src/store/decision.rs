@@ -1,5 +1,7 @@
-//! What a received message is to become: one transaction that holds the job's row, judges
-//! the attempts of dead owners, counts, and starts or steps back.
+//! Decides what to do with a received message.
+//!
+//! One transaction locks the job's row, closes the attempts of dead workers, counts the failures,
+//! and then starts the new attempt or steps back.
 
 use std::time::Duration;
 
@@ -12,50 +14,50 @@ use super::fleet::pause_for_deaths;
 use super::judgement::{adopt, judge_others};
 use super::{Purpose, Store, StoreError};
 
-/// What is to be done with a received message.
+/// The action to take for a received message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// The attempt is started.
+    /// Process the job. The attempt is now started.
     Start {
         /// The document's reference.
         document: String,
-        /// Whether an earlier attempt performed the outside write already.
+        /// Whether an earlier attempt already performed the external write.
         performed: bool,
     },
-    /// The job is finished: delete the receipt.
+    /// Delete the message, because the job has already finished.
     Duplicate,
-    /// A living owner has the job in hand: leave the message alone.
+    /// Leave the message in the queue, because a live worker is processing the job.
     OwnerAlive,
-    /// Put the job into quarantine; nothing is started.
+    /// Quarantine the job without starting an attempt.
     HandOver {
         label: &'static str,
         /// The document's reference.
         document: String,
-        /// How many failures it rests on; with an unknown outcome the count does not matter.
+        /// The number of counted failures behind this decision, or 0 for an unknown outcome.
         failures: i64,
     },
-    /// The last failure at the limit was a dependency's: probe it before anything is given
-    /// up. The attempt is still only received.
+    /// Probe this dependency and decide again. The job is at the attempt limit, but its last
+    /// failure may be due to an outage. The attempt stays in the `received` state.
     ProbeFirst(Dependency),
-    /// Several messages killed workers close together: the fleet is paused until every
-    /// dependency was probed.
+    /// Release the message. Several jobs have recently crashed workers, so the fleet is paused for
+    /// a health check.
     Pause,
-    /// The message names a job that does not exist.
+    /// The message refers to a job that does not exist.
     UnknownJob,
 }
 
-/// The limits that decisions respect.
+/// The thresholds that a decision uses.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
-    /// Failed attempts before a job is given up.
+    /// The number of failed attempts after which a job is quarantined.
     pub(crate) attempt_limit: u32,
-    /// How many different jobs must die close together to be suspicious.
+    /// The number of different jobs that must crash workers to trigger a health check.
     pub(crate) deaths: u32,
-    /// How close together.
+    /// The time window in which those crashes must occur.
     pub(crate) death_window: Duration,
 }
 
-/// What the decision depends on.
+/// The inputs of a decision.
 struct Situation<'a> {
     state: &'a str,
     write: Option<&'a str>,
@@ -76,7 +78,7 @@ impl Situation<'_> {
         if self.others_alive {
             return Decision::OwnerAlive;
         }
-        // Whatever the count: a write whose outcome is unknown is never repeated.
+        // A write with an unknown outcome is never repeated, regardless of the failure count.
         if matches!(self.write, Some("intended" | "unknown")) {
             return Decision::HandOver {
                 label: "outcome unknown",
@@ -117,8 +119,9 @@ struct JobRow {
 from_row!(JobRow: state, document, series);
 
 impl Store {
-    /// Decides what `attempt` of `job` becomes, and makes that durable. `probed` says that
-    /// the dependency that failed last was found well.
+    /// Decides what to do with `attempt` and commits the decision.
+    ///
+    /// Set `probed` if the dependency that failed last has passed a health probe.
     pub(crate) async fn decide(
         &self,
         attempt: &AttemptKey,
@@ -192,7 +195,7 @@ async fn decide(
     Ok(decision)
 }
 
-/// Starts the attempt, or steps back from it.
+/// Starts the attempt or steps back, according to `decision`.
 async fn settle(
     connection: &mut PgConnection,
     attempt: &AttemptKey,
@@ -222,8 +225,8 @@ async fn settle(
     step_back(connection, attempt, reason).await
 }
 
-/// Whether several different jobs killed their workers close together. Deaths that were
-/// probed already do not count again.
+/// Returns whether enough different jobs have recently crashed workers to trigger a health check.
+/// Ignores crashes from before the last health check.
 pub(super) async fn several_deaths(
     connection: &mut PgConnection,
     rules: Rules,

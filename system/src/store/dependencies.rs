@@ -1,25 +1,24 @@
-//! Whose failure it was: several different messages failing against one dependency with
-//! no success there in between are an outage, and none of them is to blame.
+//! Detects outages.
+//!
+//! If several jobs fail against one dependency with no success in between, the dependency is
+//! considered down and those failures do not count.
 
 use sqlx::PgConnection;
 
 use super::attempts::{AttemptKey, Ending, without_nul};
 use super::{Purpose, Store, StoreError};
 
-/// What workers depend on, by the names of the table `dependencies`.
+/// A service that workers call, with a row in the `dependencies` table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dependency {
-    /// Where documents are read.
     DocumentStore,
-    /// Where the one write per job goes.
     Outside,
 }
 
 impl Dependency {
-    /// All of them.
     pub(crate) const ALL: [Self; 2] = [Self::DocumentStore, Self::Outside];
 
-    /// Its name in the database and in reports.
+    /// Returns the name used in the database and in reports.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::DocumentStore => "document store",
@@ -27,25 +26,25 @@ impl Dependency {
         }
     }
 
-    /// The dependency with this name.
     pub(crate) fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|known| known.name() == name)
     }
 }
 
-/// What a failure against a dependency turned out to be.
+/// The cause to which a failed dependency call is attributed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Blame {
-    /// The message's, as far as anybody knows.
+    /// The message, because there is no evidence of an outage.
     Message,
-    /// The dependency's: the fleet is paused, and nothing of it counts.
+    /// An outage. The failure does not count.
     Outage,
 }
 
 impl Store {
-    /// Ends an attempt that failed against a dependency, and declares an outage when a
-    /// health probe `confirmed` it, or when `enough` different jobs failed there since it
-    /// last worked.
+    /// Records a failed dependency call, and ends the attempt if `outcome` is given.
+    ///
+    /// Declares an outage if a health probe has `confirmed` it, or if `threshold` different jobs
+    /// have failed since the dependency's last success.
     pub(crate) async fn fail_on_dependency(
         &self,
         attempt: &AttemptKey,
@@ -72,7 +71,7 @@ impl Store {
         .to("record a dependency's failure")
     }
 
-    /// Declares an outage that a probe found.
+    /// Declares an outage that was found by a health probe.
     pub(crate) async fn declare_outage(&self, dependency: Dependency) -> Result<(), StoreError> {
         self.limit(async {
             let mut transaction = self.pool.begin().await?;
@@ -141,7 +140,7 @@ async fn blame(
     Ok(Blame::Outage)
 }
 
-/// Declares an outage: nobody is charged, and the fleet is paused.
+/// Marks the dependency as down, stops counting its recent failures and pauses the fleet.
 async fn declare(connection: &mut PgConnection, dependency: Dependency) -> Result<(), sqlx::Error> {
     sqlx::query("update dependencies set outage = true where name = $1")
         .bind(dependency.name())
@@ -157,7 +156,8 @@ async fn declare(connection: &mut PgConnection, dependency: Dependency) -> Resul
     .map(|_| ())
 }
 
-/// Takes back what was charged since the dependency last worked.
+/// Stops counting the failures that occurred since the dependency's last success or that overlapped
+/// an outage.
 async fn take_back(
     connection: &mut PgConnection,
     dependency: Dependency,
@@ -176,7 +176,7 @@ async fn take_back(
     .map(|_| ())
 }
 
-/// The dependency did what it was asked. Costs no write while it was well before.
+/// Marks the dependency as healthy. Writes nothing unless it was failing.
 pub(super) async fn worked(
     connection: &mut PgConnection,
     dependency: Dependency,

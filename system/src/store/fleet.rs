@@ -1,5 +1,4 @@
-//! Whether messages may be taken, fleet-wide and durable: stopped, paused, on trial, or
-//! normal.
+//! The mode shared by all workers: stopped, paused, trial or normal.
 
 use serde::Serialize;
 use sqlx::PgConnection;
@@ -10,12 +9,12 @@ use super::decision::{Rules, several_deaths};
 use super::judgement::{judge_dead, judge_others, judge_unknown};
 use super::{Purpose, Store, StoreError};
 
-/// Why the fleet is paused when several messages killed workers close together.
+/// The pause reason when several jobs have crashed workers within a short time.
 pub(crate) const SEVERAL_DEATHS: &str = "several deaths";
-/// Why the fleet is paused when a person said so.
+/// The pause reason set by `operator pause`.
 pub(crate) const OPERATOR: &str = "operator";
 
-/// What the fleet may do.
+/// The fleet's current mode.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fleet {
     pub(crate) stopped_reason: Option<String>,
@@ -25,7 +24,7 @@ pub(crate) struct Fleet {
 
 from_row!(Fleet: stopped_reason, paused_reason, trial_left);
 
-/// The fleet, and whether somebody died whose messages are not judged yet.
+/// The fleet's mode, and whether any dead worker still has open attempts.
 struct Glance {
     died_in_hand: bool,
     fleet: Fleet,
@@ -34,7 +33,7 @@ struct Glance {
 from_row!(Glance: died_in_hand; fleet = Fleet::from_row);
 
 impl Fleet {
-    /// How many messages one worker may have in hand.
+    /// Returns how many messages one worker may have in flight.
     pub(crate) fn in_hand(&self, configured: usize) -> usize {
         if self.stopped_reason.is_some() || self.paused_reason.is_some() {
             0
@@ -46,7 +45,7 @@ impl Fleet {
     }
 }
 
-/// The fleet as an operator sees it.
+/// The output of `operator status`.
 #[derive(Debug, Serialize)]
 pub(crate) struct FleetStatus {
     pub(crate) mode: String,
@@ -65,9 +64,10 @@ from_row!(
 );
 
 impl Store {
-    /// Judges owners that died with something in hand, then says what the fleet may do.
-    /// Asked before every receive, so that nobody takes more than the last crash allows;
-    /// where nobody died it is one statement.
+    /// Closes the open attempts of dead workers, then returns the fleet's mode.
+    ///
+    /// Workers call this before every receive, so a crash affects the mode immediately. If no
+    /// worker has died, it runs a single statement.
     pub(crate) async fn fleet(&self, judge: Uuid, rules: Rules) -> Result<Fleet, StoreError> {
         self.limit(async {
             let seen = self.glance(judge).await?;
@@ -106,8 +106,9 @@ impl Store {
         Ok(())
     }
 
-    /// Ends the open attempts of the dead, also of messages that nobody will receive again.
-    /// Each in a transaction of its own, so that two sweepers never wait for each other.
+    /// Closes the open attempts of dead workers, even if their messages are never received again.
+    ///
+    /// Each attempt gets its own transaction, so concurrent sweeps cannot deadlock.
     async fn sweep(&self, judge: Uuid, rules: Rules) -> Result<(), sqlx::Error> {
         let open: Vec<(String, i32, Option<Uuid>)> = sqlx::query_as(
             "select a.message_id, a.number, a.job_id
@@ -139,8 +140,8 @@ impl Store {
         Ok(())
     }
 
-    /// A message ended without a crash while the fleet was on trial. The last one needed
-    /// ends the trial; a pause or a stop does not advance it.
+    /// Counts one message toward the trial, and ends the trial after the last one. Does nothing
+    /// while the fleet is paused or stopped.
     pub(crate) async fn advance_trial(&self) -> Result<(), StoreError> {
         self.limit(async {
             let mut transaction = self.pool.begin().await?;
@@ -163,7 +164,7 @@ impl Store {
         .to("advance the trial")
     }
 
-    /// Stops the fleet. Only a person resumes it.
+    /// Stops the fleet until an operator resumes it.
     pub(crate) async fn stop_fleet(&self, reason: &str) -> Result<(), StoreError> {
         self.limit(async {
             let mut connection = self.pool.acquire().await?;
@@ -173,8 +174,8 @@ impl Store {
         .to("stop the fleet")
     }
 
-    /// A paused fleet goes on, if it is still paused for this reason and has been for
-    /// `at_least` seconds.
+    /// Ends the pause if it has this `reason` and has lasted at least `min_seconds`. Returns
+    /// whether it ended.
     pub(crate) async fn end_pause(&self, reason: &str, at_least: f64) -> Result<bool, StoreError> {
         self.limit(async {
             let mut transaction = self.pool.begin().await?;
@@ -201,8 +202,8 @@ impl Store {
         .to("end a pause")
     }
 
-    /// Several messages killed workers while this dependency was ill: none of the deaths
-    /// stays charged, and the fleet waits for the dependency.
+    /// Attributes the recent crashes to an outage of `dependency`, so that they no longer count.
+    /// The fleet stays paused until the dependency recovers.
     pub(crate) async fn blame_deaths_on(&self, dependency: &str) -> Result<(), StoreError> {
         self.limit(async {
             let mut transaction = self.pool.begin().await?;
@@ -226,7 +227,7 @@ impl Store {
         .to("take back the charge for several deaths")
     }
 
-    /// Pauses the fleet because a person says so.
+    /// Pauses the fleet at an operator's request.
     pub(crate) async fn pause_fleet(&self) -> Result<(), StoreError> {
         self.limit(async {
             let mut transaction = self.pool.begin().await?;
@@ -243,8 +244,9 @@ impl Store {
         .to("pause the fleet")
     }
 
-    /// Ends a stop or a pause because a person says so. The brake looks only at what ends
-    /// from now on; a trial goes on.
+    /// Ends a stop or a pause at an operator's request.
+    ///
+    /// This resets the window for the quarantine rate, but does not end a trial.
     pub(crate) async fn resume_fleet(&self) -> Result<(), StoreError> {
         self.limit(async {
             let mut transaction = self.pool.begin().await?;
@@ -263,7 +265,6 @@ impl Store {
         .to("resume the fleet")
     }
 
-    /// Mode, reason, since when, in hand.
     pub(crate) async fn fleet_status(&self) -> Result<FleetStatus, StoreError> {
         self.limit(async {
             sqlx::query_as(
@@ -288,7 +289,7 @@ impl Store {
     }
 }
 
-/// Stops the fleet inside a transaction that goes on. The first reason stays.
+/// Stops the fleet in the caller's transaction. Keeps the existing reason if it is already stopped.
 pub(super) async fn stop(connection: &mut PgConnection, reason: &str) -> Result<(), sqlx::Error> {
     sqlx::query(
         "update fleet set stopped_reason = $1, stopped_at = clock_timestamp()
@@ -300,7 +301,7 @@ pub(super) async fn stop(connection: &mut PgConnection, reason: &str) -> Result<
     .map(|_| ())
 }
 
-/// Pauses the fleet until every dependency was probed.
+/// Pauses the fleet until every dependency has been probed.
 pub(super) async fn pause_for_deaths(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
     sqlx::query(
         "update fleet set paused_reason = $1, paused_at = clock_timestamp()

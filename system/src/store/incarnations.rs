@@ -1,4 +1,5 @@
-//! One row and one advisory lock per worker process: the proof that it lives.
+//! Tracks which processes are alive. Each has a row in `incarnations`, a lease and an advisory
+//! lock.
 
 use std::time::Duration;
 
@@ -8,13 +9,13 @@ use uuid::Uuid;
 
 use super::{Purpose, Store, StoreError};
 
-/// How long a connection that may be lost has to let its lock go.
+/// The timeout for releasing the lock on a connection that may be broken.
 const RELEASE: Duration = Duration::from_millis(200);
-/// The first half of every incarnation's lock; `lock_is_held` names it too.
+/// The first key of every incarnation's advisory lock. Must match `lock_is_held` in the schema.
 const LOCKS: i32 = 7301;
 
-/// A worker process in the database: its row, and the connection that holds its lock.
-/// The lock is gone milliseconds after the process is.
+/// An incarnation and the connection that holds its lock. PostgreSQL releases the lock within
+/// milliseconds of a crash.
 pub(crate) struct Session {
     pub(crate) incarnation: Uuid,
     number: i32,
@@ -22,18 +23,19 @@ pub(crate) struct Session {
     store: Store,
 }
 
-/// What a sign of life found out.
+/// The result of renewing a lease.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Beat {
-    /// All is well.
     Held,
-    /// Somebody had judged this process dead; what was charged for it has been taken back.
+    /// The process had been declared dead, and the declaration is now withdrawn.
     Reversed,
 }
 
 impl Store {
-    /// Begins an incarnation whose signs of life hold for `lease` each. Should it die with
-    /// several messages in hand, the fleet goes on trial for `trial_length` messages.
+    /// Registers a new incarnation and takes its lock.
+    ///
+    /// If it crashes with several messages in flight, the fleet starts a trial of `trial_length`
+    /// messages.
     pub(crate) async fn open_session(
         &self,
         lease: Duration,
@@ -65,12 +67,12 @@ impl Store {
         .to("begin an incarnation")
     }
 
-    /// Makes the request to stop durable: a death from here on is nobody's fault.
+    /// Records a stop request. A later crash does not count against any message.
     pub(crate) async fn stop_requested(&self, incarnation: Uuid) -> Result<(), StoreError> {
         self.mark("stop_requested_at", incarnation).await
     }
 
-    /// The incarnation has nothing in hand and will take nothing.
+    /// Records that the incarnation has shut down cleanly.
     pub(crate) async fn incarnation_ended(&self, incarnation: Uuid) -> Result<(), StoreError> {
         self.mark("ended_at", incarnation).await
     }
@@ -93,8 +95,8 @@ impl Store {
 }
 
 impl Session {
-    /// Gives a sign of life. A judgement passed in between is reversed in the same
-    /// transaction: the owner of the attempts was alive after all.
+    /// Renews the lease. If this process was declared dead, the same transaction withdraws the
+    /// declaration.
     pub(crate) async fn beat(&mut self) -> Result<Beat, StoreError> {
         let Self {
             incarnation,
@@ -108,7 +110,7 @@ impl Session {
             .to("renew the lease")
     }
 
-    /// Takes the lock again on a new connection after the old one was lost.
+    /// Opens a new connection, takes the lock again and renews the lease.
     pub(crate) async fn reconnect(&mut self) -> Result<Beat, StoreError> {
         let Self {
             incarnation,
@@ -119,8 +121,8 @@ impl Session {
         store
             .limit(async {
                 let mut fresh = store.options.connect().await?;
-                // The old connection may still be there, and hold the lock: a sign of life
-                // may fail for other reasons than a lost connection.
+                // A renewal can fail without breaking the connection, so the old one may still hold
+                // the lock.
                 release(connection).await;
                 lock(&mut fresh, *number).await?;
                 sqlx::query(
@@ -138,14 +140,15 @@ impl Session {
     }
 }
 
-/// Lets every lock go that a connection holds, if it still answers.
+/// Releases the connection's advisory locks, ignoring errors.
 async fn release(connection: &mut PgConnection) {
     let released = sqlx::query("select pg_advisory_unlock_all()").execute(connection);
     let _ = tokio::time::timeout(RELEASE, released).await;
 }
 
 async fn lock(connection: &mut PgConnection, number: i32) -> Result<(), sqlx::Error> {
-    // The server may not have seen the end of the lost connection yet: wait for it.
+    // Block until the lock is free: the server may not have noticed yet that the old connection is
+    // gone.
     sqlx::query("select pg_advisory_lock($1, $2)")
         .bind(LOCKS)
         .bind(number)
@@ -154,10 +157,12 @@ async fn lock(connection: &mut PgConnection, number: i32) -> Result<(), sqlx::Er
         .map(|_| ())
 }
 
-/// One message, so that a process which is stopped between two holds no lock; several
-/// statements, because whoever is just charging this process holds its row, and whoever
-/// just gives a job up holds its attempts: only a statement that begins when that is over
-/// sees the charge that it is to reverse, or the record that makes it final.
+/// Renews the lease, and stops counting any attempts that were closed because this process was
+/// presumed dead. Attempts that a quarantine record depends on stay counted.
+///
+/// The statements are sent in one round trip, so a process that is suspended partway holds no row
+/// locks. The first two wait for transactions that are declaring this process dead or quarantining
+/// its jobs. The third then starts with a snapshot that includes their changes.
 async fn beat(connection: &mut PgConnection, incarnation: Uuid) -> Result<Beat, sqlx::Error> {
     let statements = format!(
         "select 1 from incarnations where id = '{incarnation}' for update;

@@ -1,4 +1,4 @@
-//! Submission and state of jobs.
+//! Creates jobs and reads their status.
 
 use serde_json::Value;
 use sqlx::PgConnection;
@@ -7,23 +7,23 @@ use uuid::Uuid;
 use super::{Purpose, Store, StoreError};
 use crate::message;
 
-/// What became of a submission.
+/// The result of a submission.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Submitted {
-    /// A new job, with its outbox row.
+    /// A job and its outbox row were created.
     New(Uuid),
-    /// The job that the same request made before.
+    /// An identical request already created this job.
     Same(Uuid),
-    /// The key belongs to a request with another meaning.
+    /// The key was already used for a different request.
     Other,
 }
 
-/// What a client may know of its job.
+/// A job's status, as reported to clients.
 pub(crate) struct Status {
     pub(crate) state: String,
     pub(crate) label: Option<String>,
     pub(crate) text: Option<String>,
-    /// Why it failed.
+    /// A summary of the failure, if the job is `failed`.
     pub(crate) error: Option<String>,
     pub(crate) metadata: Option<Value>,
 }
@@ -31,8 +31,9 @@ pub(crate) struct Status {
 from_row!(Status: state, label, text, error, metadata);
 
 impl Store {
-    /// Records a job and "enqueue this job" in one transaction, or finds the job that this
-    /// key made before. A loser of a race waits on the key's index for the winner.
+    /// Creates a job and its outbox row in one transaction, or returns the existing job for `key`.
+    ///
+    /// Concurrent requests with the same key wait on its unique index until the first one commits.
     pub(crate) async fn submit(
         &self,
         key: &str,
@@ -74,7 +75,6 @@ impl Store {
         .to("record the job")
     }
 
-    /// The state of a job as it is now.
     pub(crate) async fn status(&self, job: Uuid) -> Result<Option<Status>, StoreError> {
         self.limit(async {
             sqlx::query_as(

@@ -1,23 +1,25 @@
-//! Who is dead, and whose fault that is. Always inside a transaction that holds the job's
-//! row, so that a judgement and the judged attempt's own last step never both happen.
+//! Closes the attempts of dead workers, and decides whether each crash counts against its message.
+//!
+//! Callers must lock the job's row first. This prevents an attempt from being both closed here and
+//! committed by its owner.
 
 use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::attempts::AttemptKey;
 
-/// What is known of an attempt whose owner is dead.
+/// The circumstances in which an attempt's owner died.
 struct Death {
-    /// It had announced its outside write, and no answer is recorded.
+    /// Whether the attempt recorded the intent of an external write, but no response.
     intent: bool,
-    /// Its owner had been asked to stop.
+    /// Whether the owner had been asked to stop.
     stop_requested: bool,
-    /// How many attempts its owner had in hand.
+    /// The number of open attempts that the owner had.
     in_hand: i32,
 }
 
 impl Death {
-    /// The attempt's state, whether it counts, and why.
+    /// Returns the attempt's final state, whether it counts, and the reason.
     fn ending(&self) -> (&'static str, bool, &'static str) {
         let attributed = self.in_hand <= 1 && !self.stop_requested;
         if self.intent {
@@ -53,7 +55,7 @@ struct OpenAttempt {
 
 from_row!(OpenAttempt: message_id, number, incarnation, intent, stop_requested, dead);
 
-/// Gives attempts of a message whose owners died before they could decode it to its job.
+/// Sets the job on every attempt of this message that does not have one yet.
 pub(super) async fn adopt(
     connection: &mut PgConnection,
     message_id: &str,
@@ -71,16 +73,16 @@ pub(super) async fn adopt(
     .map(|_| ())
 }
 
-/// What judging a job's open attempts came to.
+/// The result of checking a job's open attempts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Judged {
-    /// A living owner is left.
+    /// Whether a live worker still has an open attempt.
     pub(super) others_alive: bool,
-    /// A death was charged to the job just now.
+    /// Whether this check counted a crash against the job.
     pub(super) charged: bool,
 }
 
-/// Ends the job's open attempts of dead owners, apart from the judge's own.
+/// Closes the job's open attempts that belong to dead workers, skipping `except`.
 pub(super) async fn judge_others(
     connection: &mut PgConnection,
     except: Option<&AttemptKey>,
@@ -122,8 +124,8 @@ pub(super) async fn judge_others(
     Ok(judged)
 }
 
-/// Ends an open attempt whose owner died before it could say which job it was. True: the
-/// death is charged to it.
+/// Closes an attempt whose owner died before linking it to a job. Returns whether the crash counts
+/// against the message.
 pub(super) async fn judge_unknown(
     connection: &mut PgConnection,
     message_id: &str,
@@ -173,7 +175,8 @@ async fn end(
     .map(|_| ())
 }
 
-/// Settles an intent without an answer, unless its answer arrived this very moment.
+/// Marks a pending external write as `unknown`. Returns `false` if its response has just been
+/// recorded.
 async fn write_is_unknown(connection: &mut PgConnection, job: Uuid) -> Result<bool, sqlx::Error> {
     let settled = sqlx::query(
         "update outside_writes set state = 'unknown', answer = 'none: its owner died'
@@ -185,9 +188,11 @@ async fn write_is_unknown(connection: &mut PgConnection, job: Uuid) -> Result<bo
     Ok(settled.rows_affected() > 0)
 }
 
-/// Records the judgement once, with what was in hand at that moment: the owner's other
-/// attempts are ended later, one by one, and must all see the same number. A crash that
-/// cannot be attributed puts the fleet on trial, and any crash restarts a trial.
+/// Declares `owner` dead and returns how many attempts it had open.
+///
+/// The count is stored on the first call, because the attempts are then closed one at a time and
+/// must all see the same value. A crash with several open attempts starts a trial, and any crash
+/// restarts a running trial.
 pub(super) async fn judge_dead(
     connection: &mut PgConnection,
     owner: Uuid,

@@ -1,4 +1,4 @@
-//! The files of `migrations/`, embedded.
+//! Embeds the files in `migrations/`.
 
 use sqlx::SqlStr;
 use sqlx::migrate::{Migration, MigrationType, Migrator};

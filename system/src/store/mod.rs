@@ -1,5 +1,6 @@
-//! All that is durable. One file per table or concern; each function is one statement or
-//! one transaction, safe to repeat when the answer to it was lost.
+//! All database access, with one module per table or concern.
+//!
+//! Each change is a single statement or transaction, and is safe to retry if its reply is lost.
 
 #[macro_use]
 mod row;
@@ -30,9 +31,9 @@ use sqlx::postgres::{PgConnectOptions, PgPool, PgPoolOptions, PgSslMode};
 use self::deadline::Deadline;
 use crate::config;
 
-/// The first wait between two tries of a statement while the database is ill.
+/// The initial delay between retries while the database is unavailable.
 const FIRST_WAIT: Duration = Duration::from_millis(50);
-/// The database did not do what was asked.
+/// A failed database operation.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {what}")]
 pub(crate) struct StoreError {
@@ -41,14 +42,14 @@ pub(crate) struct StoreError {
 }
 
 impl StoreError {
-    /// Whether the same statement may succeed later: the database is away, overloaded or
-    /// read-only for now, or the transaction lost a race.
+    /// Returns whether a retry may succeed, as after a lost connection, an overload or a
+    /// serialization failure.
     pub(crate) fn passes(&self) -> bool {
         passes(&self.source)
     }
 }
 
-/// Names what a statement was for.
+/// Adds the name of the failed operation to a database error.
 trait Purpose<T> {
     fn to(self, what: &'static str) -> Result<T, StoreError>;
 }
@@ -59,22 +60,17 @@ impl<T> Purpose<T> for Result<T, sqlx::Error> {
     }
 }
 
-/// The database, reached through a pool.
+/// A database connection pool.
 #[derive(Clone)]
 pub(crate) struct Store {
     pool: PgPool,
     options: PgConnectOptions,
     deadline: Deadline,
-    /// The longest wait between two tries.
     retry: Duration,
 }
 
 impl Store {
-    /// Opens a pool as soon as the database lets it, however long that is ill: a role that
-    /// starts meanwhile waits, and goes on by itself.
-    ///
-    /// # Errors
-    /// Only what no repetition can mend.
+    /// Opens a pool, retrying transient errors indefinitely.
     pub(crate) async fn wait_for(
         settings: &config::Database,
         role: &str,
@@ -86,7 +82,7 @@ impl Store {
         .await
     }
 
-    /// Opens a pool of at most `connections`; the first is made at once.
+    /// Opens a pool of at most `connections` connections, and connects once to verify it.
     pub(crate) async fn connect(
         settings: &config::Database,
         role: &str,
@@ -99,7 +95,7 @@ impl Store {
             .ssl_mode(PgSslMode::Disable)
             .application_name(&format!("document-service {role}"))
             .options([
-                // No statement has a better plan for some values than for others.
+                // No statement benefits from a plan for specific parameter values.
                 ("plan_cache_mode", "force_generic_plan".to_owned()),
                 ("statement_timeout", timeout.as_millis().to_string()),
                 (
@@ -112,7 +108,8 @@ impl Store {
         let pool = PgPoolOptions::new()
             .max_connections(connections)
             .acquire_timeout(timeout)
-            // A connection is tested when it comes back; what rested since then is tested again.
+            // Connections are checked on release, so only those that have been idle need another
+            // ping.
             .test_before_acquire(false)
             .before_acquire(move |connection, rest| {
                 Box::pin(async move {
@@ -137,7 +134,7 @@ impl Store {
         })
     }
 
-    /// Brings the schema up to date.
+    /// Applies any pending migrations.
     pub(crate) async fn migrate(&self) -> Result<(), StoreError> {
         migrations::migrator()
             .run(&self.pool)
@@ -146,7 +143,7 @@ impl Store {
             .to("migrate the database")
     }
 
-    /// Whether the database answers.
+    /// Checks that the database responds.
     pub(crate) async fn answers(&self) -> Result<(), StoreError> {
         self.limit(async { sqlx::query("select 1").execute(&self.pool).await })
             .await
@@ -154,11 +151,9 @@ impl Store {
             .to("ask the database whether it is well")
     }
 
-    /// Runs `work` until the database carried it out, however long that is ill: a worker
-    /// must not go on without its durable step. `work` must be safe to repeat.
+    /// Runs `work`, retrying transient errors indefinitely. `work` must be idempotent.
     ///
-    /// # Errors
-    /// Only what no repetition can mend.
+    /// The retries have no limit because a worker must not continue until its step is committed.
     pub(crate) async fn insist<T, F>(&self, work: impl FnMut() -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>>,
@@ -202,8 +197,13 @@ fn passes(error: &sqlx::Error) -> bool {
     }
 }
 
-/// Connection, the transaction's state (read-only, or ended because its owner stood still),
-/// rollback, resources, operator intervention.
+/// Returns whether an SQLSTATE is in a transient class:
+///
+/// - 08: connection exception
+/// - 25: invalid transaction state, such as a read-only server or an idle timeout
+/// - 40: transaction rollback
+/// - 53: insufficient resources
+/// - 57: operator intervention
 fn code_passes(code: &str) -> bool {
     ["08", "25", "40", "53", "57"]
         .iter()

@@ -1,4 +1,4 @@
-//! What operators read and decide. Nothing here is deleted, and every decision is kept.
+//! Queries for operator commands. Records are never deleted, and every change is logged.
 
 use serde_json::Value;
 use sqlx::PgConnection;
@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::{Purpose, Store, StoreError};
 use crate::message;
 
-/// A quarantine record without its bytes.
+/// A quarantine record without its content or history.
 #[derive(serde::Serialize)]
 pub(crate) struct Summary {
     pub(crate) job_id: Option<Uuid>,
@@ -28,7 +28,7 @@ from_row!(
     Summary: job_id, message_id, label, counted, last_stage, quarantined_at, cause, resolution, replayed_at
 );
 
-/// A whole quarantine record.
+/// A complete quarantine record.
 pub(crate) struct Record {
     pub(crate) summary: Summary,
     pub(crate) body: Vec<u8>,
@@ -44,27 +44,27 @@ from_row!(
     Record: body, content, media_type, diagnostics, checked, attempts, evidence; summary = Summary::from_row
 );
 
-/// Why a decision was not carried out.
+/// The reason why an operator command was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// Nothing in quarantine has this id.
+    /// No quarantine record has this ID.
     NotInQuarantine,
-    /// The latest record was replayed or resolved already.
+    /// The latest record has already been replayed or resolved.
     Settled,
-    /// A replay needs a recorded cause.
+    /// A replay requires a recorded cause.
     NoCause,
-    /// The outcome is unknown: a replay needs `resolve not-done`.
+    /// The outcome is unknown, so a replay requires `resolve not-done`.
     NotResolved,
-    /// The outside service performed the write: nothing is left to replay.
+    /// The job was resolved as done, so it cannot be replayed.
     Done,
-    /// The record is of a message that names no job.
+    /// The record is for a message that has no job.
     NoJob,
 }
 
-/// Whether a decision was carried out.
+/// The result of an operator command.
 pub(crate) type Decided = Result<(), Refusal>;
 
-/// The latest record of a job, as decisions need it.
+/// The fields of a job's latest record that determine which commands are allowed.
 struct Latest {
     id: i64,
     job_id: Option<Uuid>,
@@ -77,7 +77,6 @@ struct Latest {
 from_row!(Latest: id, job_id, label, cause, resolution, replayed);
 
 impl Latest {
-    /// Whether a replay may be ordered.
     fn may_replay(&self) -> Decided {
         if self.replayed {
             return Err(Refusal::Settled);
@@ -94,7 +93,6 @@ impl Latest {
         Ok(())
     }
 
-    /// Whether it may be recorded what the outside service did.
     fn may_resolve(&self) -> Decided {
         if self.replayed || self.resolution.is_some() {
             return Err(Refusal::Settled);
@@ -104,7 +102,7 @@ impl Latest {
 }
 
 impl Store {
-    /// Everything in quarantine, oldest first.
+    /// Returns all quarantine records, oldest first.
     pub(crate) async fn quarantined(&self) -> Result<Vec<Summary>, StoreError> {
         self.limit(async {
             sqlx::query_as(
@@ -119,7 +117,7 @@ impl Store {
         .to("list the quarantine")
     }
 
-    /// The latest record of a job, or of a message that names none.
+    /// Returns the latest record for a job ID or `MessageId`.
     pub(crate) async fn record(&self, subject: &str) -> Result<Option<Record>, StoreError> {
         self.limit(async {
             sqlx::query_as(
@@ -139,7 +137,7 @@ impl Store {
         .to("read a quarantine record")
     }
 
-    /// Records the cause that a person found.
+    /// Stores the cause that an operator found.
     pub(crate) async fn record_cause(
         &self,
         subject: &str,
@@ -163,8 +161,8 @@ impl Store {
         .to("record a cause")
     }
 
-    /// The outside service was found to have performed the write: the job is completed
-    /// with the text that was extracted before, without another write.
+    /// Records that the external write was performed, and completes the job with the text that was
+    /// saved with the intent.
     pub(crate) async fn resolve_done(
         &self,
         subject: &str,
@@ -208,7 +206,7 @@ impl Store {
         .to("resolve a job as done")
     }
 
-    /// The outside service was found to have performed nothing: a replay may be ordered.
+    /// Records that the external write was not performed, which allows a replay.
     pub(crate) async fn resolve_not_done(
         &self,
         subject: &str,
@@ -238,8 +236,10 @@ impl Store {
         .to("resolve a job as not done")
     }
 
-    /// Sends the job again through the outbox. It begins a new series, so its count is
-    /// fresh; attempts, record and decisions stay.
+    /// Enqueues the job again through the outbox.
+    ///
+    /// This starts a new series, which resets the attempt count. Earlier attempts and records are
+    /// kept.
     pub(crate) async fn replay(&self, subject: &str) -> Result<Decided, StoreError> {
         self.limit(async {
             let mut transaction = self.pool.begin().await?;
@@ -275,8 +275,9 @@ impl Store {
     }
 }
 
-/// The latest record of a job, held until the decision about it is durable. Jobs come
-/// first, as everywhere: two transactions never wait for each other crosswise.
+/// Locks and returns the latest record for `subject`.
+///
+/// Locks the job's row first, as all other transactions do, to avoid deadlocks.
 async fn latest(
     connection: &mut PgConnection,
     subject: &str,

@@ -1,4 +1,4 @@
-//! The outbox: what is to be sent, and what became of it.
+//! The `outbox` table, which holds the messages to send and their delivery state.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use uuid::Uuid;
 
 use super::{Deadline, Purpose, Store, StoreError};
 
-/// Refusals after which a row counts as one that can never be sent.
+/// The number of rejections after which a row becomes `unsendable`.
 pub(crate) const REFUSALS: i32 = 3;
 
-/// A row to send.
+/// An unsent row.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) id: i64,
@@ -24,13 +24,13 @@ pub(crate) struct Entry {
 
 from_row!(Entry: id, job_id, body, refusals, failures);
 
-/// How far behind the outbox is.
+/// The size and age of the outbox backlog.
 #[derive(Debug, serde::Serialize)]
 pub(crate) struct Backlog {
     pub(crate) unsent: i64,
     pub(crate) oldest_unsent_seconds: Option<f64>,
     pub(crate) unsendable: i64,
-    /// Whether the oldest waits for longer than it should.
+    /// Whether the oldest unsent row is older than the configured threshold.
     pub(crate) lagging: bool,
 }
 
@@ -38,21 +38,23 @@ from_row!(
     Backlog: unsent, oldest_unsent_seconds, unsendable; lagging = |_| Ok::<_, sqlx::Error>(false)
 );
 
-/// Rows that this publisher alone holds. They are freed when it ends, however it ends.
+/// A transaction that locks a batch of rows. The locks are released even if the publisher crashes.
 pub(crate) struct Claim<'c> {
     transaction: Transaction<'c, Postgres>,
     deadline: Deadline,
 }
 
-/// A publisher's way to the outbox. It keeps its connection, since the pool spends a round trip
-/// on testing each that comes back: after an error it has to be dropped.
+/// A publisher's connection to the outbox. Drop it after an error.
+///
+/// It keeps one connection, because the pool spends a round trip checking each one that is
+/// returned.
 pub(crate) struct Reader<'s> {
     store: &'s Store,
     connection: Option<PoolConnection<Postgres>>,
 }
 
 impl Reader<'_> {
-    /// Takes up to `batch` unsent rows that are due, skipping what another publisher holds.
+    /// Locks up to `batch` unsent rows that are due, skipping rows locked by other publishers.
     pub(crate) async fn claim_unsent(
         &mut self,
         batch: u8,
@@ -90,7 +92,7 @@ impl Reader<'_> {
     }
 }
 
-/// An idle publisher asks often: that takes no transaction.
+/// Returns whether any row is due. This saves an idle publisher a transaction on each poll.
 async fn is_any_due(connection: &mut PgConnection) -> Result<bool, sqlx::Error> {
     sqlx::query_scalar(
         "select exists (select 1 from outbox where state = 'unsent' and next_try_at <= now())",
@@ -107,8 +109,7 @@ impl Store {
         }
     }
 
-    /// How many rows wait, since when, whether that is longer than `lag`, and how many never
-    /// will be sent.
+    /// Measures the backlog. It is lagging if the oldest unsent row is older than `lag`.
     pub(crate) async fn backlog(&self, lag: Duration) -> Result<Backlog, StoreError> {
         let mut backlog: Backlog = self
             .limit(async {
@@ -131,7 +132,7 @@ impl Store {
 }
 
 impl Claim<'_> {
-    /// The queue accepted this row as `message_id`.
+    /// Records that the queue accepted this row as `message_id`.
     pub(crate) async fn delivered(
         &mut self,
         entry: &Entry,
@@ -145,7 +146,8 @@ impl Claim<'_> {
             .await
     }
 
-    /// The queue refused the row itself. It is tried again at once, three times in all.
+    /// Records that the queue rejected this row. It is retried without delay until it reaches
+    /// [`MAX_REJECTIONS`].
     pub(crate) async fn refused(&mut self, entry: &Entry, why: &str) -> Result<(), StoreError> {
         let query = if entry.refusals + 1 < REFUSALS {
             sqlx::query(
@@ -163,7 +165,7 @@ impl Claim<'_> {
             .await
     }
 
-    /// Sending failed for a passing reason, or its answer was lost.
+    /// Records a transient failure or a lost reply, and schedules a retry after `wait`.
     pub(crate) async fn failed(
         &mut self,
         id: i64,
@@ -190,7 +192,7 @@ impl Claim<'_> {
             .to("mark an outbox row")
     }
 
-    /// Makes what was recorded durable and frees the rows.
+    /// Commits the updates and unlocks the rows.
     pub(crate) async fn settle(self) -> Result<(), StoreError> {
         self.deadline
             .limit(self.transaction.commit())

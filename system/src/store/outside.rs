@@ -1,4 +1,4 @@
-//! The outside write's intent and its answer.
+//! Records the intent and the outcome of each job's external write.
 
 use uuid::Uuid;
 
@@ -6,12 +6,10 @@ use super::attempts::{AttemptKey, Step, without_nul};
 use super::dependencies::{Dependency, worked};
 use super::{Purpose, Store, StoreError};
 
-/// What is known of a write once its request is over.
+/// A definite outcome of an external write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Known {
-    /// The service did it.
     Performed,
-    /// The service did not do it.
     NotPerformed,
 }
 
@@ -25,9 +23,10 @@ impl Known {
 }
 
 impl Store {
-    /// Makes the intent to write durable, together with the text that was extracted, if
-    /// this attempt is still the open one of a living owner. Only then may the request
-    /// leave.
+    /// Records the intent to write, along with the extracted text, if the attempt is open and its
+    /// owner is alive.
+    ///
+    /// Send the request only if this step is applied.
     pub(crate) async fn intend_write(
         &self,
         attempt: &AttemptKey,
@@ -73,7 +72,7 @@ impl Store {
         .to("record the intent of an outside write")
     }
 
-    /// Records an answer that settles the write. Refused once somebody judged the attempt.
+    /// Records the response to a write, if the attempt is open and its owner is alive.
     pub(crate) async fn write_answered(
         &self,
         attempt: &AttemptKey,
@@ -117,8 +116,7 @@ impl Store {
         .to("record the outside service's answer")
     }
 
-    /// Nobody knows whether the write was performed: the attempt ends, and the write is
-    /// never repeated.
+    /// Marks the write's outcome as unknown and ends the attempt. The write is never retried.
     pub(crate) async fn write_unknown(
         &self,
         attempt: &AttemptKey,
@@ -153,7 +151,7 @@ impl Store {
         .to("record an unknown outcome")
     }
 
-    /// Keeps what a superseded attempt learned too late.
+    /// Stores a response that arrived after its attempt was closed.
     pub(crate) async fn keep_evidence(
         &self,
         attempt: &AttemptKey,

@@ -1,4 +1,4 @@
-//! Quarantine: what the workers gave up, with all that a person needs to decide.
+//! Writes quarantine records and enforces the limits on quarantine.
 
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -8,37 +8,37 @@ use super::fleet::stop;
 use super::{Purpose, Store, StoreError};
 use crate::config;
 
-/// The brake says nothing before it has seen this many.
+/// The number of jobs that must finish before the quarantine rate is checked.
 const LEAST_SEEN: i64 = 10;
 
-/// What became of a hand-over.
+/// The result of trying to write a quarantine record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kept {
-    /// The record is durable, by us or by somebody before us.
+    /// The record is committed, possibly by another process.
     Durably,
-    /// It would have made things worse: the fleet is stopped, and nothing was given up.
+    /// Nothing was quarantined, because the fleet is stopped.
     Stopped,
-    /// Fewer failures are left than it was to rest on: nothing was given up.
+    /// Nothing was quarantined, because one of the job's failures no longer counts.
     Reversed,
 }
 
-/// What is put into quarantine.
+/// The contents of a new quarantine record.
 pub(crate) struct HandOver<'a> {
     pub(crate) message_id: &'a str,
     pub(crate) label: &'static str,
-    /// The message as it was delivered.
+    /// The body of the queue message.
     pub(crate) body: &'a [u8],
-    /// What the message is about, byte for byte.
+    /// The exact bytes of the document, or the message body if there is no document.
     pub(crate) content: &'a [u8],
     pub(crate) media_type: Option<&'a str>,
     pub(crate) diagnostics: &'a str,
-    /// How many failures the hand-over rests on.
+    /// The number of counted failures that the decision was based on.
     pub(crate) failures: i64,
 }
 
 impl Store {
-    /// Puts a pending job into quarantine: record and state in one transaction. Repeated,
-    /// by whoever, it stays one record.
+    /// Writes a pending job's record and marks the job as `quarantined` in one transaction.
+    /// Repeating the call creates no second record.
     pub(crate) async fn quarantine_job(
         &self,
         job: Uuid,
@@ -57,7 +57,8 @@ impl Store {
                 transaction.rollback().await?;
                 return Ok(Kept::Durably);
             };
-            // Whoever takes a charge back waits here, and then finds the record that rests on it.
+            // Lock the counted attempts. A worker that was presumed dead cannot uncount them until
+            // this commits, and then it sees the record.
             let charged = sqlx::query(
                 "select 1 from attempts where job_id = $1 and series = $2 and counted for update",
             )
@@ -109,8 +110,7 @@ impl Store {
         .to("put a job into quarantine")
     }
 
-    /// Puts a message into quarantine that names no job of ours; the attempt that met it
-    /// ends with it.
+    /// Writes a record for a message that has no known job, and ends `attempt` if there is one.
     pub(crate) async fn quarantine_message(
         &self,
         attempt: Option<&AttemptKey>,
@@ -160,8 +160,9 @@ impl Store {
     }
 }
 
-/// Whether one more record would make things worse. Holds the fleet's row, so that hand-overs
-/// come one after the other and none slips past a limit.
+/// Returns the reason to stop the fleet instead of adding a record, if there is one.
+///
+/// Locks the fleet's row, so that concurrent writers cannot exceed a limit together.
 async fn reason_to_stop(
     connection: &mut PgConnection,
     label: &str,
@@ -192,18 +193,18 @@ async fn reason_to_stop(
     Ok(recent.reason_to_stop(label, limits))
 }
 
-/// What the fleet gave up recently.
+/// The counts that are compared with the quarantine limits.
 struct Recent {
-    /// Records that nobody settled yet.
+    /// The number of records that have been neither replayed nor resolved as done.
     open: i64,
-    /// Jobs among the last ones that ended.
+    /// The number of recently finished jobs, at most 50.
     seen: i64,
-    /// Of those, how many ended at the limit or timed out.
+    /// The number of those jobs that were quarantined as `attempt limit` or `timed out`.
     spoiled: i64,
 }
 
 impl Recent {
-    /// Whether one more record under `label` would lose something or condemn the healthy.
+    /// Returns the limit that prevents adding a record with `label`, if there is one.
     fn reason_to_stop(&self, label: &str, limits: config::Quarantine) -> Option<&'static str> {
         if self.open >= i64::from(limits.quarantine_capacity) {
             return Some("quarantine full");

@@ -1,4 +1,4 @@
-//! What became of a job whose message ended in the dead-letter queue.
+//! Determines the final state of a job whose message is in the dead-letter queue.
 
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -7,28 +7,30 @@ use super::judgement::{adopt, judge_others};
 use super::{Purpose, Store, StoreError};
 use crate::queue::Delivery;
 
-/// What a dead letter's job turned out to be.
+/// The state of a dead letter's job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Finding {
-    /// It had its end already, and keeps it.
+    /// The job had already finished, and its state is unchanged.
     Ended,
-    /// It is `failed` from now on.
+    /// The job is now marked as `failed`.
     Failed,
-    /// An attempt is open that can still commit.
+    /// An open attempt can still commit.
     Open,
-    /// Its outside write was sent and not answered: that is no failure.
+    /// The job's external write has an unknown outcome, so the job must be quarantined.
     OutcomeUnknown {
         /// The document's reference.
         document: String,
     },
-    /// There is no such job.
+    /// The job does not exist.
     NoJob,
 }
 
 impl Store {
-    /// Judges the open attempts of a job and marks it `failed`, if it is pending and none
-    /// of them can still commit. The job's row is held throughout: a commit comes before
-    /// all of this or finds the job failed.
+    /// Closes the job's dead attempts, then marks it as `failed` if it is pending and no attempt
+    /// can still commit.
+    ///
+    /// The job's row stays locked throughout, so a worker's commit either happens first or finds
+    /// the job failed.
     pub(crate) async fn reconcile(
         &self,
         delivery: &Delivery,

@@ -1,8 +1,12 @@
-//! Rows as structs. The derive macros of `sqlx` would compile its driver and its runtime a
-//! second time, for the compiler: a tenth of a first build.
+//! Maps rows to structs.
+//!
+//! The `sqlx` derive macros would compile its driver and runtime a second time, which costs about a
+//! tenth of a clean build.
 
-/// Reads each listed field from the column of its name. After `;` come fields that are no
-/// columns, each with a function of the whole row. No field can be left out.
+/// Implements `FromRow` by reading each listed field from the column of the same name.
+///
+/// After a `;`, write `field = function` to compute a field from the whole row. All fields must be
+/// listed.
 macro_rules! from_row {
     ($name:ident: $($column:ident),+ $(; $other:ident = $read:expr)*) => {
         impl sqlx::FromRow<'_, sqlx::postgres::PgRow> for $name {

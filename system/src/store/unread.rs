@@ -1,24 +1,26 @@
-//! Bodies that nobody lived to read: attempts that died before they knew their job count by
-//! `MessageId` alone, and at the limit the body is not read once more.
+//! Protects against message bodies that crash the decoder.
+//!
+//! An attempt that crashes before decoding has no job, so it is counted by `MessageId`. Once the
+//! count reaches the limit, the body is not decoded again.
 
 use uuid::Uuid;
 
 use super::{Purpose, Store, StoreError};
 
-/// Whether a body may be read once more.
+/// Whether a message body may be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unread {
-    /// It may.
     MayBeRead,
-    /// It may not, but the outbox says whose message it is.
+    /// Decoding is not allowed, but the outbox identifies the job.
     Of(Uuid),
-    /// It may not, and nobody knows whose it is.
+    /// Decoding is not allowed, and the job is unknown.
     OfNobody,
 }
 
 impl Store {
-    /// Whether fewer than `limit` attempts of this message were charged with a death before
-    /// its body was read. The dead were judged before the message was recorded.
+    /// Allows decoding if fewer than `limit` attempts of this message crashed before they started.
+    ///
+    /// The count is current for a worker, which closes dead attempts before it records a receive.
     pub(crate) async fn unread(&self, message_id: &str, limit: u32) -> Result<Unread, StoreError> {
         self.limit(async {
             let (deaths, job): (i64, Option<Uuid>) = sqlx::query_as(

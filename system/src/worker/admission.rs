@@ -1,5 +1,7 @@
-//! How many messages may be taken now. Asked before every receive, and once more for what
-//! a receive brought: the fleet may have stopped, paused or gone on trial in between.
+//! Decides how many messages the worker may take.
+//!
+//! The worker checks before and after each receive, because the fleet's mode can change during a
+//! long poll.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -10,7 +12,7 @@ use crate::store::StoreError;
 use crate::store::dependencies::Dependency;
 use crate::store::fleet::{Fleet, OPERATOR, SEVERAL_DEATHS};
 
-/// What this worker has in hand, and what it last knew of the fleet.
+/// The number of messages in flight, and whether the fleet was on trial when last checked.
 #[derive(Default)]
 pub(super) struct Hands {
     full: AtomicUsize,
@@ -18,7 +20,7 @@ pub(super) struct Hands {
     on_trial: AtomicBool,
 }
 
-/// One message in hand.
+/// Counts one message as in flight until it is dropped.
 pub(super) struct InHand(std::sync::Arc<Worker>);
 
 impl Drop for InHand {
@@ -29,21 +31,23 @@ impl Drop for InHand {
 }
 
 impl Worker {
-    /// Takes one message in hand.
     pub(super) fn take(self: &std::sync::Arc<Self>) -> InHand {
         self.hands.full.fetch_add(1, Ordering::Relaxed);
         InHand(self.clone())
     }
 
-    /// How many messages may be taken now.
+    /// Returns how many more messages the worker may take now.
     pub(super) async fn room(&self) -> Result<usize, StoreError> {
         Ok(self.room_in(&self.ask_fleet().await?))
     }
 
-    /// Waits until a message may be taken; says how many. While the fleet is paused it
-    /// looks after what the pause waits for.
+    /// Waits until the worker may take messages, and returns how many.
+    ///
+    /// While the fleet is paused, this also probes dependencies and ends the pause when they
+    /// recover.
     pub(super) async fn admitted(&self) -> Result<usize, StoreError> {
-        // No answer of the fleet makes room in full hands.
+        // If the worker is at its concurrency limit, the fleet's mode is irrelevant until a slot is
+        // free.
         if self.hands.full.load(Ordering::Relaxed) >= self.settings.concurrency as usize {
             self.until_freed_or_due().await;
         }
@@ -69,7 +73,7 @@ impl Worker {
         }
     }
 
-    /// A message came to its end. On trial that is one more without a crash.
+    /// Counts a message that finished without a crash toward the current trial, if there is one.
     pub(super) async fn ended_without_crash(&self) -> Result<(), StoreError> {
         if !self.hands.on_trial.load(Ordering::Relaxed) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! One message, from its attempt's row to the end of its receipt.
+//! Handles one message, from its recorded attempt until it is deleted or released.
 
 use std::time::Duration;
 
@@ -16,22 +16,21 @@ use crate::store::attempts::AttemptKey;
 use crate::store::decision::{Decision, Rules};
 use crate::store::unread::Unread;
 
-/// The longest back-off between two attempts.
 const LONGEST_BACKOFF: Duration = Duration::from_mins(15);
 
-/// What is to be done with a receipt once its message was dealt with.
+/// The action to take on a queue message after handling it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Receipt {
-    /// The job has a durable end.
+    /// Delete it, because its final state is committed.
     Delete,
-    /// Another attempt may follow after this long.
+    /// Make it visible again after this delay.
     Release(Duration),
-    /// Somebody else works on it.
+    /// Let its visibility timeout expire, because another attempt owns the job.
     LeaveAlone,
 }
 
 impl Worker {
-    /// Carries a recorded receive to its end.
+    /// Processes a message whose attempt is already recorded, then deletes or releases it.
     pub(super) async fn handle(
         &self,
         delivery: Delivery,
@@ -124,9 +123,10 @@ impl Worker {
         self.set_aside(delivery, attempt, "unknown job", why).await
     }
 
-    /// The job that a message asks for, or what its receipt is worth without one. A body
-    /// that killed its reader at the limit is not read again: whose it is then stands in
-    /// the outbox, or nowhere.
+    /// Returns the message's job ID, or its disposition if it has no usable ID.
+    ///
+    /// If decoding the body has crashed workers up to the attempt limit, this looks the job up in
+    /// the outbox instead.
     async fn job_of(
         &self,
         delivery: &Delivery,
@@ -171,7 +171,7 @@ impl Worker {
         }
     }
 
-    /// Puts a message aside that names no job of ours; the attempt ends with it.
+    /// Quarantines a message that has no known job, and ends its attempt.
     async fn set_aside(
         &self,
         delivery: &Delivery,
@@ -215,7 +215,7 @@ impl Worker {
         }
     }
 
-    /// What a receipt is worth after a hand-over: only a durable record lets it go.
+    /// Maps a quarantine result to a disposition. Only a committed record allows a delete.
     fn after(&self, kept: HandedOver, attempt: &AttemptKey) -> Receipt {
         match kept {
             HandedOver::Done => Receipt::Delete,
@@ -224,7 +224,7 @@ impl Worker {
         }
     }
 
-    /// Doubles with every attempt of the message, up to a quarter of an hour.
+    /// Returns the retry delay, which doubles with each attempt up to [`MAX_BACKOFF`].
     pub(super) fn backoff(&self, attempt: &AttemptKey) -> Duration {
         let doublings = u32::try_from(attempt.number - 1).unwrap_or(0).min(16);
         self.settings
@@ -233,7 +233,8 @@ impl Worker {
             .min(LONGEST_BACKOFF)
     }
 
-    /// A receipt that cannot be settled now comes back by itself, and is recognised then.
+    /// Deletes or releases the message. Errors are only logged, because SQS will deliver the
+    /// message again.
     async fn settle(&self, delivery: &Delivery, receipt: Receipt) {
         let settled = match receipt {
             Receipt::Delete => self.queue.delete(&delivery.receipt).await,

@@ -1,15 +1,17 @@
-//! The worker: records every receive before anything else happens, works, commits,
-//! deletes.
+//! The worker, which records each receive, processes the job, commits and then deletes the message.
 //!
 //! ```text
-//! receive ─► record ─► decode ─► decide ─┬─► start ─► read ─► extract ─► outside write ─► commit ─► delete
+//! receive ─► record ─► decode ─► decide ─┬─► start ─► read ─► extract ─► external write ─► commit
+//! ─► delete
 //!                                        ├─► duplicate ─► delete
-//!                                        ├─► owner alive ─► leave alone
-//!                                        └─► hand over ─► quarantine ─► delete
+//!                                        ├─► owner alive ─► leave in the queue
+//!                                        └─► quarantine ─► delete
 //! ```
 //!
-//! `admission` says how many may be taken, `receiving` takes messages and gives them to tasks, `handling` carries one message
-//! through the picture above, `working` is the line at its top.
+//! - `admission` limits the number of messages in flight.
+//! - `receiver` receives messages and spawns a task for each.
+//! - `handler` takes one message through the diagram.
+//! - `attempt` runs the top branch, from `start` to `commit`.
 
 mod admission;
 mod handling;
@@ -33,24 +35,21 @@ use crate::{config, shutdown};
 
 use admission::Hands;
 
-/// Why a worker ended.
+/// A fatal error in the worker.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WorkerError {
-    /// The signal handlers could not be installed.
     #[error("cannot listen for signals")]
     Signals(#[from] std::io::Error),
-    /// A setting makes no sense.
     #[error("a setting makes no sense: {0}")]
     Setting(String),
-    /// The database refuses what only a person can mend.
+    /// A database error that a retry cannot fix.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The handling of a message panicked.
     #[error("the handling of a message panicked")]
     Panicked(#[from] tokio::task::JoinError),
 }
 
-/// All that handling a message needs.
+/// The state shared by all message handlers.
 struct Worker {
     settings: config::Worker,
     store: Store,
@@ -61,7 +60,7 @@ struct Worker {
     probes: Probes,
     keeper: Keeper,
     hands: Hands,
-    /// Cancelled at the end of the grace: what can be given back is given back.
+    /// Canceled when the shutdown grace period ends, so that unfinished work is released.
     grace_over: CancellationToken,
 }
 
@@ -116,7 +115,7 @@ pub(crate) async fn run(settings: config::Worker) -> Result<(), WorkerError> {
     receiving::run(worker, stop).await
 }
 
-/// The database and an incarnation of this process in it, as soon as it lets us.
+/// Connects to the database and registers an incarnation, retrying while it is unavailable.
 async fn begin(settings: &config::Worker) -> Result<(Store, Session), StoreError> {
     let connections = settings.concurrency.saturating_add(1);
     let store = Store::wait_for(&settings.database, "worker", connections).await?;
@@ -126,14 +125,14 @@ async fn begin(settings: &config::Worker) -> Result<(Store, Session), StoreError
     Ok((store, session))
 }
 
-/// Warns of a redrive policy that gives messages up before the attempt limit does:
-/// receives are counted there, and not every receive is a failure.
+/// Warns if the redrive policy could dead-letter a message before it reaches the attempt limit. SQS
+/// counts every receive, including those that are not failures.
 async fn preflight(queue: Queue, limit: u32, setbacks: u32) {
     let needed = limit.saturating_add(1).saturating_add(setbacks);
     match queue.most_receives().await {
         Ok(Some(allowed)) if allowed < needed => tracing::warn!(
-            "maxReceiveCount is {allowed}, but {limit} attempts, their hand-over and {setbacks} \
-             setbacks need {needed}: messages may reach the dead-letter queue although nothing failed"
+            "maxReceiveCount is {allowed}, but should be at least {needed} ({limit} attempts, 1 receive \
+             to quarantine, {extra_receives} extra); healthy jobs may reach the dead-letter queue"
         ),
         Ok(_) => {}
         Err(error) => tracing::warn!("{error}"),

@@ -1,4 +1,4 @@
-//! Takes messages while there is room, hands each to a task, drains at SIGTERM.
+//! The receive loop, which spawns a task for each message and drains the tasks on SIGTERM.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ type Tasks = JoinSet<Result<(), StoreError>>;
 type Taken = Result<Result<Vec<Delivery>, QueueError>, StoreError>;
 type Receiving = Pin<Box<dyn Future<Output = Taken> + Send>>;
 
-/// Receives until a stop is `requested`, then lets what is in hand finish.
+/// Receives messages until a stop is `requested`, then drains the work in flight.
 pub(super) async fn run(
     worker: Arc<Worker>,
     requested: CancellationToken,
@@ -44,8 +44,7 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// The request is durable before anything else happens: a death from here on is charged
-/// to no message.
+/// Records the stop request, so that a crash during shutdown does not count against any message.
 async fn request_stop(worker: &Worker) {
     let incarnation = worker.keeper.incarnation;
     let recorded = worker
@@ -58,8 +57,10 @@ async fn request_stop(worker: &Worker) {
     }
 }
 
-/// A receive is never given up while the process wants more: a message that it took from
-/// the queue would be lost until its visibility ends. Only a stop gives it up.
+/// Receives messages until `stop` is canceled.
+///
+/// A pending receive is kept across iterations. Dropping it could leave messages invisible until
+/// their visibility timeout expires.
 async fn receive(
     worker: &Arc<Worker>,
     stop: &CancellationToken,
@@ -109,8 +110,8 @@ async fn taken(receiving: &mut Option<Receiving>) -> Taken {
     }
 }
 
-/// Gives back what may no longer be taken: the fleet's state may have changed while the
-/// receive waited.
+/// Releases messages that the worker may no longer take, because the fleet's mode changed during
+/// the receive.
 async fn give_back(worker: &Worker, batch: &mut Vec<Delivery>) -> Result<(), StoreError> {
     let room = worker.room().await?;
     for surplus in batch.split_off(room.min(batch.len())) {
@@ -125,7 +126,7 @@ async fn give_back(worker: &Worker, batch: &mut Vec<Delivery>) -> Result<(), Sto
     Ok(())
 }
 
-/// Records the whole batch before any of it is looked at.
+/// Records an attempt for every message in the batch, then spawns a task for each.
 async fn begin(
     worker: &Arc<Worker>,
     mut batch: Vec<Delivery>,
@@ -163,8 +164,8 @@ async fn begin(
     Ok(())
 }
 
-/// Lets work in hand finish inside the grace, then gives back what has not asked the
-/// outside service yet.
+/// Waits for work in flight until the grace period ends, then releases the attempts that have not
+/// started their external write.
 async fn drain(worker: &Worker, tasks: &mut Tasks) -> Result<(), WorkerError> {
     let finished = async {
         while let Some(done) = tasks.join_next().await {

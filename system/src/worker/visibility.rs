@@ -1,5 +1,6 @@
-//! Keeps a message invisible while its job works, and not a moment longer: the guard is
-//! stopped before a receipt is deleted or released.
+//! Extends a message's visibility timeout while its job runs.
+//!
+//! Stop the extension before deleting or releasing the message, so that it cannot undo a release.
 
 use std::time::Duration;
 
@@ -8,14 +9,15 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::queue::Queue;
 
-/// Extends one receipt's visibility in the background.
+/// A background task that extends one message's visibility timeout.
 pub(super) struct Extension {
     task: JoinHandle<()>,
 }
 
 impl Extension {
-    /// Extends `receipt` by `visibility`, three times within each, until `deadline`. A call
-    /// that is not answered is given up when the next one is due: a lost one costs nothing.
+    /// Renews the visibility timeout three times per `visibility` period, until `deadline`.
+    ///
+    /// A call that hangs is abandoned when the next one is due, so one lost call does no harm.
     pub(super) fn start(
         queue: Queue,
         receipt: String,
@@ -41,7 +43,7 @@ impl Extension {
         Self { task }
     }
 
-    /// Stops; when this returns, no further extension can be sent.
+    /// Stops the task. No extension is sent after this returns.
     pub(super) async fn stop(mut self) {
         self.task.abort();
         let _ = (&mut self.task).await;

@@ -1,4 +1,5 @@
-//! A started attempt: read, extract, write outside, commit.
+//! Runs a started attempt: reads the document, extracts its text, notifies the external service and
+//! commits.
 
 use std::time::Duration;
 
@@ -15,34 +16,35 @@ use crate::store::attempts::{AttemptKey, Ending, Step};
 use crate::store::dependencies::{Blame, Dependency};
 use crate::store::outside::Known;
 
-/// What is to be done.
+/// The inputs of a started attempt.
 pub(super) struct Work<'a> {
     pub(super) job: Uuid,
     pub(super) attempt: &'a AttemptKey,
     pub(super) document: &'a str,
-    /// An earlier attempt performed the outside write.
+    /// Whether an earlier attempt already performed the external write.
     pub(super) performed: bool,
-    /// When the attempt has taken too long.
+    /// The deadline for reading the document and extracting its text.
     pub(super) deadline: Instant,
 }
 
-/// Why an attempt comes to an end before its commit.
+/// The reason why an attempt ends without committing.
 enum Halt {
-    /// It failed, or was ended on request.
+    /// The attempt failed or was stopped.
     End(Ending),
-    /// It failed against a dependency, which may be to blame.
+    /// A call to a dependency failed, possibly because of an outage.
     Dependency(Dependency, Ending),
-    /// Nobody knows whether the outside service did it.
+    /// The outcome of the external write is unknown.
     Unknown {
         why: String,
-        /// Nothing was answered at all, which may be an outage.
+        /// Whether the request got no response at all, which may indicate an outage.
         silent: bool,
     },
-    /// Somebody judged it: it may do nothing more.
+    /// Another process closed the attempt, so it must not continue.
     Superseded,
 }
 
-/// Either the step's yield, or a halt. A database that only a person can mend stays apart.
+/// The result of a step. The outer error is fatal to the worker, while the inner one ends only the
+/// attempt.
 type Progress<T> = Result<Result<T, Halt>, StoreError>;
 
 macro_rules! advance {
@@ -55,7 +57,7 @@ macro_rules! advance {
 }
 
 impl Worker {
-    /// Carries a started attempt to its end; says what its receipt is worth.
+    /// Runs the attempt, records its outcome and returns the disposition of its message.
     pub(super) async fn work(&self, work: &Work<'_>) -> Result<Receipt, StoreError> {
         let halt = match self.run(work).await? {
             Ok(()) => return Ok(Receipt::Delete),
@@ -106,7 +108,7 @@ impl Worker {
         }
     }
 
-    /// Records a failure against a dependency, after a look at its health.
+    /// Probes a dependency that failed, then records the failure or an outage.
     async fn blame(
         &self,
         attempt: &AttemptKey,
@@ -133,7 +135,8 @@ impl Worker {
         self.commit(work, &text).await
     }
 
-    /// The part that may be given up: nothing of it can be seen from outside.
+    /// Extracts the text, unless the deadline passes or the grace period ends first. This step is
+    /// safe to cancel because it has no external effects.
     async fn text_in_time(&self, work: &Work<'_>) -> Progress<String> {
         tokio::select! {
             biased;
@@ -181,8 +184,10 @@ impl Worker {
         })
     }
 
-    /// Writes to the outside service, once. The intent is durable before the request
-    /// leaves; from then on the attempt is not given up before its answer is recorded.
+    /// Performs the external write at most once.
+    ///
+    /// The intent is committed before the request is sent. After that, neither the deadline nor a
+    /// shutdown cancels the attempt.
     async fn write_outside(&self, work: &Work<'_>, text: &str) -> Progress<()> {
         let (attempt, job) = (work.attempt, work.job);
         let characters = text.chars().count();
@@ -239,8 +244,8 @@ impl Worker {
         .await
     }
 
-    /// Takes a durable step that only a living owner may take. With the lock or the lease
-    /// lost it waits until this process has reported back.
+    /// Runs a database step that requires a live owner. If the lock or lease was lost, renews it
+    /// and tries again.
     async fn step<F>(&self, mut take: impl FnMut() -> F) -> Progress<()>
     where
         F: Future<Output = Result<Step, StoreError>>,
