@@ -520,7 +520,7 @@ explore:
 defects:
   build: [cargo build --quiet --bin document-service --features document-service/defects]
   environment: { DEFECT: "${defect}" }
-  file: system/defects.yaml
+  file: system/mutants/mutants.yaml
 
 # Four scenarios of 200 messages side by side take over a minute on two busy cores.
 limits: { step: 3m, scenario: 5m, quiet: 150s, build: 15m }

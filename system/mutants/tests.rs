@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use weave::{ErrorKind, Woven};
 
-const CATALOG: &str = include_str!("../defects.yaml");
-const RULES: &str = include_str!("../../docs/rules.md");
+const CATALOG: &str = include_str!("mutants.yaml");
+const RULES: &str = include_str!("../RULES.md");
 
 fn woven_package() -> Woven {
     weave::package(Path::new(env!("CARGO_MANIFEST_DIR"))).expect("the package is readable")
@@ -41,7 +41,7 @@ fn the_catalog_and_the_patches_name_the_same_mutants() {
     let mut listed = BTreeSet::new();
     let keys = CATALOG.lines().filter(|line| !line.starts_with([' ', '#']));
     for name in keys.filter_map(|key| key.strip_suffix(':')) {
-        assert!(listed.insert(name), "defects.yaml lists `{name}` twice");
+        assert!(listed.insert(name), "mutants.yaml lists `{name}` twice");
     }
     let woven = woven_package();
     let in_headers = woven.mutants.iter().map(String::as_str).collect();
@@ -55,7 +55,7 @@ fn the_catalog_and_the_patches_name_the_same_mutants() {
         let different: Vec<_> = listed.symmetric_difference(&names).collect();
         assert!(
             different.is_empty(),
-            "defects.yaml and the {place} in mutants/patches disagree on {different:?}"
+            "mutants.yaml and the {place} in mutants/patches disagree on {different:?}"
         );
     }
 }
@@ -73,7 +73,7 @@ fn every_cited_rule_exists_and_every_rule_has_two_mutants() {
         .flat_map(|rules| rules.split(','));
     for rule in cited {
         let count = mutants.get_mut(rule.trim());
-        *count.unwrap_or_else(|| panic!("docs/rules.md has no rule {rule}")) += 1;
+        *count.unwrap_or_else(|| panic!("RULES.md has no rule {rule}")) += 1;
     }
     mutants.retain(|_, count| *count < 2);
     assert!(mutants.is_empty(), "too few mutants: {mutants:?}");

@@ -9,12 +9,12 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use crate::documents::DocumentStore;
+use crate::heartbeat::Keeper;
 use crate::message;
 use crate::quarantine::{Ground, HandedOver, Quarantine};
 use crate::queue::{Delivery, Queue, QueueError};
-use crate::session::Keeper;
 use crate::store::reconciliation::Finding;
-use crate::store::unread::Unread;
+use crate::store::undecoded::Unread;
 use crate::store::{Store, StoreError};
 use crate::{config, shutdown};
 

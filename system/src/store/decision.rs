@@ -9,9 +9,9 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::attempts::{AttemptKey, step_back};
+use super::crashes::{adopt, judge_others};
 use super::dependencies::Dependency;
 use super::fleet::pause_for_deaths;
-use super::judgement::{adopt, judge_others};
 use super::{Purpose, Store, StoreError};
 
 /// The action to take for a received message.

@@ -5,8 +5,8 @@ use sqlx::PgConnection;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
+use super::crashes::{judge_dead, judge_others, judge_unknown};
 use super::decision::{Rules, several_deaths};
-use super::judgement::{judge_dead, judge_others, judge_unknown};
 use super::{Purpose, Store, StoreError};
 
 /// The pause reason when several jobs have crashed workers within a short time.

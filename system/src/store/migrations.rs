@@ -15,7 +15,7 @@ const FILES: &[(&str, &str)] = &files![
     "0003_outside",
     "0004_failures",
     "0005_fleet",
-    "0006_judges",
+    "0006_observer_lease",
     "0007_plans"
 ];
 

@@ -7,20 +7,20 @@ mod row;
 
 pub(crate) mod attempts;
 pub(crate) mod commit;
+mod crashes;
 mod deadline;
 pub(crate) mod decision;
 pub(crate) mod dependencies;
+pub(crate) mod external;
 pub(crate) mod fleet;
 pub(crate) mod incarnations;
 pub(crate) mod jobs;
-mod judgement;
 mod migrations;
 pub(crate) mod operator;
 pub(crate) mod outbox;
-pub(crate) mod outside;
 pub(crate) mod quarantine;
 pub(crate) mod reconciliation;
-pub(crate) mod unread;
+pub(crate) mod undecoded;
 
 use std::str::FromStr;
 use std::time::Duration;

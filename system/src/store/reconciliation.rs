@@ -3,7 +3,7 @@
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::judgement::{adopt, judge_others};
+use super::crashes::{adopt, judge_others};
 use super::{Purpose, Store, StoreError};
 use crate::queue::Delivery;
 

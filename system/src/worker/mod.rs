@@ -14,10 +14,10 @@
 //! - `attempt` runs the top branch, from `start` to `commit`.
 
 mod admission;
-mod handling;
-mod receiving;
+mod attempt;
+mod handler;
+mod receiver;
 mod visibility;
-mod working;
 
 use std::sync::Arc;
 
@@ -25,10 +25,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::checkpoint::Checkpoint;
 use crate::documents::DocumentStore;
-use crate::outside::Outside;
+use crate::external::Outside;
+use crate::heartbeat::Keeper;
 use crate::probe::Probes;
 use crate::queue::Queue;
-use crate::session::Keeper;
 use crate::store::incarnations::Session;
 use crate::store::{Store, StoreError};
 use crate::{config, shutdown};
@@ -112,7 +112,7 @@ pub(crate) async fn run(settings: config::Worker) -> Result<(), WorkerError> {
         grace_over: CancellationToken::new(),
         settings,
     });
-    receiving::run(worker, stop).await
+    receiver::run(worker, stop).await
 }
 
 /// Connects to the database and registers an incarnation, retrying while it is unavailable.

@@ -6,15 +6,15 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::Worker;
+use super::attempt::Work;
 use super::visibility::Extension;
-use super::working::Work;
 use crate::message;
 use crate::quarantine::{Ground, HandedOver, Quarantine};
 use crate::queue::Delivery;
 use crate::store::StoreError;
 use crate::store::attempts::AttemptKey;
 use crate::store::decision::{Decision, Rules};
-use crate::store::unread::Unread;
+use crate::store::undecoded::Unread;
 
 const LONGEST_BACKOFF: Duration = Duration::from_mins(15);
 

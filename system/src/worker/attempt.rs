@@ -7,14 +7,14 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::Worker;
-use super::handling::Receipt;
+use super::handler::Receipt;
 use crate::documents::DocumentError;
+use crate::external::Answer;
 use crate::extract::extract;
-use crate::outside::Answer;
 use crate::store::StoreError;
 use crate::store::attempts::{AttemptKey, Ending, Step};
 use crate::store::dependencies::{Blame, Dependency};
-use crate::store::outside::Known;
+use crate::store::external::Known;
 
 /// The inputs of a started attempt.
 pub(super) struct Work<'a> {
