@@ -518,8 +518,8 @@ explore:
 
 # What is built in on purpose, to see whether the features notice.
 defects:
-  build: [cargo build --quiet --bin document-service --features document-service/defects]
-  environment: { DEFECT: "${defect}" }
+  build: [cargo build --quiet --bin document-service --features document-service/mutants]
+  environment: { MUTANT: "${defect}" }
   file: system/mutants/mutants.yaml
 
 # Four scenarios of 200 messages side by side take over a minute on two busy cores.

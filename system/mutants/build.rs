@@ -1,15 +1,15 @@
-//! With the `defects` feature, writes a copy of the source with all mutants woven in to `OUT_DIR`.
+//! With the `mutants` feature, writes a copy of the source with all mutants woven in to `OUT_DIR`.
 //! Without it, does nothing.
 
-#[cfg(feature = "defects")]
+#[cfg(feature = "mutants")]
 mod weave;
 
-#[cfg(not(feature = "defects"))]
+#[cfg(not(feature = "mutants"))]
 fn main() {
     println!("cargo::rerun-if-changed=mutants/build.rs");
 }
 
-#[cfg(feature = "defects")]
+#[cfg(feature = "mutants")]
 fn main() -> std::io::Result<()> {
     use std::fs;
     use std::path::{Path, PathBuf};

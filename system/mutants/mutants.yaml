@@ -1,1516 +1,1517 @@
-# The mutants of the document service. Their code is in mutants/patches/; see mutants/README.md.
-#   rules:     the rules in docs/rules.md that the mutant breaks
-#   what:      a description for reports
-#   scenarios: the scenarios that should catch it, as `FEATURE: PART OF THE SCENARIO NAME`
+# The mutants of the document service. Their code is in patches/; see README.md.
+#   rules:       the rules in ../RULES.md that the mutant breaks
+#   description: the bug, as shown in reports
+#   prepares:    true if the mutant changes the schema, so `prepare` must run with it enabled
+#   scenarios:   the scenarios that should catch it, as `FEATURE: PART OF THE SCENARIO NAME`
 
-answered-before-durable:
+responds-before-commit:
   rules: [1]
-  what: "The API names a job before its transaction is durable."
+  description: "The API returns the job ID before its transaction commits."
   scenarios: ["submission: K10 a", "submission: K10 b"]
 
-outbox-row-apart:
+outbox-row-committed-separately:
   rules: [1]
-  what: "The job and its outbox row are made durable one after the other."
+  description: "The job and its outbox row are committed in separate transactions."
   scenarios: ["submission: K10 b", "submission: K10 c"]
 
 same-key-new-job:
   rules: [2]
-  what: "A key does not find the job that it made before."
+  description: "Repeating an idempotency key creates a new job."
   scenarios: ["submission: K10 a", "submission: the network repeats"]
 
-loser-of-a-race-is-refused:
+concurrent-submission-fails:
   rules: [2]
-  what: "The losers of a race under one key get a server error."
+  description: "Concurrent requests with the same key get a server error, except for the first."
   scenarios: ["submission: K10 a"]
 
-content-under-a-key-not-compared:
+key-reuse-not-detected:
   rules: [2]
-  what: "Other content under a known key is taken for the same request."
+  description: "A known key with different content is treated as the same request."
   scenarios: ["submission: K10 d"]
 
-order-of-members-matters:
+json-key-order-matters:
   rules: [2]
-  what: "The same JSON in another order counts as other content."
+  description: "The same JSON with reordered keys is treated as different content."
   scenarios: ["submission: K10 e"]
 
-other-content-is-a-server-error:
+key-reuse-returns-500:
   rules: [2]
-  what: "Other content under a known key is answered 500."
+  description: "A known key with different content gets 500 instead of 422."
   scenarios: ["submission: K10 d"]
 
-succeeded-told-late:
+success-reported-late:
   rules: [3]
-  what: "The API says pending for seconds after the result is durable."
+  description: "The API reports `pending` for five seconds after the result is committed."
   scenarios: ["attempts: the client reads", "client: whole text"]
 
-label-not-told:
+status-omits-label:
   rules: [3, 26]
-  what: "A quarantined job is told without its label."
+  description: "The status of a quarantined job omits its label."
   scenarios: ["client: told as such"]
 
-text-not-told:
+status-omits-text:
   rules: [3]
-  what: "A finished job is told without its text."
+  description: "The status of a successful job omits its text."
   scenarios: ["client: whole text"]
 
-text-told-in-part:
+status-truncates-text:
   rules: [3]
-  what: "A finished job is told with the beginning of its text."
+  description: "The status of a successful job includes only the start of its text."
   scenarios: ["client: whole text"]
 
-error-not-told:
+status-omits-error:
   rules: [3, 32]
-  what: "A failed job is told without its error."
+  description: "The status of a failed job omits its error."
   scenarios: ["client: last error"]
 
-metadata-lost:
+status-omits-metadata:
   rules: [3]
-  what: "What the client sent along is not told."
+  description: "The status omits the metadata that the client submitted."
   scenarios: ["client: whole text"]
 
-failed-told-as-pending:
+failed-reported-as-pending:
   rules: [3, 32]
-  what: "A failed job is told as pending."
+  description: "A failed job is reported as pending."
   scenarios: ["client: last error"]
 
-quarantined-told-as-failed:
+quarantined-reported-as-failed:
   rules: [3, 26]
-  what: "A quarantined job is told as failed."
+  description: "A quarantined job is reported as failed."
   scenarios: ["client: told as such"]
 
-text-invented:
+result-has-wrong-text:
   rules: [15]
-  what: "The result says what the document does not."
+  description: "The result contains text that is not in the document."
   scenarios: ["client: whole text", "client: pages"]
 
-text-without-its-end:
+result-truncated:
   rules: [15]
-  what: "The result is cut."
+  description: "The stored result is truncated."
   scenarios: ["client: whole text"]
 
 marked-before-sent:
   rules: [4]
-  what: "A row is marked delivered before the queue has it."
+  description: "An outbox row is marked as delivered before it is sent."
   scenarios: ["publishing: dies after each acceptance", "publishing: refuses for a while"]
 
-batch-marked-as-a-whole:
+whole-batch-marked:
   rules: [4]
-  what: "One accepted entry marks its whole batch."
+  description: "If the queue accepts one entry, the whole batch is marked as delivered."
   scenarios: ["publishing: entry by entry"]
 
 publishers-share-rows:
   rules: [4]
-  what: "Two publishers read the same rows."
+  description: "Two publishers can claim the same rows."
   scenarios: ["publishing: two publishers share"]
 
-rows-behind-a-mark-forgotten:
+out-of-order-rows-skipped:
   rules: [4]
-  what: "Rows that become durable after a later one are never read."
+  description: "A row is never sent if it commits after a row with a higher ID was delivered."
   scenarios: ["publishing: durable after a later one"]
 
 each-row-sent-twice:
   rules: [4]
-  what: "Every row is sent twice."
+  description: "Every outbox row is sent twice."
   scenarios: ["publishing: two publishers share", "batches: refuses its batch"]
 
-refused-row-marked-delivered:
+rejected-row-marked-delivered:
   rules: [4, 5]
-  what: "A row that the queue refuses is marked delivered."
+  description: "A row that the queue rejects is marked as delivered."
   scenarios: ["publishing: can never be sent"]
 
-refused-once-is-unsendable:
+unsendable-after-one-rejection:
   rules: [5]
-  what: "One refusal sets a row aside."
+  description: "A row becomes unsendable after one rejection."
   scenarios: ["publishing: can never be sent"]
 
-refused-for-ever:
+rejected-row-retried-forever:
   rules: [5]
-  what: "A refused row is tried for ever."
+  description: "A rejected row is retried forever."
   scenarios: ["publishing: can never be sent"]
 
-passing-failure-is-a-refusal:
+queue-outage-makes-rows-unsendable:
   rules: [5]
-  what: "A queue that is ill sets rows aside."
+  description: "Transient queue errors are handled as rejections, so rows become unsendable."
   scenarios: ["publishing: refuses for a while"]
 
-no-pause-between-sends:
+no-send-backoff:
   rules: [5]
-  what: "A send that failed is repeated at once."
+  description: "A failed send is retried without a delay."
   scenarios: ["publishing: without a pause"]
 
-failing-row-blocks-its-neighbours:
+failing-row-blocks-others:
   rules: [5]
-  what: "A row that fails holds up those behind it."
+  description: "A row that keeps failing blocks the rows after it."
   scenarios: ["publishing: blocks nobody"]
 
-refused-row-condemns-its-batch:
+rejected-row-fails-its-batch:
   rules: [5]
-  what: "A batch that is refused for one row sets all its rows aside."
+  description: "If one row causes a batch to be rejected, every row in the batch counts as rejected."
   scenarios: ["batches: refuses its batch"]
 
-age-of-the-newest-row:
+age-uses-newest-row:
   rules: [6]
-  what: "The age of the outbox is that of its newest row."
+  description: "The backlog age is measured from the newest unsent row instead of the oldest."
   scenarios: ["publishing: the outbox lags"]
 
-age-of-every-row:
+age-includes-delivered-rows:
   rules: [6]
-  what: "The age of the outbox is that of rows sent long ago."
+  description: "The backlog age includes rows that were already delivered."
   scenarios: ["publishing: the outbox lags"]
 
 unsent-counts-every-row:
   rules: [6]
-  what: "Delivered rows count as unsent."
+  description: "Delivered rows are counted as unsent."
   scenarios: ["publishing: was down"]
 
 unsendable-not-counted:
   rules: [6]
-  what: "Unsendable rows are not told."
+  description: "The number of unsendable rows is always reported as zero."
   scenarios: ["publishing: can never be sent"]
 
-read-before-recorded:
+decoded-before-recorded:
   rules: [7]
-  what: "A body is read before its attempt is durable."
+  description: "The body is decoded before its attempt is committed."
   scenarios: ["unread-bodies: a foreign body"]
 
-unread-body-read-again:
+poison-body-decoded-again:
   rules: [7, 25]
-  what: "A body that killed its reader at the limit is read once more."
+  description: "A body that crashes the decoder is decoded again after it reaches the attempt limit."
   scenarios: ["unread-bodies: a foreign body"]
 
-unread-body-read-by-the-reconciler:
+poison-body-decoded-by-reconciler:
   rules: [7, 32]
-  what: "The reconciler reads a body that killed a worker."
+  description: "The reconciler decodes a body that has already crashed a worker."
   scenarios: ["unread-bodies: not read by the reconciler"]
 
-row-means-duplicate:
+redelivery-treated-as-duplicate:
   rules: [7]
-  what: "A row without a result is taken for a finished job (K1)."
+  description: "Any earlier attempt is taken to mean that the job has finished (K1)."
   scenarios: ["attempts: K1"]
 
 finished-job-started-again:
   rules: [7]
-  what: "A duplicate of a finished job is worked on."
+  description: "A duplicate message restarts a finished job."
   scenarios: ["attempts: a duplicate of a finished"]
 
 duplicate-not-deleted:
   rules: [7, 16]
-  what: "A duplicate of a finished job is never deleted."
+  description: "A duplicate message for a finished job is never deleted."
   scenarios: ["attempts: a duplicate of a finished"]
 
-living-owner-ignored:
+live-owner-ignored:
   rules: [7]
-  what: "A job is started although a living owner has it in hand."
+  description: "A job is started while a live worker is already processing it."
   scenarios: ["attempts: delivered twice"]
 
-message-of-a-living-owner-deleted:
+live-owners-message-deleted:
   rules: [7]
-  what: "The message of a living owner is deleted."
+  description: "A message is deleted while another worker is still processing its job."
   scenarios: ["attempts: delivered twice"]
 
-message-of-a-living-owner-released:
+live-owners-message-released:
   rules: [7]
-  what: "The message of a living owner is let go at once, again and again."
+  description: "A message is released without a delay while another worker is processing its job."
   scenarios: ["attempts: delivered twice"]
 
-requested-stop-charged:
+crash-during-shutdown-counted:
   rules: [8, 33]
-  what: "A death after a requested stop is charged."
+  description: "A crash after a stop request counts toward the attempt limit."
   scenarios: ["shutdown: deploys use up no"]
 
-stop-recorded-at-the-end:
+stop-recorded-late:
   rules: [8, 33]
-  what: "The request to stop becomes durable after the work."
+  description: "The stop request is recorded only after the work has drained."
   scenarios: ["shutdown: inside the grace$"]
 
-neighbours-charged:
+crash-counted-for-all-messages:
   rules: [8, 14]
-  what: "Everybody in hand at a death is charged."
+  description: "A crash counts against every message that was in flight."
   scenarios: ["poison-among-neighbours: charges nobody"]
 
-death-not-charged:
+crash-not-counted:
   rules: [8, 14]
-  what: "A death with one message in hand is charged to nobody."
+  description: "A crash with one message in flight does not count against that message."
   scenarios: ["five-messages: killed each time"]
 
-counted-for-each-copy:
+failures-counted-per-message:
   rules: [8]
-  what: "Failures count for each copy by itself."
+  description: "Failures are counted per queue message instead of per job."
   scenarios: ["content: whichever copy"]
 
 malformed-not-counted:
   rules: [8, 10]
-  what: "A malformed document is tried for ever."
+  description: "A malformed document does not count as a failure, so it is retried forever."
   scenarios: ["attempts: temporary read failure"]
 
-time-outs-not-counted:
+timeouts-not-counted:
   rules: [8, 11]
-  what: "An attempt that timed out is not counted."
+  description: "An attempt that times out does not count as a failure."
   scenarios: ["attempts: timed out each time"]
 
-limit-one-later:
+attempt-limit-plus-one:
   rules: [8, 25]
-  what: "One attempt more than the limit."
+  description: "A job gets one more attempt than the limit allows."
   scenarios: ["five-messages: limit: 3", "attempts: timed out each time"]
 
-limit-one-earlier:
+attempt-limit-minus-one:
   rules: [8, 25]
-  what: "One attempt less than the limit."
+  description: "A job gets one fewer attempt than the limit allows."
   scenarios: ["five-messages: limit: 3"]
 
 undecodable-dropped:
   rules: [9]
-  what: "A body that cannot be decoded is deleted without a record."
+  description: "An undecodable message is deleted without a quarantine record."
   scenarios: ["foreign: K14"]
 
-undecodable-tried-again:
+undecodable-retried:
   rules: [9]
-  what: "A body that cannot be decoded is tried until the queue gives it up."
+  description: "An undecodable message is retried until it reaches the dead-letter queue."
   scenarios: ["foreign: K14"]
 
-foreign-body-kills-the-worker:
+undecodable-crashes-worker:
   rules: [9]
-  what: "A body that cannot be decoded ends the process."
+  description: "An undecodable message crashes the worker."
   scenarios: ["foreign: K14"]
 
-unknown-job-called-undecodable:
+unknown-job-labeled-undecodable:
   rules: [9, 26]
-  what: "A message of no job is labelled undecodable."
+  description: "A message for an unknown job is labeled `undecodable`."
   scenarios: ["foreign: job does not exist"]
 
 unknown-job-dropped:
   rules: [9]
-  what: "A message of no job is deleted without a record."
+  description: "A message for an unknown job is deleted without a quarantine record."
   scenarios: ["foreign: job does not exist"]
 
-malformed-given-up-at-once:
+malformed-quarantined-at-once:
   rules: [10]
-  what: "A malformed document is given up at its first failure."
+  description: "A malformed document is quarantined after its first failure."
   scenarios: ["attempts: temporary read failure"]
 
-malformed-has-an-empty-text:
+malformed-succeeds-with-empty-text:
   rules: [10]
-  what: "A malformed document has the empty text."
+  description: "A malformed document succeeds with empty text."
   scenarios: ["attempts: temporary read failure"]
 
-read-failure-is-the-messages:
+store-outage-blamed-on-message:
   rules: [10, 21]
-  what: "A document store that is ill is the message's failure."
+  description: "An outage of the document store counts against the message."
   scenarios: ["outage: close together are one"]
 
-extended-after-the-end:
+extended-after-release:
   rules: [11]
-  what: "Visibility is extended after the delete or the release."
+  description: "Visibility is still extended after the message is deleted or released."
   scenarios: ["visibility: the pause that was configured"]
 
 never-extended:
   rules: [11]
-  what: "Visibility is never extended."
+  description: "The visibility timeout is never extended."
   scenarios: ["visibility: takes longer than"]
 
-swallowed-extension-awaited:
+hung-extension-blocks-next:
   rules: [11]
-  what: "One extension that is not answered costs the visibility."
+  description: "One visibility extension that hangs blocks the following ones."
   scenarios: ["visibility: swallows"]
 
 deadline-ignored:
   rules: [11]
-  what: "A job may take for ever."
+  description: "The job deadline is ignored."
   scenarios: ["attempts: timed out each time"]
 
-no-pause-between-attempts:
+no-retry-backoff:
   rules: [11]
-  what: "A failed message comes back at once."
+  description: "A failed message is released without a delay."
   scenarios: ["visibility: the pause that was configured"]
 
-pause-between-attempts-too-long:
+retry-backoff-too-long:
   rules: [11]
-  what: "A failed message is hidden for a quarter of an hour."
+  description: "A failed message always stays invisible for 15 minutes."
   scenarios: ["visibility: the pause that was configured"]
 
-stop-hides-for-hours:
+shutdown-release-delayed:
   rules: [11, 33]
-  what: "What is given back at SIGTERM stays hidden for ten hours."
+  description: "A message released during shutdown stays invisible for ten hours."
   scenarios: ["shutdown: is given back"]
 
-receive-hides-for-hours:
+visibility-timeout-too-long:
   rules: [11]
-  what: "A receive hides its message for twelve hours."
+  description: "Messages are received with a visibility timeout of 12 hours."
   scenarios: ["attempts: dies at"]
 
-the-dead-known-by-lease-alone:
+crash-detected-by-lease-only:
   rules: [12]
-  what: "A crash is known only when the lease is over."
+  description: "A crash is detected only when the lease expires."
   prepares: true
   scenarios: ["attempts: K1"]
 
-standing-still-is-being-alive:
+lease-never-expires:
   rules: [12]
-  what: "Whoever stands still counts as alive for ever."
+  description: "A suspended worker counts as alive forever."
   prepares: true
   scenarios: ["by-hand: a worker that stands still for good", "living-worker: stops while it processes"]
 
-all-judged-dead-after-an-outage:
+all-declared-dead-after-outage:
   rules: [12, 13]
-  what: "Whoever wakes first judges all the others."
+  description: "After a database outage, the first worker to reconnect declares the others dead."
   prepares: true
   scenarios: ["living-worker: cut off from the database"]
 
-charge-never-reversed:
+presumed-crash-stays-counted:
   rules: [13]
-  what: "A worker that comes back stays charged."
+  description: "A presumed crash still counts after the worker turns out to be alive."
   scenarios: ["living-worker: is charging its death", "living-worker: taken back in between"]
 
-final-charge-reversed:
+quarantined-attempt-uncounted:
   rules: [13]
-  what: "A charge that a record rests on is taken back."
+  description: "An attempt stops counting even though a quarantine record depends on it."
   scenarios: ["living-worker: a charge is final"]
 
 no-trial-after-a-crash:
   rules: [14, 30]
-  what: "A crash with several in hand changes nothing."
+  description: "A crash with several messages in flight does not start a trial."
   scenarios: ["poison-among-neighbours: charges nobody", "trial: as long as"]
 
-trial-takes-as-many-as-before:
+trial-ignored:
   rules: [14, 30]
-  what: "On trial as many are taken as before."
+  description: "Workers keep their full concurrency during a trial."
   scenarios: ["poison-among-neighbours: charges nobody"]
 
-crash-goes-on-with-the-trial:
+crash-does-not-restart-trial:
   rules: [14]
-  what: "A crash during the trial does not begin it anew."
+  description: "A crash during a trial does not restart it."
   scenarios: ["trial: begins it anew"]
 
 trial-one-longer:
   rules: [14]
-  what: "The trial takes one message more."
+  description: "The trial lasts one message too long."
   scenarios: ["trial: as long as"]
 
 trial-one-shorter:
   rules: [14]
-  what: "The trial takes one message less."
+  description: "The trial ends one message too early."
   scenarios: ["trial: as long as"]
 
 trial-never-advances:
   rules: [14]
-  what: "The trial never ends."
+  description: "The trial never ends."
   scenarios: ["trial: as long as"]
 
 late-receives-kept:
   rules: [14, 30]
-  what: "What a receive brought after the fleet was paused is kept."
+  description: "Messages that arrive after the fleet is paused are processed instead of released."
   scenarios: ["trial: lasts until"]
 
-result-apart-from-its-job:
+result-committed-separately:
   rules: [15]
-  what: "The job's state and its result are made durable one after the other."
+  description: "The job's state and its result are committed in separate transactions."
   scenarios: ["attempts: dies at committing"]
 
-lost-commit-not-looked-up:
+lost-commit-not-checked:
   rules: [15]
-  what: "A COMMIT whose answer was lost is repeated unseen."
+  description: "If the reply to `COMMIT` is lost, the worker retries without checking whether it succeeded."
   scenarios: ["attempts: K8"]
 
-ended-job-committed:
+finished-job-committed:
   rules: [13, 15, 32]
-  what: "A superseded attempt saves its result for a job that ended otherwise."
+  description: "A superseded attempt commits a result for a job that has already finished."
   scenarios: ["dead-letters: about to commit", "dead-letters: the reconciler was first"]
 
-deleted-before-its-end:
+deleted-before-commit:
   rules: [16]
-  what: "The message is deleted before its job has an end."
+  description: "The message is deleted before its job reaches a terminal state."
   scenarios: ["attempts: dies at processing", "attempts: dies at started"]
 
-deleted-before-its-record:
+deleted-before-quarantine:
   rules: [16, 25]
-  what: "The message is deleted before the quarantine record is durable."
+  description: "The message is deleted before its quarantine record is committed."
   scenarios: ["death-at-the-limit: dies once more", "hand-over: refuses writes"]
 
-not-deleted-after-its-record:
+not-deleted-after-quarantine:
   rules: [16, 25]
-  what: "The message stays in the queue after its record is durable."
+  description: "The message stays in the queue after its quarantine record is committed."
   scenarios: ["five-messages: limit: 1"]
 
-asked-before-its-intent:
+write-before-intent:
   rules: [17]
-  what: "The request leaves before its intent is durable."
+  description: "The external write is sent before its intent is committed."
   scenarios: ["unanswered-write: performs and closes"]
 
-intent-of-the-superseded:
+superseded-attempt-records-intent:
   rules: [17]
-  what: "A superseded attempt announces its write."
+  description: "A superseded attempt can still record the intent to write."
   scenarios: ["living-worker: does not announce"]
 
-intent-of-the-dead-repeated:
+write-repeated-after-crash:
   rules: [17, 18]
-  what: "An intent whose owner died is repeated."
+  description: "The external write is repeated if the worker crashes after recording its intent."
   scenarios: ["outcome-unknown: after the outside request"]
 
 unanswered-write-repeated:
   rules: [18]
-  what: "A write without an answer is repeated."
+  description: "An external write that got no response is repeated."
   scenarios: ["unanswered-write: performs and closes"]
 
-hidden-repetition:
+client-retries-write:
   rules: [18]
-  what: "The client repeats a write that failed."
+  description: "The HTTP client silently retries a failed write."
   scenarios: ["unanswered-write: performs and closes", "answers: 500"]
 
-written-again-later:
+write-retried-in-background:
   rules: [18]
-  what: "A write without an answer is repeated in the background."
+  description: "A write that got no response is retried in the background."
   scenarios: ["answers: in the background"]
 
 reset-means-not-performed:
   rules: [18]
-  what: "A reset connection counts as not performed."
+  description: "A connection reset is treated as proof that the write was not performed."
   scenarios: ["unanswered-write: resets", "unanswered-write: performs and closes"]
 
-time-out-means-not-performed:
+timeout-means-not-performed:
   rules: [18]
-  what: "A time-out counts as not performed."
+  description: "A timeout is treated as proof that the write was not performed."
   scenarios: ["unanswered-write: performs and hangs"]
 
 bad-gateway-means-not-performed:
   rules: [18]
-  what: "502 counts as not performed."
+  description: "Status 502 is treated as not performed."
   scenarios: ["answers: 502 says"]
 
 some-server-errors-not-performed:
   rules: [18]
-  what: "500 and 504 count as not performed."
+  description: "Statuses 500 and 504 are treated as not performed."
   scenarios: ["answers: 500 says", "answers: 504 says"]
 
-other-refusals-unknown:
+client-errors-unknown:
   rules: [18]
-  what: "400 to 428 count as unknown."
+  description: "Statuses 400 to 428 are treated as unknown outcomes."
   scenarios: ["answers: 404 says", "answers: 422 says"]
 
 conflict-or-redirect-means-performed:
   rules: [18]
-  what: "302 and 409 count as performed."
+  description: "Statuses 302 and 409 are treated as performed."
   scenarios: ["answers: 302 says", "answers: 409 says"]
 
-only-some-successes-known:
+some-successes-unknown:
   rules: [18]
-  what: "201 and 204 count as unknown."
+  description: "Statuses 201 and 204 are treated as unknown outcomes."
   scenarios: ["answers: is a success"]
 
-refused-write-not-counted:
+rejected-write-not-counted:
   rules: [18, 8]
-  what: "A refused write is tried for ever."
+  description: "A rejected write does not count as a failure, so it is retried forever."
   scenarios: ["answers: 404 says"]
 
 unavailable-is-unknown:
   rules: [18, 21]
-  what: "503 counts as unknown."
+  description: "Status 503 is treated as an unknown outcome."
   scenarios: ["outage: one message that fails"]
 
 refused-connection-is-unknown:
   rules: [18, 21]
-  what: "A refused connection counts as unknown."
+  description: "A refused connection is treated as an unknown outcome."
   scenarios: ["outage: at concurrency one"]
 
-answered-write-repeated:
+performed-write-repeated:
   rules: [18]
-  what: "A write that was answered is repeated by the next attempt."
+  description: "The next attempt repeats a write that has already succeeded."
   scenarios: ["outside: answered is not repeated"]
 
-late-answer-forgotten:
+late-response-discarded:
   rules: [19]
-  what: "What a superseded attempt learned is not kept."
+  description: "A late response to a superseded attempt is not stored as evidence."
   scenarios: ["living-worker: after its outside write, is"]
 
-unknown-outcome-called-attempt-limit:
+unknown-outcome-labeled-attempt-limit:
   rules: [19, 26]
-  what: "An unknown outcome is labelled attempt limit."
+  description: "An unknown outcome is labeled `attempt limit`."
   scenarios: ["outcome-unknown: after the outside request"]
 
 key-not-sent:
   rules: [20]
-  what: "The job id is not sent as a key."
+  description: "The idempotency key is not sent to the external service."
   scenarios: ["outside: is the key"]
 
-another-key-each-time:
+random-idempotency-key:
   rules: [20]
-  what: "The key is not the job id."
+  description: "Each request has a random idempotency key instead of the job ID."
   scenarios: ["outside: is the key"]
 
-key-permits-a-repetition:
+key-enables-retries:
   rules: [20]
-  what: "With a key a write is repeated unseen."
+  description: "A failed write is silently retried if it has an idempotency key."
   scenarios: ["outside: permits no repetition", "outside: not asked again"]
 
-probe-does-not-confirm:
+failed-probe-ignored:
   rules: [21]
-  what: "A failed probe confirms nothing."
+  description: "A failed health probe does not trigger an outage."
   scenarios: ["outage: at concurrency one"]
 
 failures-added-across-dependencies:
   rules: [21]
-  what: "Failures against several dependencies add up."
+  description: "Failures of different dependencies count toward the same outage."
   scenarios: ["outage-edges: do not add up"]
 
-success-in-between-forgotten:
+success-does-not-reset-failures:
   rules: [21]
-  what: "Successes in between do not matter."
+  description: "A successful call does not reset the dependency's failure count."
   scenarios: ["outage-edges: successes in between"]
 
-failures-of-one-message-are-an-outage:
+one-message-triggers-outage:
   rules: [21]
-  what: "One message that fails again and again is an outage."
+  description: "Repeated failures of a single message trigger an outage."
   scenarios: ["outage-edges: again and again"]
 
 outage-one-failure-later:
   rules: [21]
-  what: "An outage takes one message more."
+  description: "Declaring an outage takes one failed message too many."
   scenarios: ["outage-edges: three messages"]
 
 outage-one-failure-earlier:
   rules: [21]
-  what: "An outage takes one message less."
+  description: "Declaring an outage takes one failed message too few."
   scenarios: ["outage-edges: two messages"]
 
 throttling-is-an-outage:
   rules: [21]
-  what: "429 is a dependency's failure."
+  description: "Status 429 is treated as a dependency failure."
   scenarios: ["outage: throttling"]
 
 throttling-counted:
   rules: [21]
-  what: "429 counts toward the limit."
+  description: "Status 429 from the external service counts toward the attempt limit."
   scenarios: ["outage: throttling"]
 
 throttled-read-counted:
   rules: [21]
-  what: "429 of the document store counts toward the limit."
+  description: "Status 429 from the document store counts toward the attempt limit."
   scenarios: ["answers: asks for patience"]
 
 malformed-blamed-on-the-store:
   rules: [21, 10]
-  what: "A malformed document is the store's failure."
+  description: "A malformed document is treated as a failure of the document store."
   scenarios: ["outage-edges: no parser reads"]
 
-ill-probe-taken-for-well:
+probe-ignores-status:
   rules: [21, 22]
-  what: "Whatever answers a probe is well."
+  description: "A health probe accepts any response, including 5xx."
   scenarios: ["several-deaths: the outside is ill"]
 
-outage-charged:
+outage-failures-counted:
   rules: [22]
-  what: "What failed in an outage stays charged."
+  description: "Failures during an outage still count toward the attempt limit."
   scenarios: ["outage: close together are one"]
 
 outage-does-not-pause:
   rules: [22]
-  what: "An outage pauses nobody."
+  description: "An outage does not pause the fleet."
   scenarios: ["outage: close together are one", "outage: at concurrency one"]
 
 received-while-paused:
   rules: [22, 30]
-  what: "Messages are received during a pause."
+  description: "Workers receive messages while the fleet is paused."
   scenarios: ["outage: an outage that lasts", "trial: lasts until"]
 
 pause-never-ends:
   rules: [22]
-  what: "A pause ends only by hand."
+  description: "A pause lasts until an operator ends it, even if the dependency recovers."
   scenarios: ["outage: at concurrency one"]
 
 pause-ends-without-a-probe:
   rules: [22]
-  what: "A pause ends by itself, whatever a probe would say."
+  description: "A pause ends without probing the dependency."
   scenarios: ["outage: an outage that lasts"]
 
 probe-writes:
   rules: [22]
-  what: "A probe writes."
+  description: "A health probe writes to the external service."
   scenarios: ["outage: at concurrency one"]
 
-no-probe-before-the-limit:
+no-probe-before-quarantine:
   rules: [22]
-  what: "At the limit nobody looks whether the dependency is ill."
+  description: "A job at the attempt limit is quarantined without probing the dependency that failed."
   scenarios: ["outage-edges: at the limit"]
 
-several-deaths-not-noticed:
+several-crashes-ignored:
   rules: [23]
-  what: "Several deaths close together are not noticed."
+  description: "Several crashes within a short time do not trigger a health check."
   scenarios: ["several-deaths: all dependencies are well"]
 
-deaths-of-one-message-are-several:
+one-message-triggers-health-check:
   rules: [23]
-  what: "The deaths of one message count as several."
+  description: "Repeated crashes on a single message trigger a health check."
   scenarios: ["five-messages: limit: 3"]
 
-deaths-always-taken-back:
+crashes-always-blamed-on-outage:
   rules: [23]
-  what: "Several deaths are taken back, whatever the probes say."
+  description: "After several crashes, the crashes stop counting even if all dependencies are healthy."
   scenarios: ["several-deaths: all dependencies are well"]
 
-deaths-stay-charged-in-an-outage:
+outage-crashes-counted:
   rules: [23]
-  what: "Several deaths stay charged although a dependency is ill."
+  description: "After several crashes, the crashes still count even if a dependency is down."
   scenarios: ["several-deaths: the outside is ill"]
 
-one-dependency-probed-after-deaths:
+health-check-skips-external-service:
   rules: [23]
-  what: "After several deaths one dependency is probed."
+  description: "The health check after several crashes skips the external service."
   scenarios: ["several-deaths: the outside is ill"]
 
-start-needs-a-well-database:
+startup-requires-database:
   rules: [24]
-  what: "A worker that starts while the database hangs gives up."
+  description: "A worker exits if the database is unresponsive at startup."
   scenarios: ["waiting-for-the-database: the worker starts"]
 
-silent-connection-is-kept:
+unresponsive-connection-kept:
   rules: [24]
-  what: "A connection that never answers again keeps its place in the pool."
+  description: "An unresponsive connection is never removed from the pool."
   scenarios: ["waiting-for-the-database: the publisher gives up", "waiting-for-the-database: the worker gives up"]
 
-ended-transaction-is-final:
+aborted-transaction-is-fatal:
   rules: [24]
-  what: "A process gives up when the database ended its transaction."
+  description: "A process exits if the database aborts its transaction or is read-only."
   scenarios: ["waiting-for-the-database: stands still", "ill-database: only reads"]
 
 content-reencoded:
   rules: [25]
-  what: "Stored content is what a decoder makes of it."
+  description: "The quarantined content is converted to UTF-8 instead of being stored exactly."
   scenarios: ["content: byte for byte"]
 
-content-cut:
+content-truncated:
   rules: [25]
-  what: "Stored content is cut."
+  description: "The quarantined content is truncated to 64 bytes."
   scenarios: ["five-messages: limit: 1"]
 
-content-without-its-last-byte:
+content-missing-last-byte:
   rules: [25]
-  what: "Stored content lacks its last byte."
+  description: "The quarantined content is missing its last byte."
   scenarios: ["content: byte for byte"]
 
-body-not-kept:
+record-omits-body:
   rules: [25]
-  what: "The message's body is not kept."
+  description: "The quarantine record omits the message body."
   scenarios: ["five-messages: limit: 1", "foreign: K14"]
 
-last-stage-of-the-first:
+last-stage-from-first-attempt:
   rules: [25]
-  what: "The last stage is that of the first attempt."
+  description: "The quarantine record takes its last stage from the first attempt."
   scenarios: ["content: the last stage"]
 
-attempts-not-on-record:
+record-omits-attempts:
   rules: [25]
-  what: "The record lacks the attempts."
+  description: "The quarantine record omits the attempts."
   scenarios: ["five-messages: limit: 1"]
 
-count-not-on-record:
+record-omits-count:
   rules: [25]
-  what: "The record lacks the count."
+  description: "The quarantine record has a failure count of zero."
   scenarios: ["content: the last stage"]
 
-time-outs-called-attempt-limit:
+timeout-labeled-attempt-limit:
   rules: [26]
-  what: "What timed out is labelled attempt limit."
+  description: "A job that timed out is labeled `attempt limit`."
   scenarios: ["attempts: timed out each time"]
 
 replayed-without-a-cause:
   rules: [27]
-  what: "A replay needs no cause."
+  description: "A job can be replayed without a recorded cause."
   scenarios: ["operator: needs a recorded cause"]
 
-unknown-outcome-replayed-unseen:
+unknown-outcome-replayed-unresolved:
   rules: [27]
-  what: "An unknown outcome is replayed before a person looked."
+  description: "A job with an unknown outcome can be replayed without `resolve not-done`."
   scenarios: ["operator: found that it was not done"]
 
 replayed-after-done:
   rules: [27]
-  what: "What was resolved as done is replayed."
+  description: "A job can be replayed after it was resolved as done."
   scenarios: ["operator: completed without another"]
 
 replayed-twice:
   rules: [27]
-  what: "A record is replayed more than once."
+  description: "A record can be replayed more than once."
   scenarios: ["operator: needs a recorded cause"]
 
 replay-keeps-the-count:
   rules: [27]
-  what: "A replay goes on with the old count."
+  description: "A replay does not reset the attempt count."
   scenarios: ["operator: needs a recorded cause"]
 
-replayed-by-itself:
+replayed-automatically:
   rules: [27]
-  what: "What was given up is sent again by itself."
+  description: "A quarantined job is replayed automatically."
   scenarios: ["operator: not replayed by itself"]
 
-record-deleted-by-its-replay:
+replay-deletes-record:
   rules: [27]
-  what: "A replay deletes its record."
+  description: "A replay deletes the quarantine record."
   scenarios: ["operator: needs a recorded cause", "replay: both records"]
 
-cause-not-kept:
+cause-not-stored:
   rules: [27]
-  what: "The cause is not kept."
+  description: "The cause that an operator enters is not stored."
   scenarios: ["operator: needs a recorded cause"]
 
-what-was-checked-lost:
+checked-note-not-stored:
   rules: [27]
-  what: "What a person checked is not kept."
+  description: "The operator's `--checked` note is not stored."
   scenarios: ["operator: found that it was not done"]
 
-done-without-the-text:
+resolve-done-omits-text:
   rules: [27]
-  what: "What was resolved as done has no text."
+  description: "`resolve done` completes the job without its text."
   scenarios: ["operator: completed without another"]
 
-done-sends-again:
+resolve-done-enqueues-job:
   rules: [27]
-  what: "What was resolved as done is sent again."
+  description: "`resolve done` also enqueues the job again."
   scenarios: ["operator: completed without another"]
 
 capacity-ignored:
   rules: [28]
-  what: "Quarantine is never full."
+  description: "The quarantine capacity is ignored."
   scenarios: ["hand-over: full quarantine"]
 
 capacity-one-more:
   rules: [28]
-  what: "Quarantine holds one record more."
+  description: "Quarantine accepts one record more than its capacity."
   scenarios: ["hand-over: full quarantine"]
 
-capacity-counts-the-settled:
+capacity-counts-closed-records:
   rules: [28]
-  what: "Settled records fill quarantine."
+  description: "Resolved and replayed records count toward the quarantine capacity."
   scenarios: ["brake-edges: leaves room"]
 
-refused-record-drops-its-message:
+failed-record-drops-message:
   rules: [28]
-  what: "A message is deleted although its record was refused."
+  description: "A message is deleted even though its quarantine record could not be written."
   scenarios: ["hand-over: refuses writes"]
 
-refused-record-stops-nobody:
+failed-record-does-not-stop-fleet:
   rules: [28]
-  what: "Consumption goes on while records are refused."
+  description: "Workers keep receiving while quarantine records cannot be written."
   scenarios: ["hand-over: refuses writes"]
 
 received-while-stopped:
   rules: [28, 30]
-  what: "Messages are received after a stop."
+  description: "Workers receive messages while the fleet is stopped."
   scenarios: ["hand-over: full quarantine", "hand-over: refuses writes"]
 
-restart-forgets-the-stop:
+restart-ends-the-stop:
   rules: [28, 30]
-  what: "A restart ends the stop."
+  description: "Restarting a worker resumes a stopped fleet."
   scenarios: ["brake: everything fails"]
 
 no-brake:
   rules: [29]
-  what: "Nothing brakes."
+  description: "The fleet never stops, however many jobs reach the attempt limit."
   scenarios: ["brake: before a restart"]
 
-brake-at-the-share:
+brake-at-threshold:
   rules: [29]
-  what: "The share itself stops the fleet."
+  description: "The fleet stops when the quarantine rate equals the threshold instead of exceeding it."
   scenarios: ["brake-edges: the share itself"]
 
-brake-sees-five:
+brake-after-five-jobs:
   rules: [29]
-  what: "Five jobs are enough for the brake."
+  description: "The brake applies after five finished jobs instead of ten."
   scenarios: ["brake: before a restart"]
 
-brake-sees-eleven:
+brake-after-eleven-jobs:
   rules: [29]
-  what: "Ten jobs are not enough for the brake."
+  description: "The brake applies after eleven finished jobs instead of ten."
   scenarios: ["brake: before a restart"]
 
 brake-on-every-label:
   rules: [29]
-  what: "Undecodable bodies are braked."
+  description: "The brake also applies to other labels, such as `undecodable`."
   scenarios: ["brake-edges: other labels"]
 
-time-outs-pass-the-brake:
+timeouts-bypass-brake:
   rules: [29]
-  what: "What timed out is not braked."
+  description: "A job that timed out is quarantined even if the quarantine rate is too high."
   scenarios: ["brake-edges: timed out is braked"]
 
-brake-forgets-time-outs:
+brake-ignores-timeouts:
   rules: [29]
-  what: "What timed out does not brake."
+  description: "Jobs that timed out do not count toward the quarantine rate."
   scenarios: ["brake-edges: timed out is braked"]
 
 window-too-wide:
   rules: [29]
-  what: "The brake looks at the last 500."
+  description: "The quarantine rate covers the last 500 jobs instead of 50."
   scenarios: ["brake-edges: last fifty"]
 
 window-too-narrow:
   rules: [29]
-  what: "The brake looks at the last 20."
+  description: "The quarantine rate covers the last 20 jobs instead of 50."
   scenarios: ["brake-edges: last fifty"]
 
 resume-keeps-the-window:
   rules: [29, 30]
-  what: "After a resume the brake looks at what was before."
+  description: "`operator resume` does not reset the window for the quarantine rate."
   scenarios: ["brake-edges: the share itself"]
 
-resumed-brake-looks-back:
+brake-ignores-resume:
   rules: [29]
-  what: "The brake looks beyond the last resume."
+  description: "The quarantine rate includes jobs that finished before the last resume."
   scenarios: ["brake-edges: the share itself"]
 
 resume-ends-the-trial:
   rules: [30]
-  what: "A resume ends the trial."
+  description: "`operator resume` ends a trial."
   scenarios: ["trial: as long as"]
 
 pause-ends-the-trial:
   rules: [30]
-  what: "A pause ends the trial."
+  description: "`operator pause` ends a trial."
   scenarios: ["trial: as long as"]
 
 pause-advances-the-trial:
   rules: [30]
-  what: "What ends during a pause advances the trial."
+  description: "Messages that finish during a pause count toward the trial."
   scenarios: ["trial: during a pause"]
 
-operators-pause-ends-by-itself:
+operator-pause-ends-automatically:
   rules: [30]
-  what: "A person's pause ends by itself."
+  description: "Workers end a pause that an operator requested."
   scenarios: ["trial: lasts until"]
 
-paused-outweighs-stopped:
+paused-overrides-stopped:
   rules: [30]
-  what: "A fleet that is stopped and paused is told as paused."
+  description: "A fleet that is both stopped and paused is reported as paused."
   scenarios: ["brake-edges: the share itself"]
 
-no-warning-of-too-few-receives:
+no-redrive-warning:
   rules: [31]
-  what: "Nobody is warned of too few receives."
+  description: "The worker does not warn if `maxReceiveCount` is too low."
   scenarios: ["shutdown: with too few"]
 
-warning-forgets-the-hand-over:
+warning-omits-quarantine-receive:
   rules: [31]
-  what: "The warning forgets the receive of the hand-over."
+  description: "The `maxReceiveCount` check omits the receive that quarantines the job."
   scenarios: ["shutdown: with too few"]
 
 finished-job-failed:
   rules: [32]
-  what: "The reconciler fails a finished job."
+  description: "The reconciler marks a finished job as failed."
   scenarios: ["dead-letters: K16"]
 
-failed-under-a-living-owner:
+running-job-failed:
   rules: [32]
-  what: "The reconciler fails a job that its owner may still commit."
+  description: "The reconciler marks a job as failed while a live worker can still commit it."
   scenarios: ["dead-letters: the reconciler waits"]
 
 unknown-outcome-failed:
   rules: [32]
-  what: "The reconciler fails a job whose outcome is unknown."
+  description: "The reconciler marks a job with an unknown outcome as failed."
   scenarios: ["dead-letters: an intent without"]
 
-failed-without-its-attempts:
+failure-omits-attempts:
   rules: [32]
-  what: "A failed job lacks its attempts."
+  description: "The failure record omits the job's attempts."
   scenarios: ["dead-letters: pending until it is"]
 
-never-attempted-not-told:
+never-attempted-not-reported:
   rules: [32]
-  what: "A job that was never attempted is told like any other."
+  description: "A failed job without attempts is not reported as `never attempted`."
   scenarios: ["dead-letters: never attempted"]
 
-last-error-not-told:
+failure-omits-last-error:
   rules: [32]
-  what: "A failed job is told without its last error."
+  description: "The failure summary omits the last error."
   scenarios: ["client: last error"]
 
-finished-dead-letter-left:
+finished-dead-letter-not-deleted:
   rules: [32]
-  what: "A dead letter of a finished job stays."
+  description: "The dead letter of a finished job is not deleted."
   scenarios: ["dead-letters: K16"]
 
 dead-letter-deleted-first:
   rules: [32, 16]
-  what: "A dead letter is deleted before its job has an end."
+  description: "A dead letter is deleted before its job reaches a terminal state."
   scenarios: ["dead-letters: the reconciler dies at"]
 
 receives-after-sigterm:
   rules: [33]
-  what: "Receives begin after SIGTERM."
+  description: "The worker starts new receives after SIGTERM."
   scenarios: ["shutdown: nothing in hand"]
 
-leaves-with-an-error:
+worker-exits-with-error:
   rules: [33]
-  what: "SIGTERM ends in an error."
+  description: "The worker exits with code 1 after SIGTERM."
   scenarios: ["shutdown: nothing in hand"]
 
-work-in-hand-abandoned:
+shutdown-abandons-work:
   rules: [33]
-  what: "What is in hand at SIGTERM is abandoned."
+  description: "Work in flight is abandoned on SIGTERM."
   scenarios: ["shutdown: is finished inside"]
 
-not-given-back-at-a-stop:
+shutdown-does-not-release:
   rules: [33]
-  what: "What cannot be finished is not given back."
+  description: "Unfinished messages are not released when the grace period ends."
   scenarios: ["shutdown: is given back"]
 
-late-answer-taken-for-a-result:
+late-response-accepted:
   rules: [19]
-  what: "What a superseded attempt learned is taken for its answer."
+  description: "A late response to a superseded attempt is recorded as the outcome of the write."
   scenarios: ["living-worker: after its outside write, is"]
 
-coming-back-not-kept:
+revival-not-recorded:
   rules: [13, 25]
-  what: "Nobody is told that the dead came back."
+  description: "No evidence is stored when a worker that was presumed dead turns out to be alive."
   scenarios: ["living-worker: a charge is final"]
 
-two-deaths-are-several:
+health-check-after-two-crashes:
   rules: [23]
-  what: "Two deaths close together are several."
+  description: "Two crashes trigger a health check instead of three."
   scenarios: ["several-deaths: two are no reason"]
 
-three-deaths-are-not-several:
+health-check-after-four-crashes:
   rules: [23]
-  what: "Three deaths close together are not several."
+  description: "It takes four crashes to trigger a health check instead of three."
   scenarios: ["several-deaths: the outside is ill"]
 
-receives-not-kept:
+failure-has-wrong-receive-count:
   rules: [32]
-  what: "A failed job lacks its receives."
+  description: "The failure record always has a receive count of 1."
   scenarios: ["dead-letters: pending until it is"]
 
-ends-not-on-record:
+record-omits-outcomes:
   rules: [25]
-  what: "The record lacks how the attempts ended."
+  description: "The quarantine record omits how each attempt ended."
   scenarios: ["content: the last stage"]
 
 restart-ends-the-trial:
   rules: [30, 14]
-  what: "A restart ends the trial."
+  description: "Restarting a worker ends a trial."
   scenarios: ["trial: as long as"]
 
 restart-ends-the-pause:
   rules: [30]
-  what: "A restart ends a person's pause."
+  description: "Restarting a worker ends an operator's pause."
   scenarios: ["trial: lasts until"]
 
-publisher-leaves-with-an-error:
+publisher-exits-with-error:
   rules: [33]
-  what: "SIGTERM ends a publisher in an error."
+  description: "The publisher exits with code 1 after SIGTERM."
   scenarios: ["shutdown: a publisher with nothing"]
 
-settled-told-as-in-quarantine:
+status-counts-closed-records:
   rules: [30, 28]
-  what: "Settled records are told as open ones."
+  description: "`operator status` counts resolved and replayed records as in quarantine."
   scenarios: ["operator: the status tells"]
 
-finished-jobs-told-as-pending:
+status-counts-finished-jobs:
   rules: [30, 3]
-  what: "Finished jobs are told as open ones."
+  description: "`operator status` counts finished jobs as pending."
   scenarios: ["operator: the status tells"]
 
-the-dead-told-as-workers:
+status-counts-dead-workers:
   rules: [30, 12]
-  what: "Dead workers are told as living ones."
+  description: "`operator status` counts dead workers as alive."
   scenarios: ["operator: the status tells"]
 
-unknown-outcomes-brake:
+brake-counts-unknown-outcomes:
   rules: [29]
-  what: "Unknown outcomes brake."
+  description: "Unknown outcomes count toward the quarantine rate."
   scenarios: ["brake-edges: unknown outcomes do not"]
 
-# The same rules from their other sides.
-refusals-forgotten-by-a-failure:
+# Other ways to break the same rules.
+transient-failure-resets-rejections:
   rules: [5]
-  what: "A send that fails for a passing reason takes the refusals before it back."
+  description: "A transient send failure resets the row's rejection count."
   scenarios: ["publishing: in between takes no refusal back"]
 
-failures-are-refusals:
+transient-failure-counted-as-rejection:
   rules: [5]
-  what: "A send that fails for a passing reason counts as a refusal of its row."
+  description: "A transient send failure increments the row's rejection count."
   scenarios: ["publishing: is no refusal"]
 
 unsendable-counts-as-unsent:
   rules: [6]
-  what: "A row that can never be sent counts among those that wait."
+  description: "Unsendable rows are counted as unsent."
   scenarios: ["publishing: can never be sent"]
 
-lag-told-too-early:
+lag-reported-early:
   rules: [6]
-  what: "The outbox counts as lagging at a quarter of its time."
+  description: "The outbox is reported as lagging at a quarter of the threshold."
   scenarios: ["publishing: before its time"]
 
-numbers-go-on-from-any-message:
+attempts-numbered-globally:
   rules: [7, 9]
-  what: "Attempts are numbered across all messages."
+  description: "Attempts are numbered across all messages instead of per message."
   scenarios: ["five-messages: limit: 3"]
 
-late-end-overwrites-a-judgement:
+closed-attempt-overwritten:
   rules: [13, 16]
-  what: "Whoever reports late overwrites how its attempt was judged."
+  description: "A late worker overwrites the outcome of an attempt that was already closed."
   scenarios: ["living-worker: is superseded, and wakes", "living-worker: a charge is final"]
 
-step-back-charged:
+step-back-counted:
   rules: [9, 21]
-  what: "An attempt that was stepped back from counts."
+  description: "A step-back counts toward the attempt limit."
   scenarios: ["redelivery: after its commit", "outage-edges: at the limit"]
 
-pauses-do-not-grow:
+constant-retry-backoff:
   rules: [11]
-  what: "Each pause between attempts is as long as the first."
+  description: "The delay between attempts does not increase."
   scenarios: ["by-hand: twice as long"]
 
-waiting-hand-over-not-paused:
+deferred-quarantine-without-backoff:
   rules: [25]
-  what: "A hand-over that waits is tried again at once."
+  description: "If the document cannot be read for quarantine, the worker retries without a delay."
   scenarios: ["hand-over: cannot be read"]
 
 message-that-stops-the-fleet-dropped:
   rules: [28]
-  what: "The message at which the fleet stops is deleted."
+  description: "The message that causes the fleet to stop is deleted."
   scenarios: ["hand-over: a full quarantine", "brake: everything fails"]
 
-last-stage-of-another-job:
+last-stage-from-another-job:
   rules: [25]
-  what: "A record names the last stage of another job."
+  description: "The quarantine record takes its last stage from another job."
   scenarios: ["content: the last stage", "five-messages: poison"]
 
-attempts-of-every-job-on-record:
+record-includes-other-jobs:
   rules: [25]
-  what: "A record keeps the attempts of every job."
+  description: "The quarantine record includes the attempts of all jobs."
   scenarios: ["five-messages: limit: 3"]
 
-# Exact edges, and what only a second look sees.
+# Off-by-one errors and other subtle bugs.
 key-forgotten-when-finished:
   rules: [2]
-  what: "A key does not find its job any more once that is finished."
+  description: "An idempotency key no longer finds its job after the job finishes."
   scenarios: ["submission: never learned of it"]
 
-succeeded-told-early:
+success-reported-early:
   rules: [3]
-  what: "The API says succeeded before the result is durable."
+  description: "The API reports `succeeded` before the result is committed."
   scenarios: ["attempts: told of no result before"]
 
-failed-told-early:
+failure-reported-early:
   rules: [3, 32]
-  what: "The API says failed while attempts follow, or the reconciler does."
+  description: "The API reports `failed` after one failed attempt, while the job is still pending."
   scenarios: ["dead-letters: pending until it is"]
 
-one-mark-for-all:
+all-unsent-rows-marked:
   rules: [4]
-  what: "The mark of one row marks all that wait."
+  description: "Marking one row as delivered marks all unsent rows."
   scenarios: ["publishing: was down", "publishing: dies after each acceptance"]
 
 delivered-row-stays-unsent:
   rules: [4]
-  what: "A row that was sent is never marked."
+  description: "A row is never marked as delivered."
   scenarios: ["publishing: was down"]
 
-unsendable-one-refusal-earlier:
+unsendable-after-two-rejections:
   rules: [5]
-  what: "Two refusals set a row aside."
+  description: "A row becomes unsendable after two rejections instead of three."
   scenarios: ["publishing: can never be sent"]
 
-unsendable-one-refusal-later:
+unsendable-after-four-rejections:
   rules: [5]
-  what: "Three refusals do not set a row aside."
+  description: "A row becomes unsendable after four rejections instead of three."
   scenarios: ["publishing: can never be sent"]
 
-sent-ten-times-at-most:
+unsendable-after-ten-failures:
   rules: [5]
-  what: "A row that failed ten times for a passing reason is set aside."
+  description: "A row becomes unsendable after ten transient failures."
   scenarios: ["publishing: refuses for a while"]
 
-pauses-between-sends-do-not-grow:
+constant-send-backoff:
   rules: [5]
-  what: "Each pause between two sends is as long as the first."
+  description: "The delay between sends does not increase."
   scenarios: ["publishing: without a pause"]
 
 age-in-milliseconds:
   rules: [6]
-  what: "The age of the oldest row is told in thousandths."
+  description: "The backlog age is reported in milliseconds instead of seconds."
   scenarios: ["publishing: before its time"]
 
-foreign-attempt-left-open:
+jobless-attempt-left-open:
   rules: [7, 9]
-  what: "The attempt of a foreign body stays open."
+  description: "The attempt stays open after a message without a job is quarantined."
   scenarios: ["foreign: K14"]
 
 success-counted:
   rules: [8]
-  what: "An attempt that succeeds is counted."
+  description: "A successful attempt counts toward the attempt limit."
   scenarios: ["attempts: told of no result before", "redelivery: after its commit"]
 
-given-back-at-a-stop-counted:
+shutdown-release-counted:
   rules: [8, 33]
-  what: "What is given back at a stop is counted."
+  description: "An attempt that is released during shutdown counts toward the attempt limit."
   scenarios: ["shutdown: is given back"]
 
-deaths-and-failures-apart:
+crashes-and-errors-counted-separately:
   rules: [8]
-  what: "Deaths and failures are counted apart."
+  description: "Crashes and handled errors count toward separate limits."
   scenarios: ["attempts: deaths and failures add up"]
 
-unknown-job-tried-again:
+unknown-job-retried:
   rules: [9]
-  what: "A message of no job is tried until the queue gives it up."
+  description: "A message for an unknown job is retried until it reaches the dead-letter queue."
   scenarios: ["foreign: job does not exist"]
 
-undecodable-called-unknown-job:
+undecodable-labeled-unknown-job:
   rules: [9, 26]
-  what: "What cannot be decoded is labelled unknown job."
+  description: "An undecodable message is labeled `unknown job`."
   scenarios: ["foreign: K14"]
 
 extended-too-late:
   rules: [11]
-  what: "Visibility is extended when it is over."
+  description: "The visibility timeout is extended only after it has expired."
   scenarios: ["visibility: takes longer than"]
 
 extended-past-the-deadline:
   rules: [11]
-  what: "Visibility is extended for as long as a job takes."
+  description: "The visibility timeout is still extended after the job's deadline."
   scenarios: ["visibility: longer than its deadline"]
 
-timed-out-while-asking:
+deadline-cancels-write:
   rules: [11, 18]
-  what: "The deadline ends an attempt that waits for the outside service."
+  description: "The job deadline cancels an attempt that is waiting for the external service."
   scenarios: ["outside: after the deadline"]
 
-a-restarted-database-kills-all:
+database-restart-kills-workers:
   rules: [13]
-  what: "A restart of the database is the death of all."
+  description: "After a database restart, all workers are declared dead."
   prepares: true
   scenarios: ["waiting-for-the-database: has killed nobody"]
 
-trial-after-every-death:
+trial-after-every-crash:
   rules: [14]
-  what: "One in hand at a death puts the fleet on trial too."
+  description: "A crash with only one message in flight also starts a trial."
   scenarios: ["attempt-recorded-first: just after"]
 
-two-in-hand-on-trial:
+trial-allows-two-messages:
   rules: [14]
-  what: "On trial two are taken."
+  description: "Workers take two messages at a time during a trial."
   scenarios: ["poison-among-neighbours: charges nobody"]
 
 superseded-deletes-the-message:
   rules: [16, 13]
-  what: "A superseded attempt deletes the message."
+  description: "A superseded attempt deletes the message."
   scenarios: ["living-worker: does not announce"]
 
-classes-one-too-wide:
+status-ranges-too-wide:
   rules: [18]
-  what: "300 counts as a success and 500 as a refusal."
+  description: "Status 300 is treated as a success, and 500 as a rejection."
   scenarios: ["answers: 300 says", "answers: 500 says"]
 
-classes-one-too-narrow:
+status-ranges-too-narrow:
   rules: [18]
-  what: "299, 428, 430 and 499 count as unknown."
+  description: "Statuses 299, 428, 430 and 499 are treated as unknown outcomes."
   scenarios: ["answers: 299 is a success", "answers: 428 says", "answers: 499 says"]
 
 rare-server-errors-not-performed:
   rules: [18]
-  what: "501 and 505 to 599 count as not performed."
+  description: "Statuses 501 and 505 to 599 are treated as not performed."
   scenarios: ["answers: 501 says", "answers: 505 says", "answers: 599 says"]
 
-hidden-repetition-when-not-performed:
+client-retries-unperformed-write:
   rules: [18]
-  what: "The client repeats what the service says it did not perform."
+  description: "The HTTP client silently retries a write that the service reports as not performed."
   scenarios: ["outage-edges: again and again"]
 
-silence-blames-nobody:
+no-response-not-a-dependency-failure:
   rules: [21]
-  what: "A write that is never answered is no failure of the service."
+  description: "A write that gets no response does not count as a failure of the external service."
   scenarios: ["outage-edges: is never answered"]
 
-another-dependency-probed:
+wrong-dependency-probed:
   rules: [21, 22]
-  what: "The probe asks the other dependency."
+  description: "After a failure, the worker probes the wrong dependency."
   scenarios: ["outage: at concurrency one"]
 
-success-elsewhere-ends-failures:
+success-resets-all-dependencies:
   rules: [21]
-  what: "A success of one dependency ends the failures of all."
+  description: "A successful call to one dependency resets the failures of all dependencies."
   scenarios: ["outage: against the outside close"]
 
 missing-document-blamed-on-the-store:
   rules: [21]
-  what: "A document that is not there is the store's failure."
+  description: "A missing document is treated as a failure of the document store."
   scenarios: ["outage-edges: what the document-store refuses"]
 
-refusal-blamed-on-the-service:
+rejection-blamed-on-the-service:
   rules: [21]
-  what: "What the outside service refuses is its failure."
+  description: "A rejected write is treated as a failure of the external service."
   scenarios: ["outage-edges: what the outside refuses"]
 
-outage-takes-back-every-failure:
+outage-excuses-unrelated-failures:
   rules: [22]
-  what: "An outage takes back failures of others too."
+  description: "After an outage, failures unrelated to that dependency also stop counting."
   scenarios: ["outage-edges: takes back nothing"]
 
-outage-takes-back-what-was-before-it:
+outage-excuses-earlier-failures:
   rules: [22]
-  what: "An outage takes back failures from before the last success."
+  description: "After an outage, failures from before the dependency's last success also stop counting."
   scenarios: ["outage-edges: takes back nothing"]
 
-only-the-last-failure-taken-back:
+outage-excuses-only-last-failure:
   rules: [22]
-  what: "An outage takes back the last failure alone."
+  description: "After an outage, only the most recent failure stops counting."
   scenarios: ["outage: close together are one"]
 
-lost-race-is-final:
+serialization-failure-is-fatal:
   rules: [24]
-  what: "A process gives up when its transaction lost a race."
+  description: "A process exits after a serialization failure."
   scenarios: ["waiting-for-the-database: with 40001"]
 
-scarcity-is-final:
+connection-limit-is-fatal:
   rules: [24]
-  what: "A process gives up when the database has no connection left."
+  description: "A process exits if the database has no free connections."
   scenarios: ["waiting-for-the-database: with 53300"]
 
-shutdown-of-the-database-is-final:
+database-shutdown-is-fatal:
   rules: [24]
-  what: "A process gives up when the database cancels or shuts down."
+  description: "A process exits if the database cancels a statement or shuts down."
   scenarios: ["waiting-for-the-database: with 57014"]
 
-handed-over-at-once:
+quarantined-without-next-receive:
   rules: [25]
-  what: "The last failure hands over by itself."
+  description: "A job is quarantined right after its last failure instead of on the next receive."
   scenarios: ["attempts: temporary read failure"]
 
-times-not-on-record:
+record-omits-times:
   rules: [25]
-  what: "The record lacks the times of the attempts."
+  description: "The quarantine record omits when each attempt began."
   scenarios: ["five-messages: limit: 1"]
 
-incarnations-not-on-record:
+record-omits-incarnations:
   rules: [25]
-  what: "The record lacks whose the attempts were."
+  description: "The quarantine record omits the incarnation of each attempt."
   scenarios: ["five-messages: limit: 1"]
 
-stages-not-on-record:
+record-omits-stages:
   rules: [25]
-  what: "The record lacks the stages of the attempts."
+  description: "The quarantine record omits the stage of each attempt."
   scenarios: ["five-messages: limit: 1"]
 
-attempt-limit-called-timed-out:
+attempt-limit-labeled-timed-out:
   rules: [26]
-  what: "What ended at the limit is labelled timed out."
+  description: "A job that reaches the attempt limit is labeled `timed out`."
   scenarios: ["attempts: deaths and failures add up", "client: told as such"]
 
 resolved-twice:
   rules: [27]
-  what: "What was resolved can be resolved otherwise."
+  description: "A record can be resolved more than once."
   scenarios: ["operator: found that it was not done"]
 
-resolved-after-its-replay:
+resolved-after-replay:
   rules: [27]
-  what: "What was replayed can be resolved."
+  description: "A record can be resolved after it was replayed."
   scenarios: ["operator: needs a recorded cause"]
 
 replayed-records-not-listed:
   rules: [27]
-  what: "A record that was replayed is not listed."
+  description: "`operator list` omits replayed records."
   scenarios: ["operator: needs a recorded cause"]
 
-replayed-in-two-messages:
+replay-sends-two-messages:
   rules: [27]
-  what: "A replay sends two messages."
+  description: "A replay enqueues the job twice."
   scenarios: ["operator: needs a recorded cause"]
 
-attempts-deleted-by-a-replay:
+replay-deletes-attempts:
   rules: [27]
-  what: "A replay deletes the attempts before it."
+  description: "A replay deletes the job's earlier attempts."
   scenarios: ["operator: needs a recorded cause"]
 
-decisions-not-kept:
+operator-actions-not-logged:
   rules: [27]
-  what: "What a person decided is not kept."
+  description: "Operator commands are not recorded in the audit log."
   scenarios: ["operator: needs a recorded cause", "operator: found that it was not done"]
 
 capacity-one-less:
   rules: [28]
-  what: "Quarantine holds one record less."
+  description: "Quarantine accepts one record fewer than its capacity."
   scenarios: ["hand-over: full quarantine"]
 
-brake-sees-nine:
+brake-after-nine-jobs:
   rules: [29]
-  what: "Nine jobs are enough for the brake."
+  description: "The brake applies after nine finished jobs instead of ten."
   scenarios: ["brake: before a restart"]
 
 window-one-wider:
   rules: [29]
-  what: "The brake looks at the last 51."
+  description: "The quarantine rate covers the last 51 jobs instead of 50."
   scenarios: ["brake-edges: last fifty"]
 
 window-one-narrower:
   rules: [29]
-  what: "The brake looks at the last 49."
+  description: "The quarantine rate covers the last 49 jobs instead of 50."
   scenarios: ["brake-edges: last fifty"]
 
-trial-outweighs-paused:
+trial-overrides-paused:
   rules: [30]
-  what: "A fleet that is paused and on trial is told as on trial."
+  description: "A fleet that is paused during a trial is reported as `trial`."
   scenarios: ["trial: as long as"]
 
-trial-goes-on-in-a-pause:
+trial-ignores-pause:
   rules: [30]
-  what: "A fleet on trial takes messages in a pause."
+  description: "Workers take messages during a pause if a trial is running."
   scenarios: ["trial: during a pause"]
 
-reason-not-told:
+status-omits-reason:
   rules: [30]
-  what: "Nobody is told why the fleet does not take."
+  description: "`operator status` omits why the fleet is paused or stopped."
   scenarios: ["brake-edges: the share itself", "trial: as long as"]
 
-warning-forgets-the-setbacks:
+warning-omits-extra-receives:
   rules: [31]
-  what: "The warning forgets the setbacks to expect."
+  description: "The `maxReceiveCount` check omits the expected extra receives."
   scenarios: ["shutdown: too few is told"]
 
-first-error-told:
+failure-reports-first-error:
   rules: [32]
-  what: "Of the errors of a failed job the first is told."
+  description: "The failure summary has the first error instead of the last."
   scenarios: ["client: the last is told"]
 
 open-dead-letter-deleted:
   rules: [32]
-  what: "The dead letter of a job that may still be committed is deleted."
+  description: "A dead letter is deleted while a worker can still commit its job."
   scenarios: ["dead-letters: the reconciler waits"]
 
-open-dead-letter-asked-at-once:
+open-dead-letter-rechecked-at-once:
   rules: [32]
-  what: "The reconciler does not wait before it looks again."
+  description: "The reconciler rechecks a running job's dead letter without a delay."
   scenarios: ["dead-letters: the reconciler waits"]
 
-no-grace:
+no-grace-period:
   rules: [33]
-  what: "What is in hand at SIGTERM is given back at once."
+  description: "Work in flight is released immediately on SIGTERM."
   scenarios: ["shutdown: is finished inside"]
 
-grace-without-end:
+unlimited-grace-period:
   rules: [33]
-  what: "What is in hand at SIGTERM has all the time that it wants."
+  description: "Work in flight continues past the grace period after SIGTERM."
   scenarios: ["shutdown: is given back"]
 
-reconciler-leaves-with-an-error:
+reconciler-exits-with-error:
   rules: [33]
-  what: "SIGTERM ends a reconciler in an error."
+  description: "The reconciler exits with code 1 after SIGTERM."
   scenarios: ["dead-letters: runs as a process"]
 
-# The same rules on the paths beside the usual one.
-too-large-is-a-passing-failure:
+# Bugs in less common code paths.
+oversized-row-retried-forever:
   rules: [5]
-  what: "A row that is too large is tried for ever."
+  description: "A row that is too large for the queue is retried forever."
   scenarios: ["publishing: in between takes no refusal back"]
 
-refused-entry-is-a-passing-failure:
+rejected-entry-retried-forever:
   rules: [5]
-  what: "An entry of a batch that is refused for good is tried for ever."
+  description: "A batch entry that is permanently rejected is retried forever."
   scenarios: ["batches: refuses its entry"]
 
-unsendable-rows-age:
+age-includes-unsendable-rows:
   rules: [6]
-  what: "A row that can never be sent makes the outbox lag for ever."
+  description: "The backlog age includes unsendable rows, so the outbox lags forever."
   scenarios: ["publishing: can never be sent"]
 
 failed-job-started-again:
   rules: [7, 32]
-  what: "A copy of a failed job is worked on."
+  description: "A duplicate message restarts a failed job."
   scenarios: ["dead-letters: pending until it is"]
 
 quarantined-job-failed:
   rules: [32, 27]
-  what: "The reconciler fails a job that is in quarantine."
+  description: "The reconciler marks a quarantined job as failed."
   scenarios: ["client: told as such"]
 
 one-batch-reconciled:
   rules: [32]
-  what: "`operator reconcile` ends after its first receive."
+  description: "`operator reconcile` stops after its first batch."
   scenarios: ["dead-letters: K16"]
 
-no-pause-when-throttled:
+no-backoff-when-throttled:
   rules: [21, 11]
-  what: "What was throttled comes back at once."
+  description: "A throttled message is released without a delay."
   scenarios: ["visibility: followed by the pause too"]
 
-no-pause-after-a-dependency:
+no-backoff-after-dependency-failure:
   rules: [11]
-  what: "What failed against a dependency comes back at once."
+  description: "A message is released without a delay after a dependency failure."
   scenarios: ["visibility: followed by the pause too"]
 
-slow-read-is-the-documents:
+read-timeout-blamed-on-document:
   rules: [21, 10]
-  what: "A read that times out is the document's failure."
+  description: "A read timeout is blamed on the document instead of the store."
   scenarios: ["outage-edges: store that swallows"]
 
-reset-read-is-the-documents:
+read-reset-blamed-on-document:
   rules: [21, 10]
-  what: "A read that is reset is the document's failure."
+  description: "A connection reset during a read is blamed on the document instead of the store."
   scenarios: ["outage-edges: store that resets"]
 
 receive-recorded-twice:
   rules: [7]
-  what: "A receive whose record is repeated makes two attempts."
+  description: "Retrying the insert for one receive creates a second attempt."
   scenarios: ["attempts: whose answer is lost is taken once"]
 
-own-intent-not-recognised:
+intent-not-idempotent:
   rules: [17]
-  what: "An attempt does not know its own intent when it is repeated."
+  description: "An attempt cannot record its intent again after the first reply is lost."
   scenarios: ["attempts: whose answer is lost is taken once"]
 
-outage-replaces-a-persons-pause:
+outage-replaces-operator-pause:
   rules: [30, 22]
-  what: "An outage takes the place of a person's pause, and ends it."
+  description: "An outage replaces an operator's pause, so the fleet resumes when the outage ends."
   scenarios: ["outage: comes and goes"]
 
-end-of-an-outage-ends-the-trial:
+recovery-ends-the-trial:
   rules: [30]
-  what: "The end of an outage ends the trial."
+  description: "A trial ends when the fleet recovers from an outage."
   scenarios: ["trial: an outage keeps"]
 
-probed-deaths-count-again:
+old-crashes-trigger-health-check:
   rules: [23]
-  what: "Deaths that were probed pause the fleet once more."
+  description: "Crashes that already triggered a health check can trigger another."
   scenarios: ["several-deaths: all dependencies are well"]
 
-deaths-are-never-far-apart:
+crash-window-ignored:
   rules: [23]
-  what: "Deaths count as several however far apart they are."
+  description: "Crashes trigger a health check even if they are far apart."
   scenarios: ["several-deaths: not close together"]
 
-store-not-probed-after-deaths:
+health-check-skips-document-store:
   rules: [23]
-  what: "After several deaths the document store is not probed."
+  description: "The health check after several crashes skips the document store."
   scenarios: ["several-deaths: the document-store is ill"]
 
-errors-not-on-record:
+record-omits-errors:
   rules: [25]
-  what: "The record lacks why the attempts failed."
+  description: "The quarantine record omits the error of each attempt."
   scenarios: ["content: byte for byte"]
 
-content-kept-at-the-limit-alone:
+content-only-at-attempt-limit:
   rules: [25]
-  what: "Only what ends at the attempt limit is kept with its content."
+  description: "The document is stored only in records labeled `attempt limit`."
   scenarios: ["outcome-unknown: after the outside request"]
 
-what-was-found-done-lost:
+resolve-done-drops-note:
   rules: [27]
-  what: "What a person checked before `resolve done` is not kept."
+  description: "The `--checked` note of `resolve done` is not stored."
   scenarios: ["operator: completed without another"]
 
-resolution-stands-for-a-cause:
+resolution-replaces-cause:
   rules: [27]
-  what: "What was resolved as not done is replayed without a cause."
+  description: "After `resolve not-done`, a job can be replayed without a recorded cause."
   scenarios: ["operator: found that it was not done"]
 
-capacity-counts-the-replayed:
+capacity-counts-replayed-records:
   rules: [28]
-  what: "Replayed records fill quarantine."
+  description: "Replayed records count toward the quarantine capacity."
   scenarios: ["replay: both records"]
 
-replay-forgets-the-write:
+replay-repeats-write:
   rules: [18, 27]
-  what: "A replay repeats a write that was performed."
+  description: "A replay repeats an external write that has already succeeded."
   scenarios: ["replay: does not repeat"]
 
-foreign-bodies-pass-the-capacity:
+undecodable-bypasses-capacity:
   rules: [28]
-  what: "A full quarantine still takes what cannot be decoded."
+  description: "A full quarantine still accepts undecodable messages."
   scenarios: ["foreign: a full quarantine"]

@@ -1,6 +1,6 @@
-/// The name of the active mutant. Empty if `DEFECT` is not set.
+/// The name of the active mutant. Empty if `MUTANT` is not set.
 static ACTIVE_MUTANT: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
-    let name = std::env::var("DEFECT").unwrap_or_default();
+    let name = std::env::var("MUTANT").unwrap_or_default();
     tracing::warn!("this build contains mutants; active: `{name}`");
     name
 });

@@ -10,7 +10,7 @@
 //! a single statement or transaction. Start there to see what survives a crash.
 
 // With this feature, `main.rs` compiles a mutated copy of the library instead.
-#![cfg(not(feature = "defects"))]
+#![cfg(not(feature = "mutants"))]
 
 mod api;
 mod checkpoint;
