@@ -114,7 +114,7 @@ processes:
       QUEUE_PAUSE: 100ms
       OUTSIDE_TIMEOUT: ${setting.outside timeout}
       OUTSIDE_IDEMPOTENCY_HEADER: ${setting.outside key header}
-      EXPECTED_SETBACKS: ${setting.expected setbacks}
+      EXPECTED_EXTRA_RECEIVES: ${setting.expected setbacks}
     memory: 256MiB
     # It asks the fleet before each receive, and while the fleet is stopped it receives nothing.
     ready: { call: { dependency: database, statement: "paused_reason, trial_left from fleet" } }
@@ -288,7 +288,7 @@ stages:
     doc: A dependency was ill when several messages killed workers; their charges are taken back.
     fleet: true
     process: worker
-    after: { dependency: database, transaction: "where paused_reason = 'several deaths'" }
+    after: { dependency: database, transaction: "where paused_reason = 'several crashes'" }
   resumed:
     doc: The end of the fleet's pause is durable.
     fleet: true

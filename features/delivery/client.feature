@@ -55,4 +55,4 @@ Feature: What a client is told
     Then the totals are
       | dead letters | 1 |
     When the operator runs reconcile
-    Then the client error of M1 is "2 attempts, the last: its owner died with this message alone in hand"
+    Then the client error of M1 is "2 attempts, the last: the worker crashed with only this message in flight"

@@ -17,7 +17,7 @@ Feature: Where the brake begins
     When the operator runs pause
     And the operator runs status
     Then the operator is told '"mode": "stopped"'
-    And the operator is told '"reason": "too large a share quarantined"'
+    And the operator is told '"reason": "quarantine rate too high"'
     When the operator runs resume
     Then the totals are
       | completed                   | 8 |

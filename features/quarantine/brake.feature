@@ -17,7 +17,7 @@ Feature: The brake on quarantine
       | dead letters                 | 0          |
       | outside requests             | 0          |
     And consumption is "stopped"
-    And stopped was passed with "too large a share quarantined"
+    And stopped was passed with "quarantine rate too high"
     When the worker is killed
     And everything is quiet
     And the worker is killed
@@ -45,4 +45,4 @@ Feature: The brake on quarantine
       | dead letters                | 0  |
       | outside requests            | 0  |
     And consumption is "stopped"
-    And stopped was passed with "too large a share quarantined"
+    And stopped was passed with "quarantine rate too high"

@@ -18,7 +18,7 @@ Feature: A living worker is taken for dead
       | quarantined      | 0 |
       | left in queue    | 0 |
       | outside requests | 4 |
-    And the worker logged "reporting back"
+    And the worker logged "reconnecting"
 
   # The delay only widens the race.
   @always
@@ -56,7 +56,7 @@ Feature: A living worker is taken for dead
       | quarantined                   | 1 |
       | left in queue                 | 0 |
       | outside requests              | 1 |
-    And the evidence of M1 is "late answer, Performed: it answered 202"
+    And the evidence of M1 is "late response (Performed): HTTP 202"
 
   Scenario: a worker stops while it processes, is superseded, and wakes
     Given the message M1
@@ -107,7 +107,7 @@ Feature: A living worker is taken for dead
     When M1 is submitted
     And M1 has passed quarantined
     And the worker goes on
-    And the evidence of M1 becomes "its owner reported back: it had not died" within 10s
+    And the evidence of M1 becomes "the worker was presumed dead but is alive" within 10s
     Then the totals are
       | attempts started            | 1 |
       | attempts counted            | 1 |

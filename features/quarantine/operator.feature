@@ -45,7 +45,7 @@ Feature: A person decides what happens to a quarantined message
     And the decisions of M2 is "cause, replay"
     And the operator may not run replay for M2
     And the operator may not run done for M2
-    And the operator is told "settled already"
+    And the operator is told "already been replayed or resolved"
     When the operator runs list
     Then the operator is told '"cause": "the worker was killed by hand"'
 
@@ -88,7 +88,7 @@ Feature: A person decides what happens to a quarantined message
     When the operator runs status
     Then the operator is told '"mode": "normal"'
     And the operator is told '"workers": 1'
-    And the operator is told '"in_hand": 0'
+    And the operator is told '"in_flight": 0'
     And the operator is told '"in_quarantine": 1'
     And the operator is told '"pending": 0'
     When the operator runs resolve "done" for M2

@@ -27,7 +27,7 @@ Feature: Several messages kill workers close together
       | quarantined      | 0 |
       | left in queue    | 0 |
       | outside requests | 5 |
-    And paused was passed with "several deaths"
+    And paused was passed with "several crashes"
     And paused was passed 1 time
     And consumption is "normal"
 
@@ -44,7 +44,7 @@ Feature: Several messages kill workers close together
       | quarantined      | 0 |
       | left in queue    | 0 |
       | outside requests | 5 |
-    And paused was passed with "several deaths"
+    And paused was passed with "several crashes"
     And consumption is "normal"
 
     Examples:
@@ -53,7 +53,7 @@ Feature: Several messages kill workers close together
       | document-store |
 
   Scenario: deaths that are not close together are no reason to pause
-    Given the variable DEATH_WINDOW of the worker is "1ms"
+    Given the variable CRASH_WINDOW of the worker is "1ms"
     And the worker is killed at processing of M1, M2 and M3 once
     When all messages are submitted
     Then the totals are

@@ -81,7 +81,7 @@ Feature: A process waits for its database
       | completed        | 2 |
       | outside requests | 2 |
     And charging was passed 0 times
-    And the worker logged "reporting back"
+    And the worker logged "reconnecting"
 
   Scenario Outline: the <process> gives up connections that have gone silent
     Given the message M1

@@ -24,7 +24,7 @@ create table outbox (
     state       text not null default 'unsent'
         check (state in ('unsent', 'delivered', 'unsendable')),
     -- The number of times that the queue rejected this message.
-    refusals    integer not null default 0,
+    rejections    integer not null default 0,
     -- The number of transient send failures.
     failures    integer not null default 0,
     next_try_at timestamptz not null default now(),

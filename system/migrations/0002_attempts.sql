@@ -17,9 +17,9 @@ create table incarnations (
     lease_until       timestamptz not null,
     stop_requested_at timestamptz,
     ended_at          timestamptz,
-    judged_dead_at    timestamptz,
+    declared_dead_at    timestamptz,
     -- The number of open attempts when it was declared dead. The crash counts only if there was one.
-    in_hand_at_death  integer
+    in_flight_at_crash  integer
 );
 
 -- One row per receive, committed before the message is decoded.
@@ -52,7 +52,7 @@ create table attempts (
 create index attempts_of_job on attempts (job_id);
 create index attempts_of_dependency on attempts (dependency, ended_at) where dependency is not null;
 create index attempts_that_died on attempts (ended_at) where state = 'died';
-create index attempts_in_hand on attempts (incarnation) where state in ('received', 'started');
+create index attempts_in_flight on attempts (incarnation) where state in ('received', 'started');
 
 -- Whether the incarnation's advisory lock, which has the key (7301, number), is held.
 create function lock_is_held(incarnation_number integer) returns boolean
@@ -70,7 +70,7 @@ create function may_act(owner uuid) returns boolean
 language sql volatile as $$
     select exists (
         select 1 from incarnations
-        where id = owner and judged_dead_at is null
+        where id = owner and declared_dead_at is null
           and lease_until > clock_timestamp() and lock_is_held(number)
     )
 $$;
@@ -82,7 +82,7 @@ $$;
 --
 -- An expired lease counts only if the observer has been connected for a full lease period.
 -- This prevents workers from declaring each other dead right after a database outage.
-create function is_dead(owner uuid, judge uuid) returns boolean
+create function is_dead(owner uuid, observer uuid) returns boolean
 language sql volatile as $$
     select o.ended_at is not null
         or (not lock_is_held(o.number)
@@ -91,16 +91,16 @@ language sql volatile as $$
         or (o.lease_until <= clock_timestamp()
             and j.connected_at + o.lease <= clock_timestamp())
     from incarnations o, incarnations j
-    where o.id = owner and j.id = judge
+    where o.id = owner and j.id = observer
 $$;
 
 -- The incarnations that `observer` considers dead and that still have open attempts.
 -- The observer itself is included only if another process has declared it dead.
-create function died_in_hand(judge uuid) returns setof incarnations
+create function dead_with_open_attempts(observer uuid) returns setof incarnations
 language sql volatile as $$
     select i.* from incarnations i
-    where (i.judged_dead_at is not null or i.id <> judge)
+    where (i.declared_dead_at is not null or i.id <> observer)
       and exists (select 1 from attempts a where a.incarnation = i.id
                   and a.state in ('received', 'started'))
-      and is_dead(i.id, judge)
+      and is_dead(i.id, observer)
 $$;

@@ -24,7 +24,7 @@ create table quarantine (
     series        integer,
     -- The body of the queue message.
     body          bytea not null,
-    -- The document, or the message body if there is no document.
+    -- The document, or the message body for a message without a job.
     content       bytea not null,
     media_type    text,
     counted       integer not null,

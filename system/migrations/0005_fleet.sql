@@ -12,7 +12,7 @@ create table fleet (
     trial_at       timestamptz,
     -- The quarantine rate and the crash count ignore events before these times.
     brake_since    timestamptz not null default '-infinity',
-    deaths_since   timestamptz not null default '-infinity'
+    crashes_since   timestamptz not null default '-infinity'
 );
 insert into fleet default values;
 

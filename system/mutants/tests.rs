@@ -37,7 +37,7 @@ fn every_mutant_applies() {
 }
 
 #[test]
-fn the_catalog_and_the_patches_name_the_same_mutants() {
+fn catalog_matches_patches() {
     let mut listed = BTreeSet::new();
     let keys = CATALOG.lines().filter(|line| !line.starts_with([' ', '#']));
     for name in keys.filter_map(|key| key.strip_suffix(':')) {
@@ -51,11 +51,11 @@ fn the_catalog_and_the_patches_name_the_same_mutants() {
         .flat_map(|source| source.split("mutant!(").skip(1))
         .filter_map(|call| call.split('"').nth(1))
         .collect();
-    for (place, names) in [("`@@` headers", in_headers), ("`mutant!` calls", in_code)] {
+    for (origin, names) in [("`@@` headers", in_headers), ("`mutant!` calls", in_code)] {
         let different: Vec<_> = listed.symmetric_difference(&names).collect();
         assert!(
             different.is_empty(),
-            "mutants.yaml and the {place} in mutants/patches disagree on {different:?}"
+            "mutants.yaml and the {origin} in mutants/patches disagree on {different:?}"
         );
     }
 }
@@ -120,7 +120,7 @@ fn entries_that_do_not_apply_are_errors() {
 }
 
 #[test]
-fn a_patch_for_a_missing_file_is_an_error() {
+fn patch_for_missing_file_is_an_error() {
     let patches = BTreeMap::from([("gone.diff".into(), "@@ m\n- a\n".to_owned())]);
     let errors = weave::weave(BTreeMap::new(), &patches).errors;
     assert_eq!(errors[0].kind, ErrorKind::NoSource);

@@ -8,7 +8,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 /// The request timeout. It is long because a scenario can hold the process at a checkpoint.
-const PATIENCE: Duration = Duration::from_mins(10);
+const TIMEOUT: Duration = Duration::from_mins(10);
 
 /// A client for the harness's checkpoint endpoint, if one is configured.
 pub(crate) struct Checkpoint(Option<(reqwest::Client, String)>);
@@ -19,7 +19,7 @@ impl Checkpoint {
             Ok(url) if !url.is_empty() => {
                 let client = reqwest::Client::builder()
                     .no_proxy()
-                    .timeout(PATIENCE)
+                    .timeout(TIMEOUT)
                     .build()?;
                 Ok(Self(Some((client, url.trim_end_matches('/').to_owned()))))
             }
@@ -30,13 +30,13 @@ impl Checkpoint {
     /// Reports that a message is about to enter `stage`, and waits until the harness replies.
     pub(crate) async fn reached(&self, stage: &str, job: Option<Uuid>, message_id: &str) {
         let Some((client, url)) = &self.0 else { return };
-        let announced = client
+        let response = client
             .post(format!("{url}/{stage}"))
             .json(&json!({ "job": job, "message_id": message_id }))
             .send()
             .await;
-        if let Err(error) = announced {
-            tracing::warn!("cannot announce stage `{stage}`: {error}");
+        if let Err(error) = response {
+            tracing::warn!("cannot report checkpoint `{stage}`: {error}");
         }
     }
 }

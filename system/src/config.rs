@@ -23,10 +23,10 @@ pub(crate) struct Database {
     pub(crate) timeout: Duration,
     /// Maximum delay between retries while the database is unavailable.
     #[arg(id = "database_retry", long = "database-retry", env = "DATABASE_RETRY", default_value = "1s", value_parser = duration::parse)]
-    pub(crate) retry: Duration,
+    pub(crate) max_retry_delay: Duration,
     /// Ping a pooled connection before use if it has been idle for this long.
-    #[arg(id = "database_trust", long = "database-trust", env = "DATABASE_TRUST", default_value = "1s", value_parser = duration::parse)]
-    pub(crate) trust: Duration,
+    #[arg(id = "database_ping_after", long = "database-ping-after", env = "DATABASE_PING_AFTER", default_value = "1s", value_parser = duration::parse)]
+    pub(crate) ping_after: Duration,
 }
 
 /// SQS client settings.
@@ -186,8 +186,8 @@ pub(crate) struct Worker {
           value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) outage_after: u32,
     /// Time window in which crashes count toward a health check.
-    #[arg(long, env = "DEATH_WINDOW", default_value = "1m", value_parser = duration::parse)]
-    pub(crate) death_window: Duration,
+    #[arg(long, env = "CRASH_WINDOW", default_value = "1m", value_parser = duration::parse)]
+    pub(crate) crash_window: Duration,
     /// Path of the health endpoint on each dependency.
     #[arg(long, env = "PROBE_PATH", default_value = "/healthz")]
     pub(crate) probe_path: String,
@@ -204,8 +204,8 @@ pub(crate) struct Worker {
     pub(crate) quarantine: Quarantine,
     /// Expected number of receives per message that do not count as failures, such as shutdowns and
     /// step-backs. Used only to warn if `maxReceiveCount` is too low.
-    #[arg(long, env = "EXPECTED_SETBACKS", default_value_t = 3)]
-    pub(crate) expected_setbacks: u32,
+    #[arg(long, env = "EXPECTED_EXTRA_RECEIVES", default_value_t = 3)]
+    pub(crate) expected_extra_receives: u32,
     /// How long this process counts as alive after its last heartbeat, in database time.
     #[arg(long, env = "LEASE", default_value = "15s", value_parser = duration::parse)]
     pub(crate) lease: Duration,
@@ -235,7 +235,7 @@ pub(crate) struct Reconciler {
     pub(crate) quarantine: Quarantine,
     /// Delay before rechecking a dead letter if a worker can still commit its job.
     #[arg(long, env = "RECONCILE_AGAIN", default_value = "30s", value_parser = duration::parse)]
-    pub(crate) again: Duration,
+    pub(crate) recheck_after: Duration,
     /// How long this process counts as alive after its last heartbeat, in database time.
     #[arg(long, env = "LEASE", default_value = "15s", value_parser = duration::parse)]
     pub(crate) lease: Duration,

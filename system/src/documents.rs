@@ -15,14 +15,14 @@ pub(crate) struct Document {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DocumentError {
     /// A network error or a 5xx response. A retry may succeed.
-    #[error("the document store is not well: {0}")]
-    Unwell(String),
+    #[error("the document store is unavailable: {0}")]
+    Unavailable(String),
     /// A 429 response, which does not count as a failure.
-    #[error("the document store is asked too often")]
+    #[error("the document store is rate limiting requests")]
     Throttled,
     /// Any other unsuccessful response, such as 404.
-    #[error("the document store answered {0}")]
-    Refused(u16),
+    #[error("the document store returned HTTP {0}")]
+    Rejected(u16),
 }
 
 /// A client for the document store.
@@ -34,7 +34,7 @@ pub(crate) struct DocumentStore {
 impl DocumentStore {
     /// Creates a client for the store at `url`. `timeout` applies to each read.
     pub(crate) fn new(url: &str, timeout: Duration) -> Result<Self, String> {
-        let base = base(url)?;
+        let base = parse_base_url(url)?;
         let client = reqwest::Client::builder()
             .no_proxy()
             .http1_only()
@@ -42,35 +42,36 @@ impl DocumentStore {
             .redirect(reqwest::redirect::Policy::none())
             .timeout(timeout)
             .build()
-            .map_err(crate::text)?;
+            .map_err(crate::error_chain)?;
         Ok(Self { client, base })
     }
 
     pub(crate) async fn read(&self, reference: &str) -> Result<Document, DocumentError> {
         let mut url = self.base.clone();
         url.path_segments_mut()
-            .expect("checked when the client was made")
+            .expect("`parse_base_url` accepts only base URLs")
             .pop_if_empty()
             .extend(["documents", reference]);
-        let unwell = |error: reqwest::Error| DocumentError::Unwell(crate::text(error));
-        let answer = self.client.get(url).send().await.map_err(unwell)?;
-        let status = answer.status();
+        let unavailable =
+            |error: reqwest::Error| DocumentError::Unavailable(crate::error_chain(error));
+        let response = self.client.get(url).send().await.map_err(unavailable)?;
+        let status = response.status();
         if status.as_u16() == 429 {
             return Err(DocumentError::Throttled);
         }
         if status.is_server_error() {
-            return Err(DocumentError::Unwell(format!("it answered {status}")));
+            return Err(DocumentError::Unavailable(format!("HTTP {status}")));
         }
         if !status.is_success() {
-            return Err(DocumentError::Refused(status.as_u16()));
+            return Err(DocumentError::Rejected(status.as_u16()));
         }
-        let media_type = answer
+        let media_type = response
             .headers()
             .get(CONTENT_TYPE)
             .and_then(|value| value.to_str().ok())
             .unwrap_or("application/octet-stream")
             .to_owned();
-        let content = answer.bytes().await.map_err(unwell)?.to_vec();
+        let content = response.bytes().await.map_err(unavailable)?.to_vec();
         Ok(Document {
             media_type,
             content,
@@ -79,10 +80,10 @@ impl DocumentStore {
 }
 
 /// Parses a base URL, which must use plain HTTP.
-pub(crate) fn base(url: &str) -> Result<reqwest::Url, String> {
-    let base = reqwest::Url::parse(url).map_err(|error| format!("`{url}` is no URL: {error}"))?;
+pub(crate) fn parse_base_url(url: &str) -> Result<reqwest::Url, String> {
+    let base = reqwest::Url::parse(url).map_err(|error| format!("invalid URL `{url}`: {error}"))?;
     if base.cannot_be_a_base() || base.scheme() != "http" {
-        return Err(format!("`{url}` is no plain HTTP URL"));
+        return Err(format!("unsupported URL `{url}`: expected `http://`"));
     }
     Ok(base)
 }

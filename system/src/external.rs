@@ -11,11 +11,11 @@ use reqwest::header::HeaderName;
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::documents::base;
+use crate::documents::parse_base_url;
 
 /// The outcome of a request to the external service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum WriteOutcome {
     /// The write was performed.
     Performed(String),
     /// The write was not performed and can be retried.
@@ -23,17 +23,17 @@ pub(crate) enum Answer {
     /// The write was rate limited. This does not count as a failure.
     Throttled(String),
     /// The service rejected the request with a 4xx status.
-    Refused(String),
+    Rejected(String),
     /// The write may have been performed, so it must not be retried.
     Unknown {
-        why: String,
+        reason: String,
         /// Whether the request got no response at all, which may indicate an outage.
-        silent: bool,
+        no_response: bool,
     },
 }
 
 /// A client for the external service.
-pub(crate) struct Outside {
+pub(crate) struct ExternalService {
     client: reqwest::Client,
     url: reqwest::Url,
     not_performed: Vec<u16>,
@@ -41,7 +41,7 @@ pub(crate) struct Outside {
     idempotency_header: Option<HeaderName>,
 }
 
-impl Outside {
+impl ExternalService {
     /// Creates a client for the service at `url`. `not_performed` lists the status codes that
     /// guarantee that no write happened.
     pub(crate) fn new(
@@ -53,12 +53,12 @@ impl Outside {
         let idempotency_header = match idempotency_header {
             "" => None,
             name => Some(
-                HeaderName::try_from(name).map_err(|_| format!("`{name}` is no header's name"))?,
+                HeaderName::try_from(name).map_err(|_| format!("invalid header name `{name}`"))?,
             ),
         };
-        let mut url = base(url)?;
+        let mut url = parse_base_url(url)?;
         url.path_segments_mut()
-            .expect("checked by `base`")
+            .expect("`parse_base_url` accepts only base URLs")
             .pop_if_empty()
             .push("notifications");
         let client = reqwest::Client::builder()
@@ -69,7 +69,7 @@ impl Outside {
             .redirect(reqwest::redirect::Policy::none())
             .timeout(timeout)
             .build()
-            .map_err(crate::text)?;
+            .map_err(crate::error_chain)?;
         Ok(Self {
             client,
             url,
@@ -79,7 +79,12 @@ impl Outside {
     }
 
     /// Notifies the service that the text of `job` has been extracted.
-    pub(crate) async fn notify(&self, job: Uuid, document: &str, characters: usize) -> Answer {
+    pub(crate) async fn notify(
+        &self,
+        job: Uuid,
+        document: &str,
+        characters: usize,
+    ) -> WriteOutcome {
         let mut request = self.client.post(self.url.clone());
         if let Some(header) = &self.idempotency_header {
             request = request.header(header, job.to_string());
@@ -87,33 +92,35 @@ impl Outside {
         let request =
             request.json(&json!({ "job_id": job, "document": document, "characters": characters }));
         match request.send().await {
-            Ok(answer) => classify(answer.status().as_u16(), &self.not_performed),
-            Err(error) if refused(&error) => Answer::NotPerformed("connection refused".into()),
-            Err(error) => Answer::Unknown {
-                why: crate::text(error),
-                silent: true,
+            Ok(response) => classify(response.status().as_u16(), &self.not_performed),
+            Err(error) if is_connection_refused(&error) => {
+                WriteOutcome::NotPerformed("connection refused".into())
+            }
+            Err(error) => WriteOutcome::Unknown {
+                reason: crate::error_chain(error),
+                no_response: true,
             },
         }
     }
 }
 
 /// Maps a status code to the outcome of the write.
-fn classify(status: u16, not_performed: &[u16]) -> Answer {
-    let said = format!("it answered {status}");
+fn classify(status: u16, not_performed: &[u16]) -> WriteOutcome {
+    let detail = format!("HTTP {status}");
     match status {
-        200..=299 => Answer::Performed(said),
-        429 if not_performed.contains(&429) => Answer::Throttled(said),
-        declared if not_performed.contains(&declared) => Answer::NotPerformed(said),
-        400..=499 => Answer::Refused(said),
-        _ => Answer::Unknown {
-            why: said,
-            silent: false,
+        200..=299 => WriteOutcome::Performed(detail),
+        429 if not_performed.contains(&429) => WriteOutcome::Throttled(detail),
+        declared if not_performed.contains(&declared) => WriteOutcome::NotPerformed(detail),
+        400..=499 => WriteOutcome::Rejected(detail),
+        _ => WriteOutcome::Unknown {
+            reason: detail,
+            no_response: false,
         },
     }
 }
 
 /// Returns whether the connection was refused, in which case the request was never sent.
-fn refused(error: &reqwest::Error) -> bool {
+fn is_connection_refused(error: &reqwest::Error) -> bool {
     let mut cause = error.source();
     while let Some(inner) = cause {
         if let Some(io) = inner.downcast_ref::<std::io::Error>() {
@@ -128,58 +135,76 @@ fn refused(error: &reqwest::Error) -> bool {
 mod tests {
     use super::*;
 
-    const DECLARED: [u16; 2] = [429, 503];
+    const NOT_PERFORMED: [u16; 2] = [429, 503];
 
     #[test]
     fn success_is_performed() {
         for status in [200, 201, 202, 204] {
-            assert!(matches!(classify(status, &DECLARED), Answer::Performed(_)));
+            assert!(matches!(
+                classify(status, &NOT_PERFORMED),
+                WriteOutcome::Performed(_)
+            ));
         }
     }
 
     #[test]
     fn declared_codes_are_not_performed() {
-        assert!(matches!(classify(503, &DECLARED), Answer::NotPerformed(_)));
-        assert!(matches!(classify(429, &DECLARED), Answer::Throttled(_)));
-        assert!(matches!(classify(409, &[409]), Answer::NotPerformed(_)));
+        assert!(matches!(
+            classify(503, &NOT_PERFORMED),
+            WriteOutcome::NotPerformed(_)
+        ));
+        assert!(matches!(
+            classify(429, &NOT_PERFORMED),
+            WriteOutcome::Throttled(_)
+        ));
+        assert!(matches!(
+            classify(409, &[409]),
+            WriteOutcome::NotPerformed(_)
+        ));
     }
 
     #[test]
-    fn other_client_errors_are_refusals() {
+    fn other_client_errors_are_rejections() {
         for status in [400, 404, 409, 422] {
-            assert!(matches!(classify(status, &DECLARED), Answer::Refused(_)));
+            assert!(matches!(
+                classify(status, &NOT_PERFORMED),
+                WriteOutcome::Rejected(_)
+            ));
         }
-        assert!(matches!(classify(429, &[503]), Answer::Refused(_)));
+        assert!(matches!(classify(429, &[503]), WriteOutcome::Rejected(_)));
     }
 
     #[test]
     fn everything_else_is_unknown() {
         for status in [302, 500, 502, 504, 599] {
             assert!(matches!(
-                classify(status, &DECLARED),
-                Answer::Unknown { .. }
+                classify(status, &NOT_PERFORMED),
+                WriteOutcome::Unknown { .. }
             ));
         }
-        assert!(matches!(classify(503, &[]), Answer::Unknown { .. }));
+        assert!(matches!(classify(503, &[]), WriteOutcome::Unknown { .. }));
     }
 
-    fn client(address: &str, timeout: Duration) -> Outside {
-        Outside::new(&format!("http://{address}"), timeout, &DECLARED, "").unwrap()
+    fn client(address: &str, timeout: Duration) -> ExternalService {
+        ExternalService::new(&format!("http://{address}"), timeout, &NOT_PERFORMED, "").unwrap()
     }
 
     #[tokio::test]
-    async fn a_refused_connection_is_not_performed() {
+    async fn refused_connection_is_not_performed() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         drop(listener);
-        let answer = client(&address, Duration::from_secs(5))
+        let outcome = client(&address, Duration::from_secs(5))
             .notify(Uuid::nil(), "M1", 1)
             .await;
-        assert!(matches!(answer, Answer::NotPerformed(_)), "{answer:?}");
+        assert!(
+            matches!(outcome, WriteOutcome::NotPerformed(_)),
+            "{outcome:?}"
+        );
     }
 
     #[tokio::test]
-    async fn a_closed_connection_is_unknown_and_asked_once() {
+    async fn closed_connection_is_unknown_and_not_retried() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let server = tokio::spawn(async move {
@@ -192,10 +217,13 @@ mod tests {
             }
             requests
         });
-        let answer = client(&address, Duration::from_secs(5))
+        let outcome = client(&address, Duration::from_secs(5))
             .notify(Uuid::nil(), "M1", 1)
             .await;
-        assert!(matches!(answer, Answer::Unknown { .. }), "{answer:?}");
+        assert!(
+            matches!(outcome, WriteOutcome::Unknown { .. }),
+            "{outcome:?}"
+        );
         assert_eq!(server.await.unwrap(), 1);
     }
 }

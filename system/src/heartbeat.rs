@@ -5,45 +5,45 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use uuid::Uuid;
 
-use crate::store::incarnations::{Beat, Session};
+use crate::store::incarnations::{Renewal, Session};
 
 /// The delay between attempts to reconnect.
-const RETRY: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// A handle to the background task that renews the lease.
 #[derive(Clone)]
-pub(crate) struct Keeper {
+pub(crate) struct Heartbeat {
     pub(crate) incarnation: Uuid,
-    wanted: mpsc::Sender<oneshot::Sender<()>>,
+    sender: mpsc::Sender<oneshot::Sender<()>>,
 }
 
-impl Keeper {
+impl Heartbeat {
     /// Starts a task that renews the lease three times per lease period.
     pub(crate) fn start(session: Session, lease: Duration) -> Self {
         let incarnation = session.incarnation;
-        let (wanted, requests) = mpsc::channel(16);
-        tokio::spawn(keep(session, lease / 3, requests));
+        let (sender, requests) = mpsc::channel(16);
+        tokio::spawn(run(session, lease / 3, requests));
         Self {
             incarnation,
-            wanted,
+            sender,
         }
     }
 
     /// Requests a renewal and waits until the lock is held and the lease is renewed.
-    pub(crate) async fn report_back(&self) {
+    pub(crate) async fn renew_now(&self) {
         let (done, renewed) = oneshot::channel();
-        if self.wanted.send(done).await.is_ok() {
+        if self.sender.send(done).await.is_ok() {
             let _ = renewed.await;
         }
     }
 }
 
-async fn keep(
+async fn run(
     mut session: Session,
-    every: Duration,
+    interval: Duration,
     mut requests: mpsc::Receiver<oneshot::Sender<()>>,
 ) {
-    let mut ticks = tokio::time::interval(every);
+    let mut ticks = tokio::time::interval(interval);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         let request = tokio::select! {
@@ -61,19 +61,19 @@ async fn keep(
 }
 
 async fn renew(session: &mut Session) {
-    let mut outcome = session.beat().await;
+    let mut outcome = session.renew_lease().await;
     loop {
         match outcome {
-            Ok(Beat::Held) => return,
-            Ok(Beat::Reversed) => {
-                tracing::warn!("was judged dead while alive; what was charged is taken back");
+            Ok(Renewal::Renewed) => return,
+            Ok(Renewal::Revived) => {
+                tracing::warn!("this process was presumed dead; its lease is now renewed");
                 return;
             }
-            Err(error) => tracing::warn!("{}; reporting back", crate::text(error)),
+            Err(error) => tracing::warn!("{}; reconnecting", crate::error_chain(error)),
         }
         outcome = session.reconnect().await;
         if outcome.is_err() {
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }

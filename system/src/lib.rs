@@ -66,19 +66,19 @@ enum Role {
 // One thread is enough: roles mostly wait for I/O, and parsers run on the blocking pool.
 #[tokio::main(flavor = "current_thread")]
 pub async fn run() -> ExitCode {
-    start_log();
+    init_logging();
     let outcome = match Arguments::parse().role {
-        Role::Api(settings) => api::run(settings).await.map_err(text),
-        Role::Publisher(settings) => publisher::run(settings).await.map_err(text),
-        Role::Worker(settings) => worker::run(*settings).await.map_err(text),
-        Role::Reconciler(settings) => reconciler::run(settings).await.map_err(text),
+        Role::Api(settings) => api::run(settings).await.map_err(error_chain),
+        Role::Publisher(settings) => publisher::run(settings).await.map_err(error_chain),
+        Role::Worker(settings) => worker::run(*settings).await.map_err(error_chain),
+        Role::Reconciler(settings) => reconciler::run(settings).await.map_err(error_chain),
         Role::Operator(settings) => return operator(settings).await,
-        Role::Migrate(settings) => migrate(&settings).await.map_err(text),
+        Role::Migrate(settings) => migrate(&settings).await.map_err(error_chain),
     };
     let code = match outcome {
         Ok(()) => 0,
-        Err(problem) => {
-            tracing::error!("{problem}");
+        Err(error) => {
+            tracing::error!("{error}");
             1
         }
     };
@@ -87,17 +87,17 @@ pub async fn run() -> ExitCode {
 }
 
 /// Sets up logging. `LOG` is a level or a list of filters, such as `warn,sqlx=debug`.
-fn start_log() {
-    let chosen = std::env::var("LOG").ok().and_then(|it| it.parse().ok());
-    let targets = chosen.unwrap_or_else(|| {
-        let usual = Targets::new().with_default(Level::INFO);
-        usual.with_target("html5ever", Level::ERROR)
+fn init_logging() {
+    let configured = std::env::var("LOG").ok().and_then(|it| it.parse().ok());
+    let targets = configured.unwrap_or_else(|| {
+        let defaults = Targets::new().with_default(Level::INFO);
+        defaults.with_target("html5ever", Level::ERROR)
     });
-    let lines = tracing_subscriber::fmt::layer()
+    let layer = tracing_subscriber::fmt::layer()
         .with_writer(std::io::stderr)
         .with_ansi(false);
     tracing_subscriber::registry()
-        .with(lines)
+        .with(layer)
         .with(targets)
         .init();
 }
@@ -109,7 +109,7 @@ async fn operator(settings: config::Operator) -> ExitCode {
     match operator::run(settings).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            let _ = writeln!(std::io::stderr(), "error: {}", text(error));
+            let _ = writeln!(std::io::stderr(), "error: {}", error_chain(error));
             ExitCode::FAILURE
         }
     }
@@ -123,7 +123,7 @@ async fn migrate(settings: &config::Database) -> Result<(), store::StoreError> {
 }
 
 /// Formats an error and all its sources on one line.
-fn text(error: impl std::error::Error) -> String {
+fn error_chain(error: impl std::error::Error) -> String {
     let mut line = error.to_string();
     let mut cause = error.source();
     while let Some(inner) = cause {

@@ -10,7 +10,7 @@ struct Body {
 
 /// Returns the message body for `job`.
 pub(crate) fn body(job: Uuid) -> String {
-    serde_json::to_string(&Body { job_id: job }).expect("an id is JSON")
+    serde_json::to_string(&Body { job_id: job }).expect("a UUID is serializable")
 }
 
 /// Returns the job ID in a message body.
@@ -23,13 +23,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn round_trips_job_id() {
         let id = Uuid::now_v7();
         assert_eq!(job(&body(id)).unwrap(), id);
     }
 
     #[test]
-    fn only_an_object_with_a_job_id_is_decoded() {
+    fn rejects_invalid_bodies() {
         let deep = "[".repeat(100_000);
         let bad = [
             "",

@@ -2,29 +2,29 @@
 
 use std::time::Duration;
 
-use crate::documents::base;
+use crate::documents::parse_base_url;
 use crate::store::dependencies::Dependency;
 
 /// A client for the health endpoints of the dependencies.
 pub(crate) struct Probes {
     client: reqwest::Client,
     document_store: reqwest::Url,
-    outside: reqwest::Url,
+    external: reqwest::Url,
 }
 
 impl Probes {
     /// Creates probes for `path` on both dependencies. A probe fails after `timeout`.
     pub(crate) fn new(
         document_store: &str,
-        outside: &str,
+        external: &str,
         path: &str,
         timeout: Duration,
     ) -> Result<Self, String> {
-        let at = |url: &str| {
-            let mut url = base(url)?;
+        let probe_url = |url: &str| {
+            let mut url = parse_base_url(url)?;
             let segments = path.split('/').filter(|segment| !segment.is_empty());
             url.path_segments_mut()
-                .expect("checked by `base`")
+                .expect("`parse_base_url` accepts only base URLs")
                 .pop_if_empty()
                 .extend(segments);
             Ok::<_, String>(url)
@@ -37,22 +37,22 @@ impl Probes {
             .redirect(reqwest::redirect::Policy::none())
             .timeout(timeout)
             .build()
-            .map_err(crate::text)?;
+            .map_err(crate::error_chain)?;
         Ok(Self {
             client,
-            document_store: at(document_store)?,
-            outside: at(outside)?,
+            document_store: probe_url(document_store)?,
+            external: probe_url(external)?,
         })
     }
 
     /// Returns whether the dependency responds with a status other than 5xx.
-    pub(crate) async fn is_well(&self, dependency: Dependency) -> bool {
+    pub(crate) async fn is_healthy(&self, dependency: Dependency) -> bool {
         let url = match dependency {
             Dependency::DocumentStore => &self.document_store,
-            Dependency::Outside => &self.outside,
+            Dependency::ExternalService => &self.external,
         };
         match self.client.get(url.clone()).send().await {
-            Ok(answer) => !answer.status().is_server_error(),
+            Ok(response) => !response.status().is_server_error(),
             Err(_) => false,
         }
     }

@@ -6,16 +6,16 @@
 use std::time::Duration;
 
 use crate::config;
-use crate::queue::{Queue, Sent};
+use crate::queue::{Queue, SendOutcome};
 use crate::shutdown;
 use crate::store::{Store, StoreError, outbox};
 
-const LONGEST_BACKOFF: Duration = Duration::from_mins(1);
+const MAX_BACKOFF: Duration = Duration::from_mins(1);
 
 /// A fatal error in the publisher.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PublisherError {
-    #[error("cannot listen for signals")]
+    #[error("cannot install signal handlers")]
     Signals(#[from] std::io::Error),
     /// A database error that a retry cannot fix.
     #[error(transparent)]
@@ -24,8 +24,8 @@ pub(crate) enum PublisherError {
 
 /// Runs until SIGTERM.
 pub(crate) async fn run(settings: config::Publisher) -> Result<(), PublisherError> {
-    let stop = shutdown::requested()?;
-    let connected = Store::wait_for(&settings.database, "publisher", 1);
+    let stop = shutdown::listen()?;
+    let connected = Store::connect_with_retry(&settings.database, "publisher", 1);
     let Some(store) = stop.run_until_cancelled(connected).await.transpose()? else {
         return Ok(());
     };
@@ -34,8 +34,8 @@ pub(crate) async fn run(settings: config::Publisher) -> Result<(), PublisherErro
     while !stop.is_cancelled() {
         let idle = match publish(&mut rows, &queue, &settings).await {
             Ok(sent) => sent == 0,
-            Err(error) if error.passes() => {
-                tracing::warn!("{}", crate::text(error));
+            Err(error) if error.is_transient() => {
+                tracing::warn!("{}", crate::error_chain(error));
                 rows = store.outbox();
                 true
             }
@@ -64,31 +64,31 @@ async fn publish(
     let outcomes = queue.send(&bodies).await;
     for (entry, outcome) in entries.iter().zip(outcomes) {
         match outcome {
-            Sent::Accepted(message_id) => claim.delivered(entry, &message_id).await?,
-            Sent::Refused(why) => {
+            SendOutcome::Accepted(message_id) => claim.mark_delivered(entry, &message_id).await?,
+            SendOutcome::Rejected(reason) => {
                 tracing::warn!(
                     row = entry.id,
-                    "refused {} of {} times: {why}",
-                    entry.refusals + 1,
-                    outbox::REFUSALS
+                    "rejected by the queue ({} of {} tries): {reason}",
+                    entry.rejections + 1,
+                    outbox::MAX_REJECTIONS
                 );
-                claim.refused(entry, &why).await?;
+                claim.mark_rejected(entry, &reason).await?;
             }
-            Sent::Failed(why) => {
-                tracing::warn!(row = entry.id, "not sent: {why}");
+            SendOutcome::Failed(reason) => {
+                tracing::warn!(row = entry.id, "not sent: {reason}");
                 let wait = backoff(settings.backoff, entry.failures);
-                claim.failed(entry.id, &why, wait).await?;
+                claim.mark_failed(entry.id, &reason, wait).await?;
             }
         }
     }
-    claim.settle().await?;
+    claim.commit().await?;
     Ok(entries.len())
 }
 
 /// Returns the retry delay, which doubles with each failure up to [`MAX_BACKOFF`].
 fn backoff(first: Duration, failures: i32) -> Duration {
     let doublings = u32::try_from(failures).unwrap_or(0).min(16);
-    first.saturating_mul(1 << doublings).min(LONGEST_BACKOFF)
+    first.saturating_mul(1 << doublings).min(MAX_BACKOFF)
 }
 
 #[cfg(test)]
@@ -100,6 +100,6 @@ mod tests {
         let first = Duration::from_millis(500);
         assert_eq!(backoff(first, 0), first);
         assert_eq!(backoff(first, 2), Duration::from_secs(2));
-        assert_eq!(backoff(first, 60), LONGEST_BACKOFF);
+        assert_eq!(backoff(first, 60), MAX_BACKOFF);
     }
 }

@@ -8,26 +8,26 @@ use crate::config;
 use crate::documents::{DocumentError, DocumentStore};
 use crate::queue::Delivery;
 use crate::store::attempts::AttemptKey;
-use crate::store::quarantine::{HandOver, Kept};
+use crate::store::quarantine::{NewRecord, RecordOutcome};
 use crate::store::{Store, StoreError};
 
 /// The result of trying to quarantine a job or message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum HandedOver {
+pub(crate) enum QuarantineOutcome {
     /// The record is committed, possibly by another process.
     Done,
     /// The document is temporarily unreadable. The record must contain it, so a later receive tries
     /// again.
-    Waits,
+    Deferred,
     /// The fleet is stopped. The message stays in its queue.
     Stopped,
     /// One of the job's failures no longer counts. The next receive makes a new decision.
-    Reversed,
+    Stale,
 }
 
 /// The grounds for quarantining a job.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ground {
+pub(crate) struct Grounds {
     pub(crate) label: &'static str,
     /// The number of counted failures that the decision was based on.
     pub(crate) failures: i64,
@@ -41,50 +41,50 @@ pub(crate) struct Quarantine<'a> {
 }
 
 /// The number of times that writing a record may fail before the fleet stops.
-const TRIES: u32 = 3;
-const RETRY: Duration = Duration::from_millis(100);
+const MAX_TRIES: u32 = 3;
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl Quarantine<'_> {
     /// Quarantines a job together with a copy of its document.
-    pub(crate) async fn hand_over(
+    pub(crate) async fn add_job(
         &self,
         delivery: &Delivery,
         job: Uuid,
-        ground: Ground,
+        grounds: Grounds,
         document: &str,
-    ) -> Result<HandedOver, StoreError> {
+    ) -> Result<QuarantineOutcome, StoreError> {
         let read = self.documents.read(document).await;
-        let mut record = record(delivery, ground.label, "");
-        record.failures = ground.failures;
-        let why_not;
+        let mut record = new_record(delivery, grounds.label, "");
+        record.failures = grounds.failures;
+        let read_error;
         match &read {
             Ok(document) => {
                 record.content = &document.content;
                 record.media_type = Some(&document.media_type);
             }
-            Err(error @ DocumentError::Refused(_)) => {
-                why_not = error.to_string();
-                record.diagnostics = &why_not;
+            Err(error @ DocumentError::Rejected(_)) => {
+                read_error = error.to_string();
+                record.diagnostics = &read_error;
             }
             Err(error) => {
-                tracing::warn!(%job, "the hand-over waits: {error}");
-                return Ok(HandedOver::Waits);
+                tracing::warn!(%job, "cannot quarantine the job yet: {error}");
+                return Ok(QuarantineOutcome::Deferred);
             }
         }
-        self.keep(|| self.store.quarantine_job(job, &record, self.limits))
+        self.write_with_retry(|| self.store.quarantine_job(job, &record, self.limits))
             .await
     }
 
     /// Quarantines a message that has no known job, and ends `attempt` if there is one.
-    pub(crate) async fn set_aside(
+    pub(crate) async fn add_message(
         &self,
         delivery: &Delivery,
         attempt: Option<&AttemptKey>,
         label: &'static str,
-        why: &str,
-    ) -> Result<HandedOver, StoreError> {
-        let record = record(delivery, label, why);
-        self.keep(|| self.store.quarantine_message(attempt, &record, self.limits))
+        reason: &str,
+    ) -> Result<QuarantineOutcome, StoreError> {
+        let record = new_record(delivery, label, reason);
+        self.write_with_retry(|| self.store.quarantine_message(attempt, &record, self.limits))
             .await
     }
 
@@ -92,37 +92,44 @@ impl Quarantine<'_> {
     ///
     /// Stops the fleet if the write keeps failing while the database is reachable, because
     /// continuing would lose messages.
-    async fn keep<F>(&self, mut write: impl FnMut() -> F) -> Result<HandedOver, StoreError>
+    async fn write_with_retry<F>(
+        &self,
+        mut write: impl FnMut() -> F,
+    ) -> Result<QuarantineOutcome, StoreError>
     where
-        F: Future<Output = Result<Kept, StoreError>>,
+        F: Future<Output = Result<RecordOutcome, StoreError>>,
     {
         let mut tries = 0;
         loop {
             match write().await {
-                Ok(Kept::Durably) => return Ok(HandedOver::Done),
-                Ok(Kept::Reversed) => return Ok(HandedOver::Reversed),
-                Ok(Kept::Stopped) => {
+                Ok(RecordOutcome::Written) => return Ok(QuarantineOutcome::Done),
+                Ok(RecordOutcome::Stale) => return Ok(QuarantineOutcome::Stale),
+                Ok(RecordOutcome::Stopped) => {
                     tracing::error!("the fleet is stopped; see `operator status`");
-                    return Ok(HandedOver::Stopped);
+                    return Ok(QuarantineOutcome::Stopped);
                 }
-                Err(error) => tracing::warn!("{}", crate::text(error)),
+                Err(error) => tracing::warn!("{}", crate::error_chain(error)),
             }
-            if self.store.answers().await.is_ok() {
+            if self.store.ping().await.is_ok() {
                 tries += 1;
             }
-            if tries >= TRIES {
+            if tries >= MAX_TRIES {
                 let reason = "quarantine refuses writes";
-                self.store.insist(|| self.store.stop_fleet(reason)).await?;
+                self.store.retry(|| self.store.stop_fleet(reason)).await?;
                 tracing::error!("{reason}: the fleet is stopped");
-                return Ok(HandedOver::Stopped);
+                return Ok(QuarantineOutcome::Stopped);
             }
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }
 
-fn record<'a>(delivery: &'a Delivery, label: &'static str, diagnostics: &'a str) -> HandOver<'a> {
-    HandOver {
+fn new_record<'a>(
+    delivery: &'a Delivery,
+    label: &'static str,
+    diagnostics: &'a str,
+) -> NewRecord<'a> {
+    NewRecord {
         message_id: &delivery.message_id,
         label,
         body: delivery.body.as_bytes(),

@@ -15,7 +15,7 @@ use aws_sdk_sqs::types::{
 use crate::config;
 
 /// The error codes with which SQS permanently rejects a message.
-const REFUSALS: [&str; 4] = [
+const REJECTION_CODES: [&str; 4] = [
     "InvalidMessageContents",
     "InvalidParameterValue",
     "MissingParameter",
@@ -41,21 +41,21 @@ pub(crate) struct Delivery {
 
 /// The result of sending one message.
 #[derive(Clone, Debug)]
-pub(crate) enum Sent {
+pub(crate) enum SendOutcome {
     /// SQS accepted the message and assigned this `MessageId`.
     Accepted(String),
     /// SQS rejected the message itself, for example because it is too large.
-    Refused(String),
+    Rejected(String),
     /// The send failed with a transient error, or its outcome is unknown.
     Failed(String),
 }
 
 /// A failed SQS call.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot {what}: {why}")]
+#[error("cannot {action}: {reason}")]
 pub(crate) struct QueueError {
-    what: &'static str,
-    why: String,
+    action: &'static str,
+    reason: String,
 }
 
 impl Queue {
@@ -86,14 +86,14 @@ impl Queue {
     }
 
     /// Sends up to ten messages and returns the outcome of each.
-    pub(crate) async fn send(&self, bodies: &[&str]) -> Vec<Sent> {
+    pub(crate) async fn send(&self, bodies: &[&str]) -> Vec<SendOutcome> {
         match bodies {
             [body] => vec![self.send_one(body).await],
             bodies => self.send_batch(bodies).await,
         }
     }
 
-    async fn send_one(&self, body: &str) -> Sent {
+    async fn send_one(&self, body: &str) -> SendOutcome {
         let sent = self
             .client
             .send_message()
@@ -102,17 +102,17 @@ impl Queue {
             .send()
             .await;
         match sent {
-            Ok(answer) => Sent::Accepted(answer.message_id.unwrap_or_default()),
-            Err(error) => not_sent(&error),
+            Ok(response) => SendOutcome::Accepted(response.message_id.unwrap_or_default()),
+            Err(error) => classify_send_error(&error),
         }
     }
 
     /// Sends a batch. If SQS rejects the whole batch, splits it in half repeatedly so that one bad
     /// message does not fail the others.
-    async fn send_batch(&self, bodies: &[&str]) -> Vec<Sent> {
-        let mut outcomes: Vec<Sent> = bodies
+    async fn send_batch(&self, bodies: &[&str]) -> Vec<SendOutcome> {
+        let mut outcomes: Vec<SendOutcome> = bodies
             .iter()
-            .map(|_| Sent::Failed("the batch's answer does not name this entry".into()))
+            .map(|_| SendOutcome::Failed("the batch response has no result for this entry".into()))
             .collect();
         let mut parts = vec![(0, bodies.len())];
         while let Some((start, end)) = parts.pop() {
@@ -120,11 +120,11 @@ impl Queue {
             let middle = start.midpoint(end);
             match self.send_part(bodies, part.clone(), &mut outcomes).await {
                 Ok(()) => {}
-                Err(Sent::Refused(_)) if part.len() > 1 => {
+                Err(SendOutcome::Rejected(_)) if part.len() > 1 => {
                     parts.push((middle, end));
                     parts.push((start, middle));
                 }
-                Err(refused) => outcomes[part].fill(refused),
+                Err(outcome) => outcomes[part].fill(outcome),
             }
         }
         outcomes
@@ -135,8 +135,8 @@ impl Queue {
         &self,
         bodies: &[&str],
         part: Range<usize>,
-        outcomes: &mut [Sent],
-    ) -> Result<(), Sent> {
+        outcomes: &mut [SendOutcome],
+    ) -> Result<(), SendOutcome> {
         let mut call = self.client.send_message_batch().queue_url(&self.url);
         for index in part {
             let entry = SendMessageBatchRequestEntry::builder()
@@ -146,23 +146,26 @@ impl Queue {
                 .expect("id and body are set");
             call = call.entries(entry);
         }
-        let answer = call.send().await.map_err(|error| not_sent(&error))?;
-        for accepted in answer.successful() {
+        let response = call
+            .send()
+            .await
+            .map_err(|error| classify_send_error(&error))?;
+        for accepted in response.successful() {
             if let Some(outcome) = entry(outcomes, accepted.id()) {
-                *outcome = Sent::Accepted(accepted.message_id().to_owned());
+                *outcome = SendOutcome::Accepted(accepted.message_id().to_owned());
             }
         }
-        for failed in answer.failed() {
-            let why = format!(
+        for failed in response.failed() {
+            let reason = format!(
                 "{}: {}",
                 failed.code(),
                 failed.message().unwrap_or_default()
             );
             if let Some(outcome) = entry(outcomes, failed.id()) {
                 *outcome = if failed.sender_fault() {
-                    Sent::Refused(why)
+                    SendOutcome::Rejected(reason)
                 } else {
-                    Sent::Failed(why)
+                    SendOutcome::Failed(reason)
                 };
             }
         }
@@ -172,25 +175,26 @@ impl Queue {
     /// Receives up to `max_messages` messages, long-polling for at most `wait`.
     pub(crate) async fn receive(
         &self,
-        most: usize,
+        max_messages: usize,
         wait: Duration,
         visibility: Duration,
     ) -> Result<Vec<Delivery>, QueueError> {
-        let patient = aws_sdk_sqs::Config::builder().timeout_config(timeouts(wait + self.timeout));
-        let answer = self
+        let long_poll =
+            aws_sdk_sqs::Config::builder().timeout_config(timeouts(wait + self.timeout));
+        let response = self
             .client
             .receive_message()
             .queue_url(&self.url)
-            .max_number_of_messages(i32::try_from(most.min(10)).unwrap_or(10))
+            .max_number_of_messages(i32::try_from(max_messages.min(10)).unwrap_or(10))
             .wait_time_seconds(whole_seconds(wait))
             .visibility_timeout(whole_seconds(visibility))
             .message_system_attribute_names(MessageSystemAttributeName::ApproximateReceiveCount)
             .customize()
-            .config_override(patient)
+            .config_override(long_poll)
             .send()
             .await
-            .map_err(|error| refused("receive", &error))?;
-        Ok(answer
+            .map_err(|error| queue_error("receive", &error))?;
+        Ok(response
             .messages
             .unwrap_or_default()
             .into_iter()
@@ -199,19 +203,19 @@ impl Queue {
     }
 
     /// Returns the `maxReceiveCount` of the queue's redrive policy, if it has one.
-    pub(crate) async fn most_receives(&self) -> Result<Option<u32>, QueueError> {
-        let answer = self
+    pub(crate) async fn max_receive_count(&self) -> Result<Option<u32>, QueueError> {
+        let response = self
             .client
             .get_queue_attributes()
             .queue_url(&self.url)
             .attribute_names(QueueAttributeName::RedrivePolicy)
             .send()
             .await
-            .map_err(|error| refused("read the queue's redrive policy", &error))?;
-        let policy = answer
+            .map_err(|error| queue_error("read the queue's redrive policy", &error))?;
+        let policy = response
             .attributes()
-            .and_then(|known| known.get(&QueueAttributeName::RedrivePolicy));
-        Ok(policy.and_then(|policy| most_receives(policy)))
+            .and_then(|attributes| attributes.get(&QueueAttributeName::RedrivePolicy));
+        Ok(policy.and_then(|policy| parse_max_receive_count(policy)))
     }
 
     pub(crate) async fn delete(&self, receipt: &str) -> Result<(), QueueError> {
@@ -222,11 +226,15 @@ impl Queue {
             .send()
             .await
             .map(|_| ())
-            .map_err(|error| refused("delete a message", &error))
+            .map_err(|error| queue_error("delete a message", &error))
     }
 
     /// Makes a message visible again `after` this delay.
-    pub(crate) async fn reappear(&self, receipt: &str, after: Duration) -> Result<(), QueueError> {
+    pub(crate) async fn set_visibility(
+        &self,
+        receipt: &str,
+        after: Duration,
+    ) -> Result<(), QueueError> {
         self.client
             .change_message_visibility()
             .queue_url(&self.url)
@@ -235,12 +243,12 @@ impl Queue {
             .send()
             .await
             .map(|_| ())
-            .map_err(|error| refused("change a message's visibility", &error))
+            .map_err(|error| queue_error("change a message's visibility", &error))
     }
 }
 
 /// Reads `maxReceiveCount`, which is a number or a string depending on how the policy was set.
-fn most_receives(policy: &str) -> Option<u32> {
+fn parse_max_receive_count(policy: &str) -> Option<u32> {
     let policy: serde_json::Value = serde_json::from_str(policy).ok()?;
     match policy.get("maxReceiveCount")? {
         serde_json::Value::String(text) => text.parse().ok(),
@@ -259,14 +267,14 @@ fn whole_seconds(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis().div_ceil(1000)).unwrap_or(i32::MAX)
 }
 
-fn entry<'a>(outcomes: &'a mut [Sent], id: &str) -> Option<&'a mut Sent> {
+fn entry<'a>(outcomes: &'a mut [SendOutcome], id: &str) -> Option<&'a mut SendOutcome> {
     outcomes.get_mut(id.parse::<usize>().ok()?)
 }
 
 fn delivery(message: aws_sdk_sqs::types::Message) -> Option<Delivery> {
     let receive_count = message
         .attributes()
-        .and_then(|known| known.get(&MessageSystemAttributeName::ApproximateReceiveCount))
+        .and_then(|attributes| attributes.get(&MessageSystemAttributeName::ApproximateReceiveCount))
         .and_then(|count| count.parse().ok());
     Some(Delivery {
         message_id: message.message_id?,
@@ -276,7 +284,7 @@ fn delivery(message: aws_sdk_sqs::types::Message) -> Option<Delivery> {
     })
 }
 
-fn not_sent<E>(error: &SdkError<E>) -> Sent
+fn classify_send_error<E>(error: &SdkError<E>) -> SendOutcome
 where
     E: ProvideErrorMetadata + std::error::Error + 'static,
 {
@@ -285,22 +293,22 @@ where
         .and_then(ProvideErrorMetadata::code)
         .unwrap_or_default();
     // Some codes have the prefix `AWS.SimpleQueueService.`, so compare only the suffix.
-    let refusal = REFUSALS.iter().any(|known| code.ends_with(known));
-    let why = DisplayErrorContext(error).to_string();
-    if refusal {
-        Sent::Refused(why)
+    let is_rejection = REJECTION_CODES.iter().any(|suffix| code.ends_with(suffix));
+    let reason = DisplayErrorContext(error).to_string();
+    if is_rejection {
+        SendOutcome::Rejected(reason)
     } else {
-        Sent::Failed(why)
+        SendOutcome::Failed(reason)
     }
 }
 
-fn refused<E>(what: &'static str, error: &SdkError<E>) -> QueueError
+fn queue_error<E>(action: &'static str, error: &SdkError<E>) -> QueueError
 where
     E: std::error::Error + 'static,
 {
     QueueError {
-        what,
-        why: DisplayErrorContext(error).to_string(),
+        action,
+        reason: DisplayErrorContext(error).to_string(),
     }
 }
 
@@ -309,10 +317,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_redrive_policy_is_read_in_both_spellings() {
-        assert_eq!(most_receives(r#"{"maxReceiveCount":10}"#), Some(10));
-        assert_eq!(most_receives(r#"{"maxReceiveCount":"4"}"#), Some(4));
-        assert_eq!(most_receives("{}"), None);
+    fn parses_max_receive_count_as_number_or_string() {
+        assert_eq!(
+            parse_max_receive_count(r#"{"maxReceiveCount":10}"#),
+            Some(10)
+        );
+        assert_eq!(
+            parse_max_receive_count(r#"{"maxReceiveCount":"4"}"#),
+            Some(4)
+        );
+        assert_eq!(parse_max_receive_count("{}"), None);
     }
 
     #[test]

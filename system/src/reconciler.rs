@@ -9,21 +9,21 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use crate::documents::DocumentStore;
-use crate::heartbeat::Keeper;
+use crate::heartbeat::Heartbeat;
 use crate::message;
-use crate::quarantine::{Ground, HandedOver, Quarantine};
+use crate::quarantine::{Grounds, Quarantine, QuarantineOutcome};
 use crate::queue::{Delivery, Queue, QueueError};
 use crate::store::reconciliation::Finding;
-use crate::store::undecoded::Unread;
+use crate::store::undecoded::DecodeCheck;
 use crate::store::{Store, StoreError};
 use crate::{config, shutdown};
 
 /// A fatal error in the reconciler.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReconcilerError {
-    #[error("cannot listen for signals")]
+    #[error("cannot install signal handlers")]
     Signals(#[from] std::io::Error),
-    #[error("a setting makes no sense: {0}")]
+    #[error("invalid setting: {0}")]
     Setting(String),
     /// A database error that a retry cannot fix.
     #[error(transparent)]
@@ -34,7 +34,7 @@ pub(crate) enum ReconcilerError {
 
 /// The number of dead letters with each outcome.
 #[derive(Debug, Default, Serialize)]
-pub(crate) struct Reconciled {
+pub(crate) struct ReconcileCounts {
     /// The job had already finished, so the message was only deleted.
     pub(crate) ended: u32,
     /// The job was marked as `failed`.
@@ -51,14 +51,14 @@ pub(crate) struct Reconciler {
     store: Store,
     queue: Queue,
     documents: DocumentStore,
-    keeper: Keeper,
+    heartbeat: Heartbeat,
 }
 
 /// Runs until SIGTERM.
 pub(crate) async fn run(settings: config::ReconcilerRole) -> Result<(), ReconcilerError> {
-    let stop = shutdown::requested()?;
+    let stop = shutdown::listen()?;
     let opened = async {
-        let store = Store::wait_for(&settings.database, "reconciler", 2).await?;
+        let store = Store::connect_with_retry(&settings.database, "reconciler", 2).await?;
         Reconciler::open(store, settings.reconciler).await
     };
     let Some(reconciler) = stop.run_until_cancelled(opened).await.transpose()? else {
@@ -73,7 +73,7 @@ pub(crate) async fn run(settings: config::ReconcilerRole) -> Result<(), Reconcil
         };
         match round {
             Ok(batch) => {
-                reconciler.settle(batch).await?;
+                reconciler.process_batch(batch).await?;
             }
             Err(error) => {
                 tracing::warn!("{error}");
@@ -97,11 +97,11 @@ impl Reconciler {
         let documents = DocumentStore::new(&settings.document_store_url, settings.document_timeout)
             .map_err(ReconcilerError::Setting)?;
         let session = store
-            .insist(|| store.open_session(settings.lease, 1))
+            .retry(|| store.open_session(settings.lease, 1))
             .await?;
         Ok(Self {
             queue: Queue::new(&settings.sqs, &settings.dead_letter_url),
-            keeper: Keeper::start(session, settings.lease),
+            heartbeat: Heartbeat::start(session, settings.lease),
             documents,
             store,
             settings,
@@ -109,18 +109,18 @@ impl Reconciler {
     }
 
     /// Reconciles messages until a receive returns none.
-    pub(crate) async fn once(&self) -> Result<Reconciled, ReconcilerError> {
-        let mut all = Reconciled::default();
+    pub(crate) async fn run_once(&self) -> Result<ReconcileCounts, ReconcilerError> {
+        let mut total = ReconcileCounts::default();
         loop {
             let batch = self.receive(Duration::ZERO).await?;
             if batch.is_empty() {
-                return Ok(all);
+                return Ok(total);
             }
-            let round = self.settle(batch).await?;
-            all.ended += round.ended;
-            all.failed += round.failed;
-            all.quarantined += round.quarantined;
-            all.waiting += round.waiting;
+            let round = self.process_batch(batch).await?;
+            total.ended += round.ended;
+            total.failed += round.failed;
+            total.quarantined += round.quarantined;
+            total.waiting += round.waiting;
         }
     }
 
@@ -128,16 +128,18 @@ impl Reconciler {
     pub(crate) async fn close(&self) -> Result<(), ReconcilerError> {
         Ok(self
             .store
-            .incarnation_ended(self.keeper.incarnation)
+            .end_incarnation(self.heartbeat.incarnation)
             .await?)
     }
 
     async fn receive(&self, wait: Duration) -> Result<Vec<Delivery>, QueueError> {
-        self.queue.receive(10, wait, self.settings.again).await
+        self.queue
+            .receive(10, wait, self.settings.recheck_after)
+            .await
     }
 
-    async fn settle(&self, batch: Vec<Delivery>) -> Result<Reconciled, StoreError> {
-        let mut round = Reconciled::default();
+    async fn process_batch(&self, batch: Vec<Delivery>) -> Result<ReconcileCounts, StoreError> {
+        let mut round = ReconcileCounts::default();
         for delivery in batch {
             let Some(count) = self.reconcile(&delivery, &mut round).await? else {
                 // The message reappears when its visibility timeout expires.
@@ -157,46 +159,46 @@ impl Reconciler {
     async fn reconcile<'a>(
         &self,
         delivery: &Delivery,
-        round: &'a mut Reconciled,
+        round: &'a mut ReconcileCounts,
     ) -> Result<Option<&'a mut u32>, StoreError> {
-        let job = match self.job_of(delivery).await? {
+        let job = match self.resolve_job(delivery).await? {
             Ok(job) => job,
-            Err(why) => {
-                let kept = self
+            Err(reason) => {
+                let outcome = self
                     .quarantine()
-                    .set_aside(delivery, None, "undecodable", &why)
+                    .add_message(delivery, None, "undecodable", &reason)
                     .await?;
-                return Ok(kept_in(kept, round));
+                return Ok(quarantined_counter(outcome, round));
             }
         };
-        let judge = self.keeper.incarnation;
+        let observer = self.heartbeat.incarnation;
         let finding = self
             .store
-            .insist(|| self.store.reconcile(delivery, job, judge))
+            .retry(|| self.store.reconcile(delivery, job, observer))
             .await?;
         tracing::info!(%job, message_id = delivery.message_id, ?finding);
         Ok(match finding {
-            Finding::Ended => Some(&mut round.ended),
+            Finding::Finished => Some(&mut round.ended),
             Finding::Failed => Some(&mut round.failed),
             Finding::Open => None,
             Finding::OutcomeUnknown { document } => {
                 let quarantine = self.quarantine();
-                let ground = Ground {
+                let grounds = Grounds {
                     label: "outcome unknown",
                     failures: 0,
                 };
-                let kept = quarantine
-                    .hand_over(delivery, job, ground, &document)
+                let outcome = quarantine
+                    .add_job(delivery, job, grounds, &document)
                     .await?;
-                kept_in(kept, round)
+                quarantined_counter(outcome, round)
             }
             Finding::NoJob => {
-                let why = "no job has this id";
-                let kept = self
+                let reason = "no job has this ID";
+                let outcome = self
                     .quarantine()
-                    .set_aside(delivery, None, "unknown job", why)
+                    .add_message(delivery, None, "unknown job", reason)
                     .await?;
-                kept_in(kept, round)
+                quarantined_counter(outcome, round)
             }
         })
     }
@@ -204,16 +206,16 @@ impl Reconciler {
     /// Returns the message's job ID, or the reason why it is unknown.
     ///
     /// If a worker crashed while decoding the body, the body is not decoded again.
-    async fn job_of(&self, delivery: &Delivery) -> Result<Result<Uuid, String>, StoreError> {
+    async fn resolve_job(&self, delivery: &Delivery) -> Result<Result<Uuid, String>, StoreError> {
         let message_id = &delivery.message_id;
-        let unread = self
+        let check = self
             .store
-            .insist(|| self.store.unread(message_id, 1))
+            .retry(|| self.store.check_decode(message_id, 1))
             .await?;
-        Ok(match unread {
-            Unread::MayBeRead => message::job(&delivery.body).map_err(|error| error.to_string()),
-            Unread::Of(job) => Ok(job),
-            Unread::OfNobody => Err("a worker died before its body was read".into()),
+        Ok(match check {
+            DecodeCheck::Allowed => message::job(&delivery.body).map_err(|error| error.to_string()),
+            DecodeCheck::KnownJob(job) => Ok(job),
+            DecodeCheck::UnknownJob => Err("a worker crashed before it decoded the body".into()),
         })
     }
 
@@ -227,6 +229,9 @@ impl Reconciler {
 }
 
 /// Returns the `quarantined` counter, or `None` if no record was written.
-fn kept_in(kept: HandedOver, round: &mut Reconciled) -> Option<&mut u32> {
-    (kept == HandedOver::Done).then_some(&mut round.quarantined)
+fn quarantined_counter(
+    outcome: QuarantineOutcome,
+    round: &mut ReconcileCounts,
+) -> Option<&mut u32> {
+    (outcome == QuarantineOutcome::Done).then_some(&mut round.quarantined)
 }

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 /// Installs the signal handlers and returns a token that is canceled by the first signal.
 ///
 /// Call this before accepting any work.
-pub(crate) fn requested() -> std::io::Result<CancellationToken> {
+pub(crate) fn listen() -> std::io::Result<CancellationToken> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let stop = CancellationToken::new();

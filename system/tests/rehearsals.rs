@@ -1,4 +1,4 @@
-//! Every scenario under `features/` as a test of its own: `cargo test --test rehearsals`.
+//! Runs each scenario in `features/` as a separate test: `cargo test --test rehearsals`.
 
 use std::path::Path;
 use std::process::ExitCode;

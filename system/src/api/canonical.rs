@@ -43,13 +43,13 @@ fn separate(index: usize, text: &mut String) {
 }
 
 /// Returns whether any string or key contains a NUL, which PostgreSQL cannot store in text.
-pub(super) fn holds_nul(value: &Value) -> bool {
+pub(super) fn contains_nul(value: &Value) -> bool {
     match value {
         Value::String(text) => text.contains('\0'),
-        Value::Array(elements) => elements.iter().any(holds_nul),
+        Value::Array(elements) => elements.iter().any(contains_nul),
         Value::Object(members) => members
             .iter()
-            .any(|(name, member)| name.contains('\0') || holds_nul(member)),
+            .any(|(name, member)| name.contains('\0') || contains_nul(member)),
         _ => false,
     }
 }
@@ -58,28 +58,31 @@ pub(super) fn holds_nul(value: &Value) -> bool {
 mod tests {
     use super::*;
 
-    fn of(text: &str) -> Vec<u8> {
+    fn digest_of(text: &str) -> Vec<u8> {
         digest(&serde_json::from_str(text).unwrap())
     }
 
     #[test]
-    fn order_of_members_and_white_space_do_not_matter() {
+    fn ignores_key_order_and_whitespace() {
         assert_eq!(
-            of(r#"{"document":"a","metadata":{"x":1,"y":[true,null]}}"#),
-            of(r#"{ "metadata": {"y": [true, null], "x": 1}, "document": "a" }"#),
+            digest_of(r#"{"document":"a","metadata":{"x":1,"y":[true,null]}}"#),
+            digest_of(r#"{ "metadata": {"y": [true, null], "x": 1}, "document": "a" }"#),
         );
     }
 
     #[test]
-    fn other_content_and_order_of_elements_do() {
-        assert_ne!(of(r#"{"document":"a"}"#), of(r#"{"document":"b"}"#));
-        assert_ne!(of("[1,2]"), of("[2,1]"));
-        assert_ne!(of(r#"["1"]"#), of("[1]"));
+    fn depends_on_values_and_array_order() {
+        assert_ne!(
+            digest_of(r#"{"document":"a"}"#),
+            digest_of(r#"{"document":"b"}"#)
+        );
+        assert_ne!(digest_of("[1,2]"), digest_of("[2,1]"));
+        assert_ne!(digest_of(r#"["1"]"#), digest_of("[1]"));
     }
 
     #[test]
-    fn a_nul_is_found_at_any_depth() {
-        assert!(holds_nul(&serde_json::json!({"a": [{"b\u{0}": 1}]})));
-        assert!(!holds_nul(&serde_json::json!({"a": ["b"]})));
+    fn finds_nested_nul() {
+        assert!(contains_nul(&serde_json::json!({"a": [{"b\u{0}": 1}]})));
+        assert!(!contains_nul(&serde_json::json!({"a": ["b"]})));
     }
 }

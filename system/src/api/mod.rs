@@ -27,10 +27,10 @@ pub(crate) enum ApiError {
 
 /// Serves requests until SIGTERM, then finishes those in flight.
 pub(crate) async fn run(settings: config::Api) -> Result<(), ApiError> {
-    let cannot = |error| ApiError::Serve(settings.listen, error);
-    let stop = shutdown::requested().map_err(cannot)?;
+    let serve_error = |error| ApiError::Serve(settings.listen, error);
+    let stop = shutdown::listen().map_err(serve_error)?;
     let connections = settings.database_connections;
-    let connected = Store::wait_for(&settings.database, "api", connections);
+    let connected = Store::connect_with_retry(&settings.database, "api", connections);
     let Some(store) = stop.run_until_cancelled(connected).await.transpose()? else {
         return Ok(());
     };
@@ -45,11 +45,11 @@ pub(crate) async fn run(settings: config::Api) -> Result<(), ApiError> {
         });
     let listener = tokio::net::TcpListener::bind(settings.listen)
         .await
-        .map_err(cannot)?;
+        .map_err(serve_error)?;
     axum::serve(listener, router)
         .with_graceful_shutdown(stop.cancelled_owned())
         .await
-        .map_err(cannot)
+        .map_err(serve_error)
 }
 
 /// The state shared by all request handlers.
@@ -60,8 +60,8 @@ struct Api {
 }
 
 async fn health(State(api): State<Api>) -> Result<&'static str, Unavailable> {
-    api.store.answers().await?;
-    Ok("well\n")
+    api.store.ping().await?;
+    Ok("ok\n")
 }
 
 async fn backlog(State(api): State<Api>) -> Result<Response, Unavailable> {
@@ -80,10 +80,10 @@ impl From<StoreError> for Unavailable {
 
 impl IntoResponse for Unavailable {
     fn into_response(self) -> Response {
-        tracing::error!("{}", crate::text(self.0));
+        tracing::error!("{}", crate::error_chain(self.0));
         problem(
             StatusCode::SERVICE_UNAVAILABLE,
-            "the database did not answer; send the same request again",
+            "the database is unavailable; retry the same request",
         )
     }
 }

@@ -14,25 +14,25 @@ pub(super) async fn status(
     State(api): State<Api>,
     Path(job): Path<String>,
 ) -> Result<Response, Unavailable> {
-    let unknown = || problem(StatusCode::NOT_FOUND, "there is no such job");
+    let not_found = || problem(StatusCode::NOT_FOUND, "job not found");
     let Ok(job) = Uuid::parse_str(&job) else {
-        return Ok(unknown());
+        return Ok(not_found());
     };
     let Some(status) = api.store.status(job).await? else {
-        return Ok(unknown());
+        return Ok(not_found());
     };
-    let mut answer = json!({ "job_id": job, "state": status.state });
+    let mut response = json!({ "job_id": job, "state": status.state });
     if let Some(label) = status.label {
-        answer["label"] = label.into();
+        response["label"] = label.into();
     }
     if let Some(text) = status.text {
-        answer["text"] = text.into();
+        response["text"] = text.into();
     }
     if let Some(error) = status.error {
-        answer["error"] = error.into();
+        response["error"] = error.into();
     }
     if let Some(metadata) = status.metadata {
-        answer["metadata"] = metadata;
+        response["metadata"] = metadata;
     }
-    Ok(Json(answer).into_response())
+    Ok(Json(response).into_response())
 }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::{Api, Unavailable, canonical, problem};
 use crate::store::jobs::Submitted;
 
-const LONGEST_KEY: usize = 255;
+const MAX_KEY_LEN: usize = 255;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -34,46 +34,46 @@ pub(super) async fn submit(
     let key = headers
         .get("idempotency-key")
         .and_then(|value| value.to_str().ok());
-    let Some(key) = key.filter(|key| !key.is_empty() && key.len() <= LONGEST_KEY) else {
+    let Some(key) = key.filter(|key| !key.is_empty() && key.len() <= MAX_KEY_LEN) else {
         return Ok(problem(
             StatusCode::BAD_REQUEST,
-            "the header `Idempotency-Key` is missing, empty, not ASCII or longer than 255",
+            "the `Idempotency-Key` header is required and must be 1 to 255 ASCII characters",
         ));
     };
-    let (request, meaning) = match read(&body) {
-        Ok(read) => read,
-        Err(why) => return Ok(problem(StatusCode::BAD_REQUEST, &why)),
+    let (request, json) = match parse_request(&body) {
+        Ok(parsed) => parsed,
+        Err(reason) => return Ok(problem(StatusCode::BAD_REQUEST, &reason)),
     };
-    let digest = canonical::digest(&meaning);
+    let digest = canonical::digest(&json);
     let submitted = api
         .store
         .submit(key, &digest, &request.document, request.metadata.as_ref())
         .await?;
     Ok(match submitted {
-        Submitted::New(job) | Submitted::Same(job) => (
+        Submitted::New(job) | Submitted::Existing(job) => (
             StatusCode::ACCEPTED,
             Json(json!({ "job_id": job, "state_url": format!("/jobs/{job}") })),
         )
             .into_response(),
-        Submitted::Other => problem(
+        Submitted::Conflict => problem(
             StatusCode::UNPROCESSABLE_ENTITY,
-            "this `Idempotency-Key` belongs to a request with other content",
+            "this `Idempotency-Key` was already used for a different request",
         ),
     })
 }
 
-fn read(body: &[u8]) -> Result<(Request, Value), String> {
-    let meaning: Value =
-        serde_json::from_slice(body).map_err(|error| format!("the body is not JSON: {error}"))?;
-    if canonical::holds_nul(&meaning) {
-        return Err("the body holds a NUL character".into());
+fn parse_request(body: &[u8]) -> Result<(Request, Value), String> {
+    let json: Value = serde_json::from_slice(body)
+        .map_err(|error| format!("the body is not valid JSON: {error}"))?;
+    if canonical::contains_nul(&json) {
+        return Err("the body contains a NUL character".into());
     }
-    let request = Request::deserialize(&meaning)
-        .map_err(|error| format!("the body is no submission: {error}"))?;
+    let request =
+        Request::deserialize(&json).map_err(|error| format!("invalid request body: {error}"))?;
     if request.document.is_empty() {
-        return Err("`document` is empty".into());
+        return Err("`document` must not be empty".into());
     }
-    Ok((request, meaning))
+    Ok((request, json))
 }
 
 #[cfg(test)]
@@ -81,14 +81,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_document_and_metadata_are_a_submission() {
-        let (request, _) = read(br#"{"document":"M1","metadata":{"page":1}}"#).unwrap();
+    fn accepts_document_with_metadata() {
+        let (request, _) = parse_request(br#"{"document":"M1","metadata":{"page":1}}"#).unwrap();
         assert_eq!(request.document, "M1");
         assert!(request.metadata.is_some());
     }
 
     #[test]
-    fn anything_else_is_refused_with_a_reason() {
+    fn rejects_invalid_bodies() {
         let bodies: [&[u8]; 5] = [
             b"",
             b"{}",
@@ -97,7 +97,11 @@ mod tests {
             br#"{"document":"\u0000"}"#,
         ];
         for body in bodies {
-            assert!(read(body).is_err(), "{}", String::from_utf8_lossy(body));
+            assert!(
+                parse_request(body).is_err(),
+                "{}",
+                String::from_utf8_lossy(body)
+            );
         }
     }
 }

@@ -14,7 +14,7 @@ pub(super) fn text(content: &[u8]) -> Result<String, ExtractError> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn markup_is_gone_and_words_stay() {
+    fn strips_markup() {
         let text =
             super::text(b"<html><title>T</title><p>One <b>two</b></p><script>x</script>").unwrap();
         assert!(text.contains("One two"), "{text}");

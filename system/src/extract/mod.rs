@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_media_type_chooses_the_parser() {
+    fn selects_parser_by_media_type() {
         assert_eq!(extract("text/plain", b"hello").unwrap(), "hello");
         assert!(
             extract("Text/HTML; charset=utf-8", b"<p>hello</p>")

@@ -23,7 +23,7 @@ mod tests {
     }
 
     #[test]
-    fn a_harmless_document_yields_its_text() {
+    fn extracts_text() {
         let text = text(&fixture("harmless.pdf")).unwrap();
         assert!(
             text.contains("Nothing in this document harms a parser"),
@@ -32,7 +32,7 @@ mod tests {
     }
 
     #[test]
-    fn a_malformed_document_fails_each_time_and_kills_nobody() {
+    fn malformed_pdf_returns_error() {
         for _ in 0..3 {
             assert!(matches!(
                 text(&fixture("malformed.pdf")),
@@ -42,20 +42,20 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "dies; run by `the_poison_kills_the_whole_process`"]
-    fn dies_of_the_poison() {
+    #[ignore = "crashes on purpose; run by `poison_pdf_kills_process`"]
+    fn parse_poison_pdf() {
         let parser = std::thread::spawn(|| text(&fixture("poison.pdf")));
         let _ = parser.join();
     }
 
     #[test]
-    fn the_poison_kills_the_whole_process() {
+    fn poison_pdf_kills_process() {
         use std::os::unix::process::ExitStatusExt;
 
         let child = std::process::Command::new(std::env::current_exe().unwrap())
             .args([
                 "--exact",
-                "extract::pdf::tests::dies_of_the_poison",
+                "extract::pdf::tests::parse_poison_pdf",
                 "--ignored",
             ])
             .output()

@@ -24,13 +24,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_named_encoding_is_used() {
+    fn uses_declared_charset() {
         assert_eq!(text("text/plain; charset=ISO-8859-1", b"caf\xe9"), "café");
         assert_eq!(text("text/plain; charset=\"utf-16le\"", b"h\0i\0"), "hi");
     }
 
     #[test]
-    fn utf_8_is_the_default_and_a_byte_order_mark_decides() {
+    fn defaults_to_utf8_and_honors_byte_order_mark() {
         assert_eq!(text("text/plain", "café".as_bytes()), "café");
         assert_eq!(
             text("text/plain; charset=latin1", b"\xef\xbb\xbfcaf\xc3\xa9"),

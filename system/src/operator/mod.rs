@@ -7,7 +7,7 @@ use std::io::{self, Write};
 
 use crate::config::{self, OperatorCommand, Resolution};
 use crate::reconciler::{Reconciler, ReconcilerError};
-use crate::store::operator::{Decided, Refusal};
+use crate::store::operator::{CommandResult, Rejection};
 use crate::store::{Store, StoreError};
 
 /// An error from an operator command.
@@ -17,28 +17,30 @@ pub(crate) enum OperatorError {
     Store(#[from] StoreError),
     #[error(transparent)]
     Reconciler(#[from] ReconcilerError),
-    #[error("cannot write the answer")]
+    #[error("cannot write to standard output")]
     Output(#[from] io::Error),
     /// The record's current state does not allow the command.
-    #[error("`{subject}`: {}", advice(*.refusal))]
-    Refused {
+    #[error("`{subject}`: {}", describe(*.rejection))]
+    Rejected {
         /// The job ID or `MessageId`.
         subject: String,
-        refusal: Refusal,
+        rejection: Rejection,
     },
 }
 
 /// Explains why a command was rejected and what to do next.
-fn advice(refusal: Refusal) -> &'static str {
-    match refusal {
-        Refusal::NotInQuarantine => "nothing in quarantine has this id; see `operator list`",
-        Refusal::Settled => "its record was settled already; see `operator show`",
-        Refusal::NoCause => "a replay needs a recorded cause; use `operator cause` first",
-        Refusal::NotResolved => {
-            "its outcome is unknown; check the outside service, then `operator resolve` it"
+fn describe(rejection: Rejection) -> &'static str {
+    match rejection {
+        Rejection::NotInQuarantine => "no quarantine record has this ID; see `operator list`",
+        Rejection::AlreadyClosed => {
+            "the record has already been replayed or resolved; see `operator show`"
         }
-        Refusal::Done => "the outside service performed its write; nothing is left to replay",
-        Refusal::NoJob => "the message names no job, so there is nothing to resolve or replay",
+        Rejection::NoCause => "a replay needs a recorded cause; use `operator cause` first",
+        Rejection::NotResolved => {
+            "the outcome is unknown; check the external service, then run `operator resolve`"
+        }
+        Rejection::Done => "the job was resolved as done; nothing is left to replay",
+        Rejection::NoJob => "the message has no job, so there is nothing to resolve or replay",
     }
 }
 
@@ -48,20 +50,22 @@ pub(crate) async fn run(settings: config::Operator) -> Result<(), OperatorError>
         OperatorCommand::List { json } => list(&store, json).await,
         OperatorCommand::Show { subject, json } => show::show(&store, &subject, json).await,
         OperatorCommand::Cause { subject, cause } => {
-            carried_out(&subject, store.record_cause(&subject, &cause).await?)
+            check_result(&subject, store.record_cause(&subject, &cause).await?)
         }
         OperatorCommand::Resolve {
             subject,
             resolution,
             checked,
         } => {
-            let decided = match resolution {
+            let result = match resolution {
                 Resolution::Done => store.resolve_done(&subject, &checked).await?,
                 Resolution::NotDone => store.resolve_not_done(&subject, &checked).await?,
             };
-            carried_out(&subject, decided)
+            check_result(&subject, result)
         }
-        OperatorCommand::Replay { subject } => carried_out(&subject, store.replay(&subject).await?),
+        OperatorCommand::Replay { subject } => {
+            check_result(&subject, store.replay(&subject).await?)
+        }
         OperatorCommand::Reconcile { reconciler, json } => reconcile(store, reconciler, json).await,
         OperatorCommand::Status { json } => status(&store, json).await,
         OperatorCommand::Pause => Ok(store.pause_fleet().await?),
@@ -73,10 +77,10 @@ pub(crate) async fn run(settings: config::Operator) -> Result<(), OperatorError>
     }
 }
 
-fn carried_out(subject: &str, decided: Decided) -> Result<(), OperatorError> {
-    decided.map_err(|refusal| OperatorError::Refused {
+fn check_result(subject: &str, result: CommandResult) -> Result<(), OperatorError> {
+    result.map_err(|rejection| OperatorError::Rejected {
         subject: subject.to_owned(),
-        refusal,
+        rejection,
     })
 }
 
@@ -90,14 +94,14 @@ async fn list(store: &Store, json: bool) -> Result<(), OperatorError> {
         let subject = record
             .job_id
             .map_or_else(|| record.message_id.clone(), |job| job.to_string());
-        let settled = match (&record.resolution, record.replayed_at) {
+        let state = match (&record.resolution, record.replayed_at) {
             (_, Some(_)) => "replayed",
             (Some(resolution), None) => resolution,
             (None, None) => "open",
         };
         writeln!(
             out,
-            "{subject}  {:15}  {} failed  at {}  {settled}",
+            "{subject}  {:15}  {} failed  at {}  {state}",
             record.label,
             record.counted,
             record.last_stage.as_deref().unwrap_or("-"),
@@ -112,19 +116,19 @@ async fn reconcile(
     json: bool,
 ) -> Result<(), OperatorError> {
     let reconciler = Reconciler::open(store, settings).await?;
-    let outcome = reconciler.once().await;
+    let outcome = reconciler.run_once().await;
     reconciler.close().await?;
-    let done = outcome?;
+    let counts = outcome?;
     if json {
-        return print_json(&done);
+        return print_json(&counts);
     }
     writeln!(
         io::stdout(),
-        "{} had ended before, {} failed, {} quarantined, {} can still be committed",
-        done.ended,
-        done.failed,
-        done.quarantined,
-        done.waiting
+        "{} already finished, {} failed, {} quarantined, {} waiting",
+        counts.ended,
+        counts.failed,
+        counts.quarantined,
+        counts.waiting
     )?;
     Ok(())
 }
@@ -140,15 +144,15 @@ async fn status(store: &Store, json: bool) -> Result<(), OperatorError> {
         write!(out, ": {reason}")?;
     }
     if let Some(left) = fleet.trial_left {
-        write!(out, ", {left} messages of a trial left")?;
+        write!(out, ", {left} messages left in the trial")?;
     }
     if let Some(since) = fleet.since {
         write!(out, ", since {since}")?;
     }
     writeln!(
         out,
-        "\n{} workers, {} in hand, {} pending, {} in quarantine",
-        fleet.workers, fleet.in_hand, fleet.pending, fleet.in_quarantine
+        "\n{} workers, {} in flight, {} pending, {} in quarantine",
+        fleet.workers, fleet.in_flight, fleet.pending, fleet.in_quarantine
     )?;
     Ok(())
 }
@@ -161,9 +165,9 @@ async fn outbox(store: &Store, settings: config::Outbox, json: bool) -> Result<(
     let age = backlog.oldest_unsent_seconds.unwrap_or_default();
     writeln!(
         io::stdout(),
-        "{} unsent, the oldest for {age:.1} s{}; {} unsendable",
+        "{} unsent (oldest: {age:.1}s{}), {} unsendable",
         backlog.unsent,
-        if backlog.lagging { ", too long" } else { "" },
+        if backlog.lagging { ", lagging" } else { "" },
         backlog.unsendable
     )?;
     Ok(())

@@ -8,20 +8,20 @@ use serde_json::{Value, json};
 
 use super::{OperatorError, print_json};
 use crate::store::Store;
-use crate::store::operator::{Record, Refusal};
+use crate::store::operator::{Record, Rejection};
 
 /// Prints the latest quarantine record for `subject`.
 ///
 /// JSON output has the exact content as base64. Text output decodes it as lossy UTF-8.
 pub(super) async fn show(store: &Store, subject: &str, json: bool) -> Result<(), OperatorError> {
     let Some(record) = store.record(subject).await? else {
-        return Err(OperatorError::Refused {
+        return Err(OperatorError::Rejected {
             subject: subject.to_owned(),
-            refusal: Refusal::NotInQuarantine,
+            rejection: Rejection::NotInQuarantine,
         });
     };
     if json {
-        return print_json(&whole(&record));
+        return print_json(&to_json(&record));
     }
     let summary = &record.summary;
     let mut out = io::stdout().lock();
@@ -32,7 +32,7 @@ pub(super) async fn show(store: &Store, subject: &str, json: bool) -> Result<(),
     writeln!(out, "label       {}", summary.label)?;
     writeln!(
         out,
-        "failed      {} attempts, the last at {}",
+        "failed      {} attempts, last stage: {}",
         summary.counted,
         or_dash(summary.last_stage.as_deref())
     )?;
@@ -48,10 +48,10 @@ pub(super) async fn show(store: &Store, subject: &str, json: bool) -> Result<(),
         or_dash(record.diagnostics.as_deref())
     )?;
     for attempt in record.attempts.as_array().into_iter().flatten() {
-        writeln!(out, "attempt     {}", line(attempt))?;
+        writeln!(out, "attempt     {}", format_fields(attempt))?;
     }
     for evidence in record.evidence.as_array().into_iter().flatten() {
-        writeln!(out, "evidence    {}", line(evidence))?;
+        writeln!(out, "evidence    {}", format_fields(evidence))?;
     }
     writeln!(
         out,
@@ -63,7 +63,7 @@ pub(super) async fn show(store: &Store, subject: &str, json: bool) -> Result<(),
     Ok(())
 }
 
-fn whole(record: &Record) -> Value {
+fn to_json(record: &Record) -> Value {
     let mut value = json!({
         "content_base64": STANDARD.encode(&record.content),
         "body_base64": STANDARD.encode(&record.body),
@@ -82,16 +82,16 @@ fn whole(record: &Record) -> Value {
 }
 
 /// Formats an object as `key=value` pairs, omitting nulls and `job_id`.
-fn line(object: &Value) -> String {
+fn format_fields(object: &Value) -> String {
     let members = object.as_object().into_iter().flatten();
-    let said = members.filter(|(name, value)| !value.is_null() && *name != "job_id");
-    let words: Vec<String> = said
+    let present = members.filter(|(name, value)| !value.is_null() && *name != "job_id");
+    let pairs: Vec<String> = present
         .map(|(name, value)| match value {
             Value::String(text) => format!("{name}={text}"),
             other => format!("{name}={other}"),
         })
         .collect();
-    words.join(" ")
+    pairs.join(" ")
 }
 
 fn or_dash(text: Option<&str>) -> &str {

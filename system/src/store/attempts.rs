@@ -4,7 +4,7 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::dependencies::Dependency;
-use super::{Purpose, Store, StoreError};
+use super::{Context, Store, StoreError};
 
 /// Identifies an attempt by its `MessageId` and its number, counted from 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,18 +23,18 @@ pub(crate) struct Received<'a> {
 
 /// The result of a step that requires an open attempt with a live owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum StepOutcome {
     /// The step is committed.
-    Taken,
+    Applied,
     /// The lock or lease was lost, but the attempt is still open.
-    NotNow,
-    /// The attempt is no longer open.
+    LeaseLost,
+    /// The attempt has already been closed.
     Superseded,
 }
 
 /// The outcome of an attempt that produced no result.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Ending {
+pub(crate) struct AttemptOutcome {
     /// The value for `attempts.state`.
     pub(crate) state: &'static str,
     /// Whether the attempt counts toward the attempt limit.
@@ -51,7 +51,7 @@ impl Store {
         incarnation: Uuid,
         batch: &[Received<'_>],
     ) -> Result<Vec<i32>, StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
             for received in batch {
                 sqlx::query(
@@ -79,16 +79,19 @@ impl Store {
             Ok(numbers)
         })
         .await
-        .to("record attempts")
+        .context("record attempts")
     }
 
     /// Records that the document was read and the parser is about to run.
     ///
     /// Also marks the document store as healthy if it was failing.
-    pub(crate) async fn enter_processing(&self, attempt: &AttemptKey) -> Result<Step, StoreError> {
-        self.limit(async {
+    pub(crate) async fn enter_processing(
+        &self,
+        attempt: &AttemptKey,
+    ) -> Result<StepOutcome, StoreError> {
+        self.with_timeout(async {
             let entered = sqlx::query(
-                "with well as (
+                "with recovered as (
                      update dependencies set failing = false, outage = false, last_success_at = clock_timestamp(),
                          outage_ended_at = case when outage then clock_timestamp() else outage_ended_at end
                      where name = $3 and failing)
@@ -101,12 +104,12 @@ impl Store {
             .execute(&self.pool)
             .await?;
             if entered.rows_affected() == 1 {
-                return Ok(Step::Taken);
+                return Ok(StepOutcome::Applied);
             }
-            self.why_refused(attempt).await
+            self.diagnose_rejection(attempt).await
         })
         .await
-        .to("record a stage")
+        .context("record a stage")
     }
 
     /// Closes an attempt without starting it.
@@ -115,21 +118,21 @@ impl Store {
         attempt: &AttemptKey,
         reason: &str,
     ) -> Result<(), StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let mut connection = self.pool.acquire().await?;
             step_back(&mut connection, attempt, reason).await
         })
         .await
-        .to("step back from an attempt")
+        .context("step back from an attempt")
     }
 
     /// Ends an open attempt. Does nothing if another process has already closed it.
     pub(crate) async fn end_attempt(
         &self,
         attempt: &AttemptKey,
-        ending: &Ending,
+        outcome: &AttemptOutcome,
     ) -> Result<(), StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             sqlx::query(
                 "update attempts set state = $3, counted = $4, reason = $5, diagnostics = $6,
                      ended_at = clock_timestamp()
@@ -137,20 +140,23 @@ impl Store {
             )
             .bind(&attempt.message_id)
             .bind(attempt.number)
-            .bind(ending.state)
-            .bind(ending.counted)
-            .bind(ending.reason)
-            .bind(without_nul(&ending.diagnostics))
+            .bind(outcome.state)
+            .bind(outcome.counted)
+            .bind(outcome.reason)
+            .bind(replace_nul(&outcome.diagnostics))
             .execute(&self.pool)
             .await
         })
         .await
         .map(|_| ())
-        .to("end an attempt")
+        .context("end an attempt")
     }
 
     /// Determines whether a step was rejected because of a lost lease or a closed attempt.
-    pub(super) async fn why_refused(&self, attempt: &AttemptKey) -> Result<Step, sqlx::Error> {
+    pub(super) async fn diagnose_rejection(
+        &self,
+        attempt: &AttemptKey,
+    ) -> Result<StepOutcome, sqlx::Error> {
         let open: bool = sqlx::query_scalar(
             "select state = 'started' from attempts where message_id = $1 and number = $2",
         )
@@ -158,7 +164,11 @@ impl Store {
         .bind(attempt.number)
         .fetch_one(&self.pool)
         .await?;
-        Ok(if open { Step::NotNow } else { Step::Superseded })
+        Ok(if open {
+            StepOutcome::LeaseLost
+        } else {
+            StepOutcome::Superseded
+        })
     }
 }
 
@@ -181,6 +191,6 @@ pub(super) async fn step_back(
 }
 
 /// Replaces NUL characters, which PostgreSQL cannot store in text.
-pub(super) fn without_nul(text: &str) -> String {
+pub(super) fn replace_nul(text: &str) -> String {
     text.replace('\0', "\u{fffd}")
 }

@@ -2,8 +2,8 @@
 
 use uuid::Uuid;
 
-use super::attempts::{AttemptKey, Step, without_nul};
-use super::{Purpose, Store, StoreError};
+use super::attempts::{AttemptKey, StepOutcome, replace_nul};
+use super::{Context, Store, StoreError};
 
 impl Store {
     /// Commits the result if the job is pending, the attempt is open and its owner is alive.
@@ -15,11 +15,11 @@ impl Store {
         attempt: &AttemptKey,
         job: Uuid,
         text: &str,
-        repeated: bool,
-    ) -> Result<Step, StoreError> {
-        self.limit(async {
-            if repeated && self.is_committed(attempt).await? {
-                return Ok(Step::Taken);
+        is_retry: bool,
+    ) -> Result<StepOutcome, StoreError> {
+        self.with_timeout(async {
+            if is_retry && self.is_committed(attempt).await? {
+                return Ok(StepOutcome::Applied);
             }
             let mut transaction = self.pool.begin().await?;
             let finished = sqlx::query(
@@ -39,26 +39,26 @@ impl Store {
             .await?;
             if ended.rows_affected() == 0 {
                 transaction.rollback().await?;
-                return self.why_refused(attempt).await;
+                return self.diagnose_rejection(attempt).await;
             }
             if finished.rows_affected() == 0 {
                 transaction.rollback().await?;
-                return Ok(Step::Superseded);
+                return Ok(StepOutcome::Superseded);
             }
             sqlx::query(
                 "insert into results (job_id, text, message_id, number) values ($1, $2, $3, $4)",
             )
             .bind(job)
-            .bind(without_nul(text))
+            .bind(replace_nul(text))
             .bind(&attempt.message_id)
             .bind(attempt.number)
             .execute(&mut *transaction)
             .await?;
             transaction.commit().await?;
-            Ok(Step::Taken)
+            Ok(StepOutcome::Applied)
         })
         .await
-        .to("commit a result")
+        .context("commit a result")
     }
 
     async fn is_committed(&self, attempt: &AttemptKey) -> Result<bool, sqlx::Error> {

@@ -9,37 +9,37 @@ use uuid::Uuid;
 use super::attempts::AttemptKey;
 
 /// The circumstances in which an attempt's owner died.
-struct Death {
+struct Crash {
     /// Whether the attempt recorded the intent of an external write, but no response.
-    intent: bool,
+    has_pending_write: bool,
     /// Whether the owner had been asked to stop.
     stop_requested: bool,
     /// The number of open attempts that the owner had.
-    in_hand: i32,
+    in_flight: i32,
 }
 
-impl Death {
+impl Crash {
     /// Returns the attempt's final state, whether it counts, and the reason.
-    fn ending(&self) -> (&'static str, bool, &'static str) {
-        let attributed = self.in_hand <= 1 && !self.stop_requested;
-        if self.intent {
-            let reason = "its owner died between the outside request and its answer";
+    fn outcome(&self) -> (&'static str, bool, &'static str) {
+        let attributed = self.in_flight <= 1 && !self.stop_requested;
+        if self.has_pending_write {
+            let reason = "the worker crashed while waiting for the external service";
             return ("outcome_unknown", attributed, reason);
         }
         if self.stop_requested {
-            return ("stopped", false, "its owner was asked to stop");
+            return ("stopped", false, "the worker was asked to stop");
         }
         if attributed {
             return (
                 "died",
                 true,
-                "its owner died with this message alone in hand",
+                "the worker crashed with only this message in flight",
             );
         }
         (
             "unattributed",
             false,
-            "its owner died with several messages in hand",
+            "the worker crashed with several messages in flight",
         )
     }
 }
@@ -48,15 +48,15 @@ struct OpenAttempt {
     message_id: String,
     number: i32,
     incarnation: Uuid,
-    intent: bool,
+    has_pending_write: bool,
     stop_requested: bool,
     dead: bool,
 }
 
-from_row!(OpenAttempt: message_id, number, incarnation, intent, stop_requested, dead);
+from_row!(OpenAttempt: message_id, number, incarnation, has_pending_write, stop_requested, dead);
 
 /// Sets the job on every attempt of this message that does not have one yet.
-pub(super) async fn adopt(
+pub(super) async fn link_attempts_to_job(
     connection: &mut PgConnection,
     message_id: &str,
     job: Uuid,
@@ -75,24 +75,24 @@ pub(super) async fn adopt(
 
 /// The result of checking a job's open attempts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Judged {
+pub(super) struct Sweep {
     /// Whether a live worker still has an open attempt.
-    pub(super) others_alive: bool,
+    pub(super) has_live_owner: bool,
     /// Whether this check counted a crash against the job.
-    pub(super) charged: bool,
+    pub(super) crash_counted: bool,
 }
 
 /// Closes the job's open attempts that belong to dead workers, skipping `except`.
-pub(super) async fn judge_others(
+pub(super) async fn close_dead_attempts(
     connection: &mut PgConnection,
     except: Option<&AttemptKey>,
     job: Uuid,
-    judge: Uuid,
-) -> Result<Judged, sqlx::Error> {
+    observer: Uuid,
+) -> Result<Sweep, sqlx::Error> {
     let open: Vec<OpenAttempt> = sqlx::query_as(
         "select a.message_id, a.number, a.incarnation, i.stop_requested_at is not null as stop_requested,
                 exists (select 1 from outside_writes w where w.job_id = a.job_id and w.state = 'intended'
-                        and w.message_id = a.message_id and w.number = a.number) as intent,
+                        and w.message_id = a.message_id and w.number = a.number) as has_pending_write,
                 is_dead(a.incarnation, $4) as dead
          from attempts a join incarnations i on i.id = a.incarnation
          where a.job_id = $3 and a.state in ('received', 'started')
@@ -102,31 +102,32 @@ pub(super) async fn judge_others(
     .bind(except.map(|attempt| &attempt.message_id))
     .bind(except.map(|attempt| attempt.number))
     .bind(job)
-    .bind(judge)
+    .bind(observer)
     .fetch_all(&mut *connection)
     .await?;
-    let mut judged = Judged::default();
+    let mut sweep = Sweep::default();
     for other in open {
         if !other.dead {
-            judged.others_alive = true;
+            sweep.has_live_owner = true;
             continue;
         }
-        let in_hand = judge_dead(connection, other.incarnation).await?;
-        let death = Death {
-            intent: other.intent && write_is_unknown(connection, job).await?,
+        let in_flight = declare_dead(connection, other.incarnation).await?;
+        let crash = Crash {
+            has_pending_write: other.has_pending_write
+                && mark_write_unknown(connection, job).await?,
             stop_requested: other.stop_requested,
-            in_hand,
+            in_flight,
         };
-        let ending = death.ending();
-        judged.charged |= ending.0 == "died";
-        end(connection, &other.message_id, other.number, ending).await?;
+        let outcome = crash.outcome();
+        sweep.crash_counted |= outcome.0 == "died";
+        close_attempt(connection, &other.message_id, other.number, outcome).await?;
     }
-    Ok(judged)
+    Ok(sweep)
 }
 
 /// Closes an attempt whose owner died before linking it to a job. Returns whether the crash counts
 /// against the message.
-pub(super) async fn judge_unknown(
+pub(super) async fn close_undecoded_attempt(
     connection: &mut PgConnection,
     message_id: &str,
     number: i32,
@@ -144,18 +145,18 @@ pub(super) async fn judge_unknown(
     let Some((owner, stop_requested)) = open else {
         return Ok(false);
     };
-    let in_hand = judge_dead(connection, owner).await?;
-    let death = Death {
-        intent: false,
+    let in_flight = declare_dead(connection, owner).await?;
+    let crash = Crash {
+        has_pending_write: false,
         stop_requested,
-        in_hand,
+        in_flight,
     };
-    let (state, counted, reason) = death.ending();
-    end(connection, message_id, number, (state, counted, reason)).await?;
+    let (state, counted, reason) = crash.outcome();
+    close_attempt(connection, message_id, number, (state, counted, reason)).await?;
     Ok(state == "died")
 }
 
-async fn end(
+async fn close_attempt(
     connection: &mut PgConnection,
     message_id: &str,
     number: i32,
@@ -177,15 +178,15 @@ async fn end(
 
 /// Marks a pending external write as `unknown`. Returns `false` if its response has just been
 /// recorded.
-async fn write_is_unknown(connection: &mut PgConnection, job: Uuid) -> Result<bool, sqlx::Error> {
-    let settled = sqlx::query(
-        "update outside_writes set state = 'unknown', answer = 'none: its owner died'
+async fn mark_write_unknown(connection: &mut PgConnection, job: Uuid) -> Result<bool, sqlx::Error> {
+    let updated = sqlx::query(
+        "update outside_writes set state = 'unknown', answer = 'none: the worker crashed'
          where job_id = $1 and state = 'intended'",
     )
     .bind(job)
     .execute(connection)
     .await?;
-    Ok(settled.rows_affected() > 0)
+    Ok(updated.rows_affected() > 0)
 }
 
 /// Declares `owner` dead and returns how many attempts it had open.
@@ -193,39 +194,39 @@ async fn write_is_unknown(connection: &mut PgConnection, job: Uuid) -> Result<bo
 /// The count is stored on the first call, because the attempts are then closed one at a time and
 /// must all see the same value. A crash with several open attempts starts a trial, and any crash
 /// restarts a running trial.
-pub(super) async fn judge_dead(
+pub(super) async fn declare_dead(
     connection: &mut PgConnection,
     owner: Uuid,
 ) -> Result<i32, sqlx::Error> {
-    let known: Option<i32> =
-        sqlx::query_scalar("select in_hand_at_death from incarnations where id = $1 for update")
+    let recorded: Option<i32> =
+        sqlx::query_scalar("select in_flight_at_crash from incarnations where id = $1 for update")
             .bind(owner)
             .fetch_one(&mut *connection)
             .await?;
-    if let Some(in_hand) = known {
-        return Ok(in_hand);
+    if let Some(in_flight) = recorded {
+        return Ok(in_flight);
     }
-    let (in_hand, crashed, trial_length): (i32, bool, i32) = sqlx::query_as(
-        "update incarnations i set judged_dead_at = clock_timestamp(),
-             in_hand_at_death = (select count(*) from attempts
+    let (in_flight, crashed, trial_length): (i32, bool, i32) = sqlx::query_as(
+        "update incarnations i set declared_dead_at = clock_timestamp(),
+             in_flight_at_crash = (select count(*) from attempts
                  where incarnation = i.id and state in ('received', 'started'))
          where id = $1
-         returning in_hand_at_death, stop_requested_at is null and ended_at is null, trial_length",
+         returning in_flight_at_crash, stop_requested_at is null and ended_at is null, trial_length",
     )
     .bind(owner)
     .fetch_one(&mut *connection)
     .await?;
-    if crashed && in_hand > 0 {
+    if crashed && in_flight > 0 {
         sqlx::query(
             "update fleet set trial_left = $2, trial_at = coalesce(trial_at, clock_timestamp())
              where $1 > 1 or trial_left is not null",
         )
-        .bind(in_hand)
+        .bind(in_flight)
         .bind(trial_length)
         .execute(connection)
         .await?;
     }
-    Ok(in_hand)
+    Ok(in_flight)
 }
 
 #[cfg(test)]
@@ -233,42 +234,45 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_death_is_charged_only_to_a_message_alone_in_hand() {
-        let death = Death {
-            intent: false,
+    fn crash_counts_only_with_one_message_in_flight() {
+        let crash = Crash {
+            has_pending_write: false,
             stop_requested: false,
-            in_hand: 1,
+            in_flight: 1,
         };
-        assert_eq!(death.ending().0, "died");
-        assert!(death.ending().1);
-        let several = Death {
-            in_hand: 2,
-            ..death
+        assert_eq!(crash.outcome().0, "died");
+        assert!(crash.outcome().1);
+        let several = Crash {
+            in_flight: 2,
+            ..crash
         };
-        assert_eq!(several.ending().0, "unattributed");
-        assert!(!several.ending().1);
+        assert_eq!(several.outcome().0, "unattributed");
+        assert!(!several.outcome().1);
     }
 
     #[test]
-    fn a_requested_stop_is_charged_to_nobody() {
-        let stopped = Death {
-            intent: false,
+    fn crash_after_stop_request_does_not_count() {
+        let stopped = Crash {
+            has_pending_write: false,
             stop_requested: true,
-            in_hand: 1,
+            in_flight: 1,
         };
-        assert_eq!((stopped.ending().0, stopped.ending().1), ("stopped", false));
+        assert_eq!(
+            (stopped.outcome().0, stopped.outcome().1),
+            ("stopped", false)
+        );
     }
 
     #[test]
-    fn an_intent_without_an_answer_is_an_unknown_outcome_in_every_death() {
+    fn pending_write_always_has_unknown_outcome() {
         for stop_requested in [false, true] {
-            for in_hand in [1, 5] {
-                let death = Death {
-                    intent: true,
+            for in_flight in [1, 5] {
+                let crash = Crash {
+                    has_pending_write: true,
                     stop_requested,
-                    in_hand,
+                    in_flight,
                 };
-                assert_eq!(death.ending().0, "outcome_unknown");
+                assert_eq!(crash.outcome().0, "outcome_unknown");
             }
         }
     }

@@ -10,28 +10,28 @@ use sqlx::{Connection as _, PgConnection};
 /// The timeout for operations on one pool. Clones share their state.
 #[derive(Clone)]
 pub(super) struct Deadline {
-    after: Duration,
-    last_missed: Arc<Mutex<Option<Instant>>>,
+    timeout: Duration,
+    last_timeout: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Deadline {
-    pub(super) fn new(after: Duration) -> Self {
+    pub(super) fn new(timeout: Duration) -> Self {
         Self {
-            after,
-            last_missed: Arc::default(),
+            timeout,
+            last_timeout: Arc::default(),
         }
     }
 
-    pub(super) async fn limit<T>(
+    pub(super) async fn with_timeout<T>(
         &self,
         work: impl Future<Output = Result<T, sqlx::Error>>,
     ) -> Result<T, sqlx::Error> {
         // Dropping the future returns its connection to the pool, so pin it here to record the
         // timeout first.
         let mut work = pin!(work);
-        let outcome = tokio::time::timeout(self.after, &mut work).await;
+        let outcome = tokio::time::timeout(self.timeout, &mut work).await;
         outcome.unwrap_or_else(|_| {
-            *self.last_missed() = Some(Instant::now());
+            *self.last_timeout() = Some(Instant::now());
             Err(sqlx::Error::Io(std::io::ErrorKind::TimedOut.into()))
         })
     }
@@ -40,20 +40,20 @@ impl Deadline {
     ///
     /// The pool's own check on release has no timeout, so an unresponsive connection would occupy
     /// its slot forever.
-    pub(super) async fn test(
+    pub(super) async fn ping_if_suspect(
         &self,
         connection: &mut PgConnection,
         age: Duration,
     ) -> Result<(), sqlx::Error> {
-        let is_suspect = self.last_missed().is_some_and(|at| at.elapsed() <= age);
+        let is_suspect = self.last_timeout().is_some_and(|at| at.elapsed() <= age);
         if is_suspect {
-            self.limit(connection.ping()).await?;
+            self.with_timeout(connection.ping()).await?;
         }
         Ok(())
     }
 
-    fn last_missed(&self) -> MutexGuard<'_, Option<Instant>> {
-        let last = self.last_missed.lock();
+    fn last_timeout(&self) -> MutexGuard<'_, Option<Instant>> {
+        let last = self.last_timeout.lock();
         last.unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -9,10 +9,10 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::attempts::{AttemptKey, step_back};
-use super::crashes::{adopt, judge_others};
+use super::crashes::{close_dead_attempts, link_attempts_to_job};
 use super::dependencies::Dependency;
-use super::fleet::pause_for_deaths;
-use super::{Purpose, Store, StoreError};
+use super::fleet::pause_for_crashes;
+use super::{Context, Store, StoreError};
 
 /// The action to take for a received message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(crate) enum Decision {
     /// Leave the message in the queue, because a live worker is processing the job.
     OwnerAlive,
     /// Quarantine the job without starting an attempt.
-    HandOver {
+    Quarantine {
         label: &'static str,
         /// The document's reference.
         document: String,
@@ -48,45 +48,45 @@ pub(crate) enum Decision {
 
 /// The thresholds that a decision uses.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Rules {
+pub(crate) struct Thresholds {
     /// The number of failed attempts after which a job is quarantined.
     pub(crate) attempt_limit: u32,
     /// The number of different jobs that must crash workers to trigger a health check.
-    pub(crate) deaths: u32,
+    pub(crate) crash_threshold: u32,
     /// The time window in which those crashes must occur.
-    pub(crate) death_window: Duration,
+    pub(crate) crash_window: Duration,
 }
 
 /// The inputs of a decision.
-struct Situation<'a> {
+struct Facts<'a> {
     state: &'a str,
     write: Option<&'a str>,
-    others_alive: bool,
+    has_live_owner: bool,
     failures: i64,
     last_failure: Option<&'a str>,
     last_dependency: Option<Dependency>,
     probed: bool,
-    several_deaths: bool,
+    has_several_crashes: bool,
     limit: u32,
 }
 
-impl Situation<'_> {
+impl Facts<'_> {
     fn decide(&self, document: String) -> Decision {
         if self.state != "pending" {
             return Decision::Duplicate;
         }
-        if self.others_alive {
+        if self.has_live_owner {
             return Decision::OwnerAlive;
         }
         // A write with an unknown outcome is never repeated, regardless of the failure count.
         if matches!(self.write, Some("intended" | "unknown")) {
-            return Decision::HandOver {
+            return Decision::Quarantine {
                 label: "outcome unknown",
                 document,
                 failures: 0,
             };
         }
-        if self.several_deaths {
+        if self.has_several_crashes {
             return Decision::Pause;
         }
         if self.failures >= i64::from(self.limit) {
@@ -97,7 +97,7 @@ impl Situation<'_> {
                 Some("timed out") => "timed out",
                 _ => "attempt limit",
             };
-            return Decision::HandOver {
+            return Decision::Quarantine {
                 label,
                 document,
                 failures: self.failures,
@@ -126,18 +126,19 @@ impl Store {
         &self,
         attempt: &AttemptKey,
         job: Uuid,
-        judge: Uuid,
-        rules: Rules,
+        observer: Uuid,
+        thresholds: Thresholds,
         probed: bool,
     ) -> Result<Decision, StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
-            let decision = decide(&mut transaction, attempt, job, judge, rules, probed).await?;
+            let decision =
+                decide(&mut transaction, attempt, job, observer, thresholds, probed).await?;
             transaction.commit().await?;
             Ok(decision)
         })
         .await
-        .to("decide what becomes of a message")
+        .context("decide how to handle a message")
     }
 }
 
@@ -145,8 +146,8 @@ async fn decide(
     connection: &mut PgConnection,
     attempt: &AttemptKey,
     job: Uuid,
-    judge: Uuid,
-    rules: Rules,
+    observer: Uuid,
+    thresholds: Thresholds,
     probed: bool,
 ) -> Result<Decision, sqlx::Error> {
     let row: Option<JobRow> =
@@ -162,8 +163,8 @@ async fn decide(
     else {
         return Ok(Decision::UnknownJob);
     };
-    adopt(connection, &attempt.message_id, job, series).await?;
-    let judged = judge_others(connection, Some(attempt), job, judge).await?;
+    link_attempts_to_job(connection, &attempt.message_id, job, series).await?;
+    let sweep = close_dead_attempts(connection, Some(attempt), job, observer).await?;
     let write: Option<String> =
         sqlx::query_scalar("select state from outside_writes where job_id = $1")
             .bind(job)
@@ -179,24 +180,25 @@ async fn decide(
         .bind(series)
         .fetch_one(&mut *connection)
         .await?;
-    let situation = Situation {
+    let facts = Facts {
         state: &state,
         write: write.as_deref(),
-        others_alive: judged.others_alive,
+        has_live_owner: sweep.has_live_owner,
         failures,
         last_failure: last_failure.as_deref(),
-        last_dependency: last_dependency.as_deref().and_then(Dependency::named),
+        last_dependency: last_dependency.as_deref().and_then(Dependency::from_name),
         probed,
-        several_deaths: judged.charged && several_deaths(connection, rules).await?,
-        limit: rules.attempt_limit,
+        has_several_crashes: sweep.crash_counted
+            && has_several_crashes(connection, thresholds).await?,
+        limit: thresholds.attempt_limit,
     };
-    let decision = situation.decide(document);
-    settle(connection, attempt, &decision).await?;
+    let decision = facts.decide(document);
+    apply(connection, attempt, &decision).await?;
     Ok(decision)
 }
 
 /// Starts the attempt or steps back, according to `decision`.
-async fn settle(
+async fn apply(
     connection: &mut PgConnection,
     attempt: &AttemptKey,
     decision: &Decision,
@@ -215,9 +217,9 @@ async fn settle(
         }
         Decision::Duplicate => "duplicate",
         Decision::OwnerAlive => "owner alive",
-        Decision::HandOver { .. } => "hand-over",
+        Decision::Quarantine { .. } => "quarantine",
         Decision::Pause => {
-            pause_for_deaths(connection).await?;
+            pause_for_crashes(connection).await?;
             "pause"
         }
         Decision::UnknownJob | Decision::ProbeFirst(_) => return Ok(()),
@@ -227,41 +229,41 @@ async fn settle(
 
 /// Returns whether enough different jobs have recently crashed workers to trigger a health check.
 /// Ignores crashes from before the last health check.
-pub(super) async fn several_deaths(
+pub(super) async fn has_several_crashes(
     connection: &mut PgConnection,
-    rules: Rules,
+    thresholds: Thresholds,
 ) -> Result<bool, sqlx::Error> {
     let jobs: i64 = sqlx::query_scalar(
         "select count(distinct job_id) from attempts, fleet
-         where state = 'died' and counted and ended_at > deaths_since
+         where state = 'died' and counted and ended_at > crashes_since
            and ended_at > clock_timestamp() - make_interval(secs => $1)",
     )
-    .bind(rules.death_window.as_secs_f64())
+    .bind(thresholds.crash_window.as_secs_f64())
     .fetch_one(connection)
     .await?;
-    Ok(jobs >= i64::from(rules.deaths))
+    Ok(jobs >= i64::from(thresholds.crash_threshold))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn situation() -> Situation<'static> {
-        Situation {
+    fn facts() -> Facts<'static> {
+        Facts {
             state: "pending",
             write: None,
-            others_alive: false,
+            has_live_owner: false,
             failures: 0,
             last_failure: None,
             last_dependency: None,
             probed: false,
-            several_deaths: false,
+            has_several_crashes: false,
             limit: 3,
         }
     }
 
-    fn decide(situation: &Situation<'_>) -> Decision {
-        situation.decide("M1".into())
+    fn decide(facts: &Facts<'_>) -> Decision {
+        facts.decide("M1".into())
     }
 
     fn start(performed: bool) -> Decision {
@@ -271,8 +273,8 @@ mod tests {
         }
     }
 
-    fn hand_over(label: &'static str, failures: i64) -> Decision {
-        Decision::HandOver {
+    fn quarantine(label: &'static str, failures: i64) -> Decision {
+        Decision::Quarantine {
             label,
             document: "M1".into(),
             failures,
@@ -280,117 +282,120 @@ mod tests {
     }
 
     #[test]
-    fn a_pending_job_below_the_limit_is_started() {
+    fn starts_pending_job_below_limit() {
         assert_eq!(
-            decide(&Situation {
+            decide(&Facts {
                 failures: 2,
-                ..situation()
+                ..facts()
             }),
             start(false)
         );
     }
 
     #[test]
-    fn a_finished_job_is_a_duplicate_whatever_else_holds() {
+    fn finished_job_is_always_a_duplicate() {
         for state in ["succeeded", "failed", "quarantined"] {
-            let finished = Situation {
+            let finished = Facts {
                 state,
-                others_alive: true,
+                has_live_owner: true,
                 failures: 9,
                 write: Some("unknown"),
-                ..situation()
+                ..facts()
             };
             assert_eq!(decide(&finished), Decision::Duplicate);
         }
     }
 
     #[test]
-    fn a_living_owner_is_left_alone_even_at_the_limit() {
-        let held = Situation {
-            others_alive: true,
+    fn live_owner_takes_precedence_over_limit() {
+        let held = Facts {
+            has_live_owner: true,
             failures: 3,
             write: Some("intended"),
-            ..situation()
+            ..facts()
         };
         assert_eq!(decide(&held), Decision::OwnerAlive);
     }
 
     #[test]
-    fn the_receive_after_the_last_failure_hands_over() {
-        let spent = Situation {
+    fn quarantines_at_limit() {
+        let exhausted = Facts {
             failures: 3,
             last_failure: Some("x"),
-            ..situation()
+            ..facts()
         };
-        assert_eq!(decide(&spent), hand_over("attempt limit", 3));
-        let slow = Situation {
+        assert_eq!(decide(&exhausted), quarantine("attempt limit", 3));
+        let slow = Facts {
             failures: 3,
             last_failure: Some("timed out"),
-            ..situation()
+            ..facts()
         };
-        assert_eq!(decide(&slow), hand_over("timed out", 3));
+        assert_eq!(decide(&slow), quarantine("timed out", 3));
         assert_eq!(
-            decide(&Situation {
+            decide(&Facts {
                 failures: 1,
                 limit: 1,
-                ..situation()
+                ..facts()
             }),
-            hand_over("attempt limit", 1)
+            quarantine("attempt limit", 1)
         );
     }
 
     #[test]
-    fn a_dependency_that_failed_last_is_probed_before_the_hand_over() {
-        let spent = Situation {
+    fn probes_failed_dependency_before_quarantine() {
+        let exhausted = Facts {
             failures: 3,
-            last_dependency: Some(Dependency::Outside),
-            ..situation()
+            last_dependency: Some(Dependency::ExternalService),
+            ..facts()
         };
-        assert_eq!(decide(&spent), Decision::ProbeFirst(Dependency::Outside));
-        let probed = Situation {
+        assert_eq!(
+            decide(&exhausted),
+            Decision::ProbeFirst(Dependency::ExternalService)
+        );
+        let probed = Facts {
             probed: true,
-            ..spent
+            ..exhausted
         };
-        assert_eq!(decide(&probed), hand_over("attempt limit", 3));
+        assert_eq!(decide(&probed), quarantine("attempt limit", 3));
     }
 
     #[test]
-    fn several_deaths_pause_before_anybody_is_given_up() {
-        let suspicious = Situation {
+    fn several_crashes_pause_before_quarantine() {
+        let suspicious = Facts {
             failures: 3,
-            several_deaths: true,
-            ..situation()
+            has_several_crashes: true,
+            ..facts()
         };
         assert_eq!(decide(&suspicious), Decision::Pause);
     }
 
     #[test]
-    fn an_unknown_outcome_is_handed_over_whatever_the_count() {
+    fn quarantines_unknown_outcome_at_any_count() {
         for failures in [0, 3] {
             for write in ["intended", "unknown"] {
-                let unknown = Situation {
+                let unknown = Facts {
                     failures,
                     write: Some(write),
-                    ..situation()
+                    ..facts()
                 };
-                assert_eq!(decide(&unknown), hand_over("outcome unknown", 0));
+                assert_eq!(decide(&unknown), quarantine("outcome unknown", 0));
             }
         }
     }
 
     #[test]
-    fn a_performed_write_is_skipped_and_one_not_performed_is_not() {
+    fn skips_write_only_if_performed() {
         assert_eq!(
-            decide(&Situation {
+            decide(&Facts {
                 write: Some("performed"),
-                ..situation()
+                ..facts()
             }),
             start(true)
         );
         assert_eq!(
-            decide(&Situation {
+            decide(&Facts {
                 write: Some("not_performed"),
-                ..situation()
+                ..facts()
             }),
             start(false)
         );

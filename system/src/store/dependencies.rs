@@ -5,36 +5,38 @@
 
 use sqlx::PgConnection;
 
-use super::attempts::{AttemptKey, Ending, without_nul};
-use super::{Purpose, Store, StoreError};
+use super::attempts::{AttemptKey, AttemptOutcome, replace_nul};
+use super::{Context, Store, StoreError};
 
 /// A service that workers call, with a row in the `dependencies` table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dependency {
     DocumentStore,
-    Outside,
+    ExternalService,
 }
 
 impl Dependency {
-    pub(crate) const ALL: [Self; 2] = [Self::DocumentStore, Self::Outside];
+    pub(crate) const ALL: [Self; 2] = [Self::DocumentStore, Self::ExternalService];
 
     /// Returns the name used in the database and in reports.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::DocumentStore => "document store",
-            Self::Outside => "outside service",
+            Self::ExternalService => "outside service",
         }
     }
 
-    pub(crate) fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|known| known.name() == name)
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        Self::ALL
+            .into_iter()
+            .find(|dependency| dependency.name() == name)
     }
 }
 
 /// The cause to which a failed dependency call is attributed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Blame {
-    /// The message, because there is no evidence of an outage.
+    /// The message, because nothing indicates an outage.
     Message,
     /// An outage. The failure does not count.
     Outage,
@@ -45,53 +47,53 @@ impl Store {
     ///
     /// Declares an outage if a health probe has `confirmed` it, or if `threshold` different jobs
     /// have failed since the dependency's last success.
-    pub(crate) async fn fail_on_dependency(
+    pub(crate) async fn record_dependency_failure(
         &self,
         attempt: &AttemptKey,
         dependency: Dependency,
-        ending: Option<&Ending>,
+        outcome: Option<&AttemptOutcome>,
         confirmed: bool,
-        enough: u32,
+        threshold: u32,
     ) -> Result<Blame, StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
-            let blame = blame(
+            let blame = record_failure(
                 &mut transaction,
                 attempt,
                 dependency,
-                ending,
+                outcome,
                 confirmed,
-                enough,
+                threshold,
             )
             .await?;
             transaction.commit().await?;
             Ok(blame)
         })
         .await
-        .to("record a dependency's failure")
+        .context("record a dependency's failure")
     }
 
     /// Declares an outage that was found by a health probe.
     pub(crate) async fn declare_outage(&self, dependency: Dependency) -> Result<(), StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
             declare(&mut transaction, dependency).await?;
             transaction.commit().await
         })
         .await
-        .to("declare an outage")
+        .context("declare an outage")
     }
 }
 
-async fn blame(
+async fn record_failure(
     connection: &mut PgConnection,
     attempt: &AttemptKey,
     dependency: Dependency,
-    ending: Option<&Ending>,
+    outcome: Option<&AttemptOutcome>,
     confirmed: bool,
-    enough: u32,
+    threshold: u32,
 ) -> Result<Blame, sqlx::Error> {
-    if let Some(ending) = ending {
+    if let Some(outcome) = outcome {
         sqlx::query(
             "update attempts set state = $3, counted = $4, reason = $5, diagnostics = $6,
                  ended_at = clock_timestamp()
@@ -99,10 +101,10 @@ async fn blame(
         )
         .bind(&attempt.message_id)
         .bind(attempt.number)
-        .bind(ending.state)
-        .bind(ending.counted)
-        .bind(ending.reason)
-        .bind(without_nul(&ending.diagnostics))
+        .bind(outcome.state)
+        .bind(outcome.counted)
+        .bind(outcome.reason)
+        .bind(replace_nul(&outcome.diagnostics))
         .execute(&mut *connection)
         .await?;
     }
@@ -116,7 +118,7 @@ async fn blame(
         .bind(dependency.name())
         .execute(&mut *connection)
         .await?;
-    let (jobs, lasts): (i64, bool) = sqlx::query_as(
+    let (jobs, in_known_outage): (i64, bool) = sqlx::query_as(
         "select (select count(distinct a.job_id) from attempts a
                  where a.dependency = $1 and a.ended_at > d.last_success_at),
                 f.paused_reason is not distinct from $1
@@ -129,11 +131,11 @@ async fn blame(
     .bind(attempt.number)
     .fetch_one(&mut *connection)
     .await?;
-    if lasts && !confirmed {
-        take_back(connection, dependency).await?;
+    if in_known_outage && !confirmed {
+        uncount_failures(connection, dependency).await?;
         return Ok(Blame::Outage);
     }
-    if !confirmed && jobs < i64::from(enough) {
+    if !confirmed && jobs < i64::from(threshold) {
         return Ok(Blame::Message);
     }
     declare(connection, dependency).await?;
@@ -146,7 +148,7 @@ async fn declare(connection: &mut PgConnection, dependency: Dependency) -> Resul
         .bind(dependency.name())
         .execute(&mut *connection)
         .await?;
-    take_back(connection, dependency).await?;
+    uncount_failures(connection, dependency).await?;
     sqlx::query(
         "update fleet set paused_reason = $1, paused_at = clock_timestamp() where paused_reason is null",
     )
@@ -158,7 +160,7 @@ async fn declare(connection: &mut PgConnection, dependency: Dependency) -> Resul
 
 /// Stops counting the failures that occurred since the dependency's last success or that overlapped
 /// an outage.
-async fn take_back(
+async fn uncount_failures(
     connection: &mut PgConnection,
     dependency: Dependency,
 ) -> Result<(), sqlx::Error> {
@@ -177,7 +179,7 @@ async fn take_back(
 }
 
 /// Marks the dependency as healthy. Writes nothing unless it was failing.
-pub(super) async fn worked(
+pub(super) async fn record_success(
     connection: &mut PgConnection,
     dependency: Dependency,
 ) -> Result<(), sqlx::Error> {

@@ -2,18 +2,18 @@
 
 use uuid::Uuid;
 
-use super::attempts::{AttemptKey, Step, without_nul};
-use super::dependencies::{Dependency, worked};
-use super::{Purpose, Store, StoreError};
+use super::attempts::{AttemptKey, StepOutcome, replace_nul};
+use super::dependencies::{Dependency, record_success};
+use super::{Context, Store, StoreError};
 
 /// A definite outcome of an external write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Known {
+pub(crate) enum KnownOutcome {
     Performed,
     NotPerformed,
 }
 
-impl Known {
+impl KnownOutcome {
     fn state(self) -> &'static str {
         match self {
             Self::Performed => "performed",
@@ -27,13 +27,13 @@ impl Store {
     /// owner is alive.
     ///
     /// Send the request only if this step is applied.
-    pub(crate) async fn intend_write(
+    pub(crate) async fn record_intent(
         &self,
         attempt: &AttemptKey,
         job: Uuid,
         text: &str,
-    ) -> Result<Step, StoreError> {
-        self.limit(async {
+    ) -> Result<StepOutcome, StoreError> {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
             let intended = sqlx::query(
                 "insert into outside_writes as w (job_id, state, message_id, number, text)
@@ -51,12 +51,12 @@ impl Store {
             .bind(&attempt.message_id)
             .bind(attempt.number)
             .bind(job)
-            .bind(without_nul(text))
+            .bind(replace_nul(text))
             .execute(&mut *transaction)
             .await?;
             if intended.rows_affected() == 0 {
                 transaction.rollback().await?;
-                return self.why_refused(attempt).await;
+                return self.diagnose_rejection(attempt).await;
             }
             sqlx::query(
                 "update attempts set stage = 'outside-intended' where message_id = $1 and number = $2",
@@ -66,21 +66,21 @@ impl Store {
             .execute(&mut *transaction)
             .await?;
             transaction.commit().await?;
-            Ok(Step::Taken)
+            Ok(StepOutcome::Applied)
         })
         .await
-        .to("record the intent of an outside write")
+        .context("record the intent of an external write")
     }
 
     /// Records the response to a write, if the attempt is open and its owner is alive.
-    pub(crate) async fn write_answered(
+    pub(crate) async fn record_response(
         &self,
         attempt: &AttemptKey,
         job: Uuid,
-        known: Known,
-        answer: &str,
-    ) -> Result<Step, StoreError> {
-        self.limit(async {
+        outcome: KnownOutcome,
+        response: &str,
+    ) -> Result<StepOutcome, StoreError> {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
             let recorded = sqlx::query(
                 "update outside_writes w set state = $4, answer = $5, answered_at = clock_timestamp()
@@ -91,16 +91,16 @@ impl Store {
             .bind(&attempt.message_id)
             .bind(attempt.number)
             .bind(job)
-            .bind(known.state())
-            .bind(without_nul(answer))
+            .bind(outcome.state())
+            .bind(replace_nul(response))
             .execute(&mut *transaction)
             .await?;
             if recorded.rows_affected() == 0 {
                 transaction.rollback().await?;
-                return self.why_refused(attempt).await;
+                return self.diagnose_rejection(attempt).await;
             }
-            if known == Known::Performed {
-                worked(&mut transaction, Dependency::Outside).await?;
+            if outcome == KnownOutcome::Performed {
+                record_success(&mut transaction, Dependency::ExternalService).await?;
                 sqlx::query(
                     "update attempts set stage = 'outside-performed' where message_id = $1 and number = $2",
                 )
@@ -110,20 +110,20 @@ impl Store {
                 .await?;
             }
             transaction.commit().await?;
-            Ok(Step::Taken)
+            Ok(StepOutcome::Applied)
         })
         .await
-        .to("record the outside service's answer")
+        .context("record the external service's response")
     }
 
     /// Marks the write's outcome as unknown and ends the attempt. The write is never retried.
-    pub(crate) async fn write_unknown(
+    pub(crate) async fn record_unknown_outcome(
         &self,
         attempt: &AttemptKey,
         job: Uuid,
-        why: &str,
+        reason: &str,
     ) -> Result<(), StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
             sqlx::query(
                 "update outside_writes set state = 'unknown', answer = $4
@@ -132,7 +132,7 @@ impl Store {
             .bind(&attempt.message_id)
             .bind(attempt.number)
             .bind(job)
-            .bind(without_nul(why))
+            .bind(replace_nul(reason))
             .execute(&mut *transaction)
             .await?;
             sqlx::query(
@@ -142,35 +142,35 @@ impl Store {
             )
             .bind(&attempt.message_id)
             .bind(attempt.number)
-            .bind(without_nul(why))
+            .bind(replace_nul(reason))
             .execute(&mut *transaction)
             .await?;
             transaction.commit().await
         })
         .await
-        .to("record an unknown outcome")
+        .context("record an unknown outcome")
     }
 
     /// Stores a response that arrived after its attempt was closed.
-    pub(crate) async fn keep_evidence(
+    pub(crate) async fn record_evidence(
         &self,
         attempt: &AttemptKey,
         job: Uuid,
-        what: &str,
+        description: &str,
     ) -> Result<(), StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             sqlx::query(
                 "insert into evidence (job_id, message_id, number, what) values ($1, $2, $3, $4)",
             )
             .bind(job)
             .bind(&attempt.message_id)
             .bind(attempt.number)
-            .bind(without_nul(what))
+            .bind(replace_nul(description))
             .execute(&self.pool)
             .await
         })
         .await
         .map(|_| ())
-        .to("keep evidence")
+        .context("store evidence")
     }
 }

@@ -5,12 +5,12 @@ use sqlx::PgConnection;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::crashes::{judge_dead, judge_others, judge_unknown};
-use super::decision::{Rules, several_deaths};
-use super::{Purpose, Store, StoreError};
+use super::crashes::{close_dead_attempts, close_undecoded_attempt, declare_dead};
+use super::decision::{Thresholds, has_several_crashes};
+use super::{Context, Store, StoreError};
 
 /// The pause reason when several jobs have crashed workers within a short time.
-pub(crate) const SEVERAL_DEATHS: &str = "several deaths";
+pub(crate) const SEVERAL_CRASHES: &str = "several crashes";
 /// The pause reason set by `operator pause`.
 pub(crate) const OPERATOR: &str = "operator";
 
@@ -25,16 +25,16 @@ pub(crate) struct Fleet {
 from_row!(Fleet: stopped_reason, paused_reason, trial_left);
 
 /// The fleet's mode, and whether any dead worker still has open attempts.
-struct Glance {
-    died_in_hand: bool,
+struct Snapshot {
+    has_dead_workers: bool,
     fleet: Fleet,
 }
 
-from_row!(Glance: died_in_hand; fleet = Fleet::from_row);
+from_row!(Snapshot: has_dead_workers; fleet = Fleet::from_row);
 
 impl Fleet {
     /// Returns how many messages one worker may have in flight.
-    pub(crate) fn in_hand(&self, configured: usize) -> usize {
+    pub(crate) fn max_in_flight(&self, configured: usize) -> usize {
         if self.stopped_reason.is_some() || self.paused_reason.is_some() {
             0
         } else if self.trial_left.is_some() {
@@ -53,14 +53,14 @@ pub(crate) struct FleetStatus {
     #[serde(with = "time::serde::rfc3339::option")]
     pub(crate) since: Option<OffsetDateTime>,
     pub(crate) trial_left: Option<i32>,
-    pub(crate) in_hand: i64,
+    pub(crate) in_flight: i64,
     pub(crate) workers: i64,
     pub(crate) in_quarantine: i64,
     pub(crate) pending: i64,
 }
 
 from_row!(
-    FleetStatus: mode, reason, since, trial_left, in_hand, workers, in_quarantine, pending
+    FleetStatus: mode, reason, since, trial_left, in_flight, workers, in_quarantine, pending
 );
 
 impl Store {
@@ -68,39 +68,44 @@ impl Store {
     ///
     /// Workers call this before every receive, so a crash affects the mode immediately. If no
     /// worker has died, it runs a single statement.
-    pub(crate) async fn fleet(&self, judge: Uuid, rules: Rules) -> Result<Fleet, StoreError> {
-        self.limit(async {
-            let seen = self.glance(judge).await?;
-            if !seen.died_in_hand {
-                return Ok(seen.fleet);
+    pub(crate) async fn fleet(
+        &self,
+        observer: Uuid,
+        thresholds: Thresholds,
+    ) -> Result<Fleet, StoreError> {
+        self.with_timeout(async {
+            let snapshot = self.snapshot(observer).await?;
+            if !snapshot.has_dead_workers {
+                return Ok(snapshot.fleet);
             }
-            self.judge_the_dead(judge).await?;
-            self.sweep(judge, rules).await?;
-            Ok(self.glance(judge).await?.fleet)
+            self.declare_dead_workers(observer).await?;
+            self.sweep(observer, thresholds).await?;
+            Ok(self.snapshot(observer).await?.fleet)
         })
         .await
-        .to("ask what the fleet may do")
+        .context("read the fleet's mode")
     }
 
-    async fn glance(&self, judge: Uuid) -> Result<Glance, sqlx::Error> {
+    async fn snapshot(&self, observer: Uuid) -> Result<Snapshot, sqlx::Error> {
         sqlx::query_as(
-            "select exists (select 1 from died_in_hand($1)) as died_in_hand,
+            "select exists (select 1 from dead_with_open_attempts($1)) as has_dead_workers,
                     stopped_reason, paused_reason, trial_left from fleet",
         )
-        .bind(judge)
+        .bind(observer)
         .fetch_one(&self.pool)
         .await
     }
 
-    async fn judge_the_dead(&self, judge: Uuid) -> Result<(), sqlx::Error> {
-        let dead: Vec<Uuid> =
-            sqlx::query_scalar("select id from died_in_hand($1) where judged_dead_at is null")
-                .bind(judge)
-                .fetch_all(&self.pool)
-                .await?;
+    async fn declare_dead_workers(&self, observer: Uuid) -> Result<(), sqlx::Error> {
+        let dead: Vec<Uuid> = sqlx::query_scalar(
+            "select id from dead_with_open_attempts($1) where declared_dead_at is null",
+        )
+        .bind(observer)
+        .fetch_all(&self.pool)
+        .await?;
         for owner in dead {
             let mut transaction = self.pool.begin().await?;
-            judge_dead(&mut transaction, owner).await?;
+            declare_dead(&mut transaction, owner).await?;
             transaction.commit().await?;
         }
         Ok(())
@@ -109,31 +114,31 @@ impl Store {
     /// Closes the open attempts of dead workers, even if their messages are never received again.
     ///
     /// Each attempt gets its own transaction, so concurrent sweeps cannot deadlock.
-    async fn sweep(&self, judge: Uuid, rules: Rules) -> Result<(), sqlx::Error> {
+    async fn sweep(&self, observer: Uuid, thresholds: Thresholds) -> Result<(), sqlx::Error> {
         let open: Vec<(String, i32, Option<Uuid>)> = sqlx::query_as(
             "select a.message_id, a.number, a.job_id
-             from attempts a join died_in_hand($1) i on i.id = a.incarnation
-             where a.state in ('received', 'started') and i.judged_dead_at is not null",
+             from attempts a join dead_with_open_attempts($1) i on i.id = a.incarnation
+             where a.state in ('received', 'started') and i.declared_dead_at is not null",
         )
-        .bind(judge)
+        .bind(observer)
         .fetch_all(&self.pool)
         .await?;
         for (message_id, number, job) in open {
             let mut transaction = self.pool.begin().await?;
-            let charged = match job {
+            let crash_counted = match job {
                 Some(job) => {
                     sqlx::query("select 1 from jobs where id = $1 for no key update")
                         .bind(job)
                         .execute(&mut *transaction)
                         .await?;
-                    judge_others(&mut transaction, None, job, judge)
+                    close_dead_attempts(&mut transaction, None, job, observer)
                         .await?
-                        .charged
+                        .crash_counted
                 }
-                None => judge_unknown(&mut transaction, &message_id, number).await?,
+                None => close_undecoded_attempt(&mut transaction, &message_id, number).await?,
             };
-            if charged && several_deaths(&mut transaction, rules).await? {
-                pause_for_deaths(&mut transaction).await?;
+            if crash_counted && has_several_crashes(&mut transaction, thresholds).await? {
+                pause_for_crashes(&mut transaction).await?;
             }
             transaction.commit().await?;
         }
@@ -143,7 +148,7 @@ impl Store {
     /// Counts one message toward the trial, and ends the trial after the last one. Does nothing
     /// while the fleet is paused or stopped.
     pub(crate) async fn advance_trial(&self) -> Result<(), StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
             let advanced = sqlx::query(
                 "update fleet set trial_left = trial_left - 1
@@ -161,31 +166,35 @@ impl Store {
             transaction.commit().await
         })
         .await
-        .to("advance the trial")
+        .context("advance the trial")
     }
 
     /// Stops the fleet until an operator resumes it.
     pub(crate) async fn stop_fleet(&self, reason: &str) -> Result<(), StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let mut connection = self.pool.acquire().await?;
             stop(&mut connection, reason).await
         })
         .await
-        .to("stop the fleet")
+        .context("stop the fleet")
     }
 
     /// Ends the pause if it has this `reason` and has lasted at least `min_seconds`. Returns
     /// whether it ended.
-    pub(crate) async fn end_pause(&self, reason: &str, at_least: f64) -> Result<bool, StoreError> {
-        self.limit(async {
+    pub(crate) async fn end_pause(
+        &self,
+        reason: &str,
+        min_seconds: f64,
+    ) -> Result<bool, StoreError> {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
             let ended = sqlx::query(
                 "update fleet set paused_reason = null, paused_at = null,
-                     deaths_since = case when $1 = 'several deaths' then clock_timestamp() else deaths_since end
+                     crashes_since = case when $1 = 'several crashes' then clock_timestamp() else crashes_since end
                  where paused_reason = $1 and paused_at + make_interval(secs => $2) <= clock_timestamp()",
             )
             .bind(reason)
-            .bind(at_least)
+            .bind(min_seconds)
             .execute(&mut *transaction)
             .await?;
             sqlx::query(
@@ -199,24 +208,24 @@ impl Store {
             Ok(ended.rows_affected() > 0)
         })
         .await
-        .to("end a pause")
+        .context("end a pause")
     }
 
     /// Attributes the recent crashes to an outage of `dependency`, so that they no longer count.
     /// The fleet stays paused until the dependency recovers.
-    pub(crate) async fn blame_deaths_on(&self, dependency: &str) -> Result<(), StoreError> {
-        self.limit(async {
+    pub(crate) async fn attribute_crashes_to(&self, dependency: &str) -> Result<(), StoreError> {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
             sqlx::query(
                 "update attempts set counted = false, state = 'outage', dependency = $1
-                 from fleet f where state = 'died' and ended_at > f.deaths_since",
+                 from fleet f where state = 'died' and ended_at > f.crashes_since",
             )
             .bind(dependency)
             .execute(&mut *transaction)
             .await?;
             sqlx::query(
-                "update fleet set paused_reason = $1, deaths_since = clock_timestamp()
-                 where paused_reason = 'several deaths'",
+                "update fleet set paused_reason = $1, crashes_since = clock_timestamp()
+                 where paused_reason = 'several crashes'",
             )
             .bind(dependency)
             .execute(&mut *transaction)
@@ -224,12 +233,12 @@ impl Store {
             transaction.commit().await
         })
         .await
-        .to("take back the charge for several deaths")
+        .context("attribute crashes to an outage")
     }
 
     /// Pauses the fleet at an operator's request.
     pub(crate) async fn pause_fleet(&self) -> Result<(), StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
             sqlx::query("update fleet set paused_reason = $1, paused_at = clock_timestamp()")
                 .bind(OPERATOR)
@@ -241,14 +250,14 @@ impl Store {
             transaction.commit().await
         })
         .await
-        .to("pause the fleet")
+        .context("pause the fleet")
     }
 
     /// Ends a stop or a pause at an operator's request.
     ///
     /// This resets the window for the quarantine rate, but does not end a trial.
     pub(crate) async fn resume_fleet(&self) -> Result<(), StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
             sqlx::query(
                 "update fleet set stopped_reason = null, stopped_at = null, paused_reason = null,
@@ -262,11 +271,11 @@ impl Store {
             transaction.commit().await
         })
         .await
-        .to("resume the fleet")
+        .context("resume the fleet")
     }
 
     pub(crate) async fn fleet_status(&self) -> Result<FleetStatus, StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             sqlx::query_as(
                 "select case when stopped_reason is not null then 'stopped'
                              when paused_reason is not null then 'paused'
@@ -274,7 +283,7 @@ impl Store {
                         coalesce(stopped_reason, paused_reason) as reason,
                         coalesce(stopped_at, paused_at, trial_at) as since, trial_left,
                         (select count(*) from attempts a join incarnations i on i.id = a.incarnation
-                         where a.state in ('received', 'started') and may_act(i.id)) as in_hand,
+                         where a.state in ('received', 'started') and may_act(i.id)) as in_flight,
                         (select count(*) from incarnations where may_act(id)) as workers,
                         (select count(*) from quarantine
                          where resolution is distinct from 'done' and replayed_at is null) as in_quarantine,
@@ -285,7 +294,7 @@ impl Store {
             .await
         })
         .await
-        .to("read the fleet's status")
+        .context("read the fleet's status")
     }
 }
 
@@ -302,12 +311,12 @@ pub(super) async fn stop(connection: &mut PgConnection, reason: &str) -> Result<
 }
 
 /// Pauses the fleet until every dependency has been probed.
-pub(super) async fn pause_for_deaths(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
+pub(super) async fn pause_for_crashes(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
     sqlx::query(
         "update fleet set paused_reason = $1, paused_at = clock_timestamp()
          where paused_reason is null",
     )
-    .bind(SEVERAL_DEATHS)
+    .bind(SEVERAL_CRASHES)
     .execute(connection)
     .await
     .map(|_| ())
@@ -318,15 +327,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stopped_outweighs_paused_outweighs_trial_outweighs_normal() {
+    fn mode_limits_messages_in_flight() {
         let mut fleet = Fleet::default();
-        assert_eq!(fleet.in_hand(5), 5);
+        assert_eq!(fleet.max_in_flight(5), 5);
         fleet.trial_left = Some(3);
-        assert_eq!(fleet.in_hand(5), 1);
+        assert_eq!(fleet.max_in_flight(5), 1);
         fleet.paused_reason = Some("outside service".into());
-        assert_eq!(fleet.in_hand(5), 0);
+        assert_eq!(fleet.max_in_flight(5), 0);
         fleet.paused_reason = None;
         fleet.stopped_reason = Some("quarantine full".into());
-        assert_eq!(fleet.in_hand(5), 0);
+        assert_eq!(fleet.max_in_flight(5), 0);
     }
 }

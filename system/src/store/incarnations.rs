@@ -7,12 +7,12 @@ use sqlx::postgres::types::PgInterval;
 use sqlx::{ConnectOptions, PgConnection, Row as _};
 use uuid::Uuid;
 
-use super::{Purpose, Store, StoreError};
+use super::{Context, Store, StoreError};
 
 /// The timeout for releasing the lock on a connection that may be broken.
-const RELEASE: Duration = Duration::from_millis(200);
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(200);
 /// The first key of every incarnation's advisory lock. Must match `lock_is_held` in the schema.
-const LOCKS: i32 = 7301;
+const LOCK_NAMESPACE: i32 = 7301;
 
 /// An incarnation and the connection that holds its lock. PostgreSQL releases the lock within
 /// milliseconds of a crash.
@@ -25,10 +25,10 @@ pub(crate) struct Session {
 
 /// The result of renewing a lease.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Beat {
-    Held,
+pub(crate) enum Renewal {
+    Renewed,
     /// The process had been declared dead, and the declaration is now withdrawn.
-    Reversed,
+    Revived,
 }
 
 impl Store {
@@ -42,7 +42,7 @@ impl Store {
         trial_length: u32,
     ) -> Result<Session, StoreError> {
         let incarnation = Uuid::now_v7();
-        self.limit(async {
+        self.with_timeout(async {
             let mut connection = self.options.connect().await?;
             let number: i32 = sqlx::query_scalar(
                 "insert into incarnations (id, host, pid, lease, lease_until, trial_length)
@@ -64,25 +64,29 @@ impl Store {
             })
         })
         .await
-        .to("begin an incarnation")
+        .context("register an incarnation")
     }
 
     /// Records a stop request. A later crash does not count against any message.
-    pub(crate) async fn stop_requested(&self, incarnation: Uuid) -> Result<(), StoreError> {
-        self.mark("stop_requested_at", incarnation).await
+    pub(crate) async fn record_stop_request(&self, incarnation: Uuid) -> Result<(), StoreError> {
+        self.set_timestamp("stop_requested_at", incarnation).await
     }
 
     /// Records that the incarnation has shut down cleanly.
-    pub(crate) async fn incarnation_ended(&self, incarnation: Uuid) -> Result<(), StoreError> {
-        self.mark("ended_at", incarnation).await
+    pub(crate) async fn end_incarnation(&self, incarnation: Uuid) -> Result<(), StoreError> {
+        self.set_timestamp("ended_at", incarnation).await
     }
 
-    async fn mark(&self, what: &'static str, incarnation: Uuid) -> Result<(), StoreError> {
-        let statement = match what {
+    async fn set_timestamp(
+        &self,
+        column: &'static str,
+        incarnation: Uuid,
+    ) -> Result<(), StoreError> {
+        let statement = match column {
             "ended_at" => "update incarnations set ended_at = clock_timestamp() where id = $1",
             _ => "update incarnations set stop_requested_at = clock_timestamp() where id = $1",
         };
-        self.limit(async {
+        self.with_timeout(async {
             sqlx::query(statement)
                 .bind(incarnation)
                 .execute(&self.pool)
@@ -90,14 +94,14 @@ impl Store {
         })
         .await
         .map(|_| ())
-        .to("record the end of an incarnation")
+        .context("record a shutdown")
     }
 }
 
 impl Session {
     /// Renews the lease. If this process was declared dead, the same transaction withdraws the
     /// declaration.
-    pub(crate) async fn beat(&mut self) -> Result<Beat, StoreError> {
+    pub(crate) async fn renew_lease(&mut self) -> Result<Renewal, StoreError> {
         let Self {
             incarnation,
             connection,
@@ -105,13 +109,13 @@ impl Session {
             ..
         } = self;
         store
-            .limit(beat(connection, *incarnation))
+            .with_timeout(renew_lease(connection, *incarnation))
             .await
-            .to("renew the lease")
+            .context("renew the lease")
     }
 
     /// Opens a new connection, takes the lock again and renews the lease.
-    pub(crate) async fn reconnect(&mut self) -> Result<Beat, StoreError> {
+    pub(crate) async fn reconnect(&mut self) -> Result<Renewal, StoreError> {
         let Self {
             incarnation,
             number,
@@ -119,7 +123,7 @@ impl Session {
             store,
         } = self;
         store
-            .limit(async {
+            .with_timeout(async {
                 let mut fresh = store.options.connect().await?;
                 // A renewal can fail without breaking the connection, so the old one may still hold
                 // the lock.
@@ -131,26 +135,26 @@ impl Session {
                 .bind(*incarnation)
                 .execute(&mut fresh)
                 .await?;
-                let outcome = beat(&mut fresh, *incarnation).await?;
+                let outcome = renew_lease(&mut fresh, *incarnation).await?;
                 *connection = fresh;
                 Ok(outcome)
             })
             .await
-            .to("report back")
+            .context("reconnect to the database")
     }
 }
 
 /// Releases the connection's advisory locks, ignoring errors.
 async fn release(connection: &mut PgConnection) {
     let released = sqlx::query("select pg_advisory_unlock_all()").execute(connection);
-    let _ = tokio::time::timeout(RELEASE, released).await;
+    let _ = tokio::time::timeout(RELEASE_TIMEOUT, released).await;
 }
 
 async fn lock(connection: &mut PgConnection, number: i32) -> Result<(), sqlx::Error> {
     // Block until the lock is free: the server may not have noticed yet that the old connection is
     // gone.
     sqlx::query("select pg_advisory_lock($1, $2)")
-        .bind(LOCKS)
+        .bind(LOCK_NAMESPACE)
         .bind(number)
         .execute(connection)
         .await
@@ -163,45 +167,52 @@ async fn lock(connection: &mut PgConnection, number: i32) -> Result<(), sqlx::Er
 /// The statements are sent in one round trip, so a process that is suspended partway holds no row
 /// locks. The first two wait for transactions that are declaring this process dead or quarantining
 /// its jobs. The third then starts with a snapshot that includes their changes.
-async fn beat(connection: &mut PgConnection, incarnation: Uuid) -> Result<Beat, sqlx::Error> {
+async fn renew_lease(
+    connection: &mut PgConnection,
+    incarnation: Uuid,
+) -> Result<Renewal, sqlx::Error> {
     let statements = format!(
         "select 1 from incarnations where id = '{incarnation}' for update;
          select 1 from attempts a join incarnations i on i.id = a.incarnation
-         where i.id = '{incarnation}' and i.judged_dead_at is not null and a.counted for update of a;
-         with before as (select judged_dead_at from incarnations where id = '{incarnation}'),
-         beaten as (
+         where i.id = '{incarnation}' and i.declared_dead_at is not null and a.counted for update of a;
+         with before as (select declared_dead_at from incarnations where id = '{incarnation}'),
+         renewed as (
              update incarnations i
              set beat_at = clock_timestamp(), lease_until = clock_timestamp() + lease,
                  connected_at = case when lease_until <= clock_timestamp()
                                      then clock_timestamp() else connected_at end,
-                 judged_dead_at = null, in_hand_at_death = null
+                 declared_dead_at = null, in_flight_at_crash = null
              from before where i.id = '{incarnation}'
-             returning before.judged_dead_at is not null as judged),
-         charged as (
+             returning before.declared_dead_at is not null as was_dead),
+         presumed as (
              select a.message_id, a.number, a.job_id, a.state,
                  exists (select 1 from quarantine q
                          where (q.job_id = a.job_id and q.series = a.series)
                             or (q.job_id is null and q.message_id = a.message_id)) as final
              from attempts a
-             where (select judged from beaten) and a.incarnation = '{incarnation}'
+             where (select was_dead from renewed) and a.incarnation = '{incarnation}'
                and (a.state = 'died' or (a.state = 'outcome_unknown' and a.reason <> 'outcome unknown'))),
          kept as (
              insert into evidence (job_id, message_id, number, what)
-             select job_id, message_id, number, 'its owner reported back: it had not died'
-             from charged where final and state = 'died' and job_id is not null),
+             select job_id, message_id, number, 'the worker was presumed dead but is alive'
+             from presumed where final and state = 'died' and job_id is not null),
          reversed as (
              update attempts a set counted = false,
                  state = case a.state when 'died' then 'unattributed' else a.state end,
-                 reason = 'the charge was reversed: its owner reported back'
-             from charged c
+                 reason = 'no longer counted: the worker is alive'
+             from presumed c
              where not c.final and a.message_id = c.message_id and a.number = c.number)
-         select judged from beaten"
+         select was_dead from renewed"
     );
     let rows = sqlx::raw_sql(sqlx::AssertSqlSafe(statements))
         .fetch_all(connection)
         .await?;
-    let judged: bool = rows.last().ok_or(sqlx::Error::RowNotFound)?.try_get(0)?;
-    Ok(if judged { Beat::Reversed } else { Beat::Held })
+    let was_dead: bool = rows.last().ok_or(sqlx::Error::RowNotFound)?.try_get(0)?;
+    Ok(if was_dead {
+        Renewal::Revived
+    } else {
+        Renewal::Renewed
+    })
 }
 
 fn interval(duration: Duration) -> PgInterval {

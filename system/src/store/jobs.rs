@@ -4,7 +4,7 @@ use serde_json::Value;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::{Purpose, Store, StoreError};
+use super::{Context, Store, StoreError};
 use crate::message;
 
 /// The result of a submission.
@@ -13,9 +13,9 @@ pub(crate) enum Submitted {
     /// A job and its outbox row were created.
     New(Uuid),
     /// An identical request already created this job.
-    Same(Uuid),
+    Existing(Uuid),
     /// The key was already used for a different request.
-    Other,
+    Conflict,
 }
 
 /// A job's status, as reported to clients.
@@ -41,11 +41,11 @@ impl Store {
         document: &str,
         metadata: Option<&Value>,
     ) -> Result<Submitted, StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let job = Uuid::now_v7();
             let mut transaction = self.pool.begin().await?;
-            if let Some(known) = submitted(&mut transaction, key, hash).await? {
-                return Ok(known);
+            if let Some(existing) = find_by_key(&mut transaction, key, hash).await? {
+                return Ok(existing);
             }
             let inserted = sqlx::query(
                 "insert into jobs (id, request_key, request_hash, document, metadata)
@@ -59,7 +59,7 @@ impl Store {
             .execute(&mut *transaction)
             .await?;
             if inserted.rows_affected() == 0 {
-                return submitted(&mut transaction, key, hash)
+                return find_by_key(&mut transaction, key, hash)
                     .await?
                     .ok_or(sqlx::Error::RowNotFound);
             }
@@ -72,11 +72,11 @@ impl Store {
             Ok(Submitted::New(job))
         })
         .await
-        .to("record the job")
+        .context("record the job")
     }
 
     pub(crate) async fn status(&self, job: Uuid) -> Result<Option<Status>, StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             sqlx::query_as(
                 "select j.state, j.label, r.text, f.summary as error, j.metadata
                  from jobs j left join results r on r.job_id = j.id
@@ -88,11 +88,11 @@ impl Store {
             .await
         })
         .await
-        .to("read the job")
+        .context("read the job")
     }
 }
 
-async fn submitted(
+async fn find_by_key(
     connection: &mut PgConnection,
     key: &str,
     hash: &[u8],
@@ -102,11 +102,11 @@ async fn submitted(
             .bind(key)
             .fetch_optional(connection)
             .await?;
-    Ok(row.map(|(job, known)| {
-        if known == hash {
-            Submitted::Same(job)
+    Ok(row.map(|(job, existing)| {
+        if existing == hash {
+            Submitted::Existing(job)
         } else {
-            Submitted::Other
+            Submitted::Conflict
         }
     }))
 }

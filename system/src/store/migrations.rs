@@ -15,14 +15,16 @@ const FILES: &[(&str, &str)] = &files![
     "0003_outside",
     "0004_failures",
     "0005_fleet",
-    "0006_observer_lease",
+    "0006_observers",
     "0007_plans"
 ];
 
 pub(super) fn migrator() -> Migrator {
     let migration = |(name, sql): &(&'static str, &'static str)| {
-        let (version, description) = name.split_once('_').expect("a number and a name");
-        let version = version.parse().expect("a number");
+        let (version, description) = name
+            .split_once('_')
+            .expect("migrations are named `VERSION_NAME`");
+        let version = version.parse().expect("the version is a number");
         let (kind, sql) = (MigrationType::Simple, SqlStr::from_static(sql));
         Migration::new(version, description.into(), kind, sql, false)
     };
@@ -34,13 +36,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn all_files_are_embedded_as_sqlx_reads_them() {
+    async fn embeds_every_migration_file() {
         let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/migrations");
         let read = Migrator::new(std::path::Path::new(folder)).await.unwrap();
-        let told = |migrator: &Migrator| -> Vec<_> {
+        let summarize = |migrator: &Migrator| -> Vec<_> {
             let each = |it: &Migration| (it.version, it.description.clone(), it.checksum.clone());
             migrator.iter().map(each).collect()
         };
-        assert_eq!(told(&migrator()), told(&read));
+        assert_eq!(summarize(&migrator()), summarize(&read));
     }
 }

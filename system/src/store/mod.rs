@@ -32,31 +32,31 @@ use self::deadline::Deadline;
 use crate::config;
 
 /// The initial delay between retries while the database is unavailable.
-const FIRST_WAIT: Duration = Duration::from_millis(50);
+const INITIAL_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// A failed database operation.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot {what}")]
+#[error("cannot {action}")]
 pub(crate) struct StoreError {
-    what: &'static str,
+    action: &'static str,
     source: sqlx::Error,
 }
 
 impl StoreError {
     /// Returns whether a retry may succeed, as after a lost connection, an overload or a
     /// serialization failure.
-    pub(crate) fn passes(&self) -> bool {
-        passes(&self.source)
+    pub(crate) fn is_transient(&self) -> bool {
+        is_transient(&self.source)
     }
 }
 
 /// Adds the name of the failed operation to a database error.
-trait Purpose<T> {
-    fn to(self, what: &'static str) -> Result<T, StoreError>;
+trait Context<T> {
+    fn context(self, action: &'static str) -> Result<T, StoreError>;
 }
 
-impl<T> Purpose<T> for Result<T, sqlx::Error> {
-    fn to(self, what: &'static str) -> Result<T, StoreError> {
-        self.map_err(|source| StoreError { what, source })
+impl<T> Context<T> for Result<T, sqlx::Error> {
+    fn context(self, action: &'static str) -> Result<T, StoreError> {
+        self.map_err(|source| StoreError { action, source })
     }
 }
 
@@ -66,17 +66,17 @@ pub(crate) struct Store {
     pool: PgPool,
     options: PgConnectOptions,
     deadline: Deadline,
-    retry: Duration,
+    max_retry_delay: Duration,
 }
 
 impl Store {
     /// Opens a pool, retrying transient errors indefinitely.
-    pub(crate) async fn wait_for(
+    pub(crate) async fn connect_with_retry(
         settings: &config::Database,
         role: &str,
         connections: u32,
     ) -> Result<Self, StoreError> {
-        insist(settings.retry, || {
+        retry(settings.max_retry_delay, || {
             Self::connect(settings, role, connections)
         })
         .await
@@ -89,9 +89,9 @@ impl Store {
         connections: u32,
     ) -> Result<Self, StoreError> {
         let timeout = settings.timeout;
-        let trust = settings.trust;
+        let ping_after = settings.ping_after;
         let options = PgConnectOptions::from_str(&settings.url)
-            .to("read DATABASE_URL")?
+            .context("read DATABASE_URL")?
             .ssl_mode(PgSslMode::Disable)
             .application_name(&format!("document-service {role}"))
             .options([
@@ -111,26 +111,31 @@ impl Store {
             // Connections are checked on release, so only those that have been idle need another
             // ping.
             .test_before_acquire(false)
-            .before_acquire(move |connection, rest| {
+            .before_acquire(move |connection, metadata| {
                 Box::pin(async move {
-                    if rest.idle_for >= trust {
+                    if metadata.idle_for >= ping_after {
                         connection.ping().await?;
                     }
                     Ok(true)
                 })
             })
-            .after_release(move |connection, used| {
+            .after_release(move |connection, metadata| {
                 let deadline = on_release.clone();
-                Box::pin(async move { deadline.test(connection, used.age).await.map(|()| true) })
+                Box::pin(async move {
+                    deadline
+                        .ping_if_suspect(connection, metadata.age)
+                        .await
+                        .map(|()| true)
+                })
             })
             .connect_with(options.clone())
             .await
-            .to("connect to the database")?;
+            .context("connect to the database")?;
         Ok(Self {
             pool,
             options,
             deadline,
-            retry: settings.retry,
+            max_retry_delay: settings.max_retry_delay,
         })
     }
 
@@ -140,59 +145,59 @@ impl Store {
             .run(&self.pool)
             .await
             .map_err(|error| sqlx::Error::Migrate(Box::new(error)))
-            .to("migrate the database")
+            .context("migrate the database")
     }
 
     /// Checks that the database responds.
-    pub(crate) async fn answers(&self) -> Result<(), StoreError> {
-        self.limit(async { sqlx::query("select 1").execute(&self.pool).await })
+    pub(crate) async fn ping(&self) -> Result<(), StoreError> {
+        self.with_timeout(async { sqlx::query("select 1").execute(&self.pool).await })
             .await
             .map(|_| ())
-            .to("ask the database whether it is well")
+            .context("ping the database")
     }
 
     /// Runs `work`, retrying transient errors indefinitely. `work` must be idempotent.
     ///
     /// The retries have no limit because a worker must not continue until its step is committed.
-    pub(crate) async fn insist<T, F>(&self, work: impl FnMut() -> F) -> Result<T, StoreError>
+    pub(crate) async fn retry<T, F>(&self, work: impl FnMut() -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>>,
     {
-        insist(self.retry, work).await
+        retry(self.max_retry_delay, work).await
     }
 
-    async fn limit<T>(
+    async fn with_timeout<T>(
         &self,
         work: impl Future<Output = Result<T, sqlx::Error>>,
     ) -> Result<T, sqlx::Error> {
-        self.deadline.limit(work).await
+        self.deadline.with_timeout(work).await
     }
 }
 
-async fn insist<T, F>(longest_wait: Duration, mut work: impl FnMut() -> F) -> Result<T, StoreError>
+async fn retry<T, F>(max_delay: Duration, mut work: impl FnMut() -> F) -> Result<T, StoreError>
 where
     F: Future<Output = Result<T, StoreError>>,
 {
-    let mut wait = FIRST_WAIT;
+    let mut wait = INITIAL_RETRY_DELAY;
     loop {
         match work().await {
-            Err(error) if error.passes() => {
-                tracing::warn!("{}; trying again", crate::text(error));
+            Err(error) if error.is_transient() => {
+                tracing::warn!("{}; trying again", crate::error_chain(error));
                 tokio::time::sleep(wait).await;
-                wait = (wait * 2).min(longest_wait);
+                wait = (wait * 2).min(max_delay);
             }
-            settled => return settled,
+            result => return result,
         }
     }
 }
 
-fn passes(error: &sqlx::Error) -> bool {
+fn is_transient(error: &sqlx::Error) -> bool {
     match error {
         sqlx::Error::Io(_)
         | sqlx::Error::Protocol(_)
         | sqlx::Error::PoolTimedOut
         | sqlx::Error::WorkerCrashed => true,
-        sqlx::Error::Database(answer) => answer.code().is_some_and(|code| code_passes(&code)),
+        sqlx::Error::Database(error) => error.code().is_some_and(|code| is_transient_code(&code)),
         _ => false,
     }
 }
@@ -204,7 +209,7 @@ fn passes(error: &sqlx::Error) -> bool {
 /// - 40: transaction rollback
 /// - 53: insufficient resources
 /// - 57: operator intervention
-fn code_passes(code: &str) -> bool {
+fn is_transient_code(code: &str) -> bool {
     ["08", "25", "40", "53", "57"]
         .iter()
         .any(|class| code.starts_with(class))
@@ -215,21 +220,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lost_connections_pass_and_missing_rows_do_not() {
-        assert!(passes(&sqlx::Error::PoolTimedOut));
-        assert!(passes(&sqlx::Error::Io(
+    fn connection_errors_are_transient() {
+        assert!(is_transient(&sqlx::Error::PoolTimedOut));
+        assert!(is_transient(&sqlx::Error::Io(
             std::io::ErrorKind::ConnectionReset.into()
         )));
-        assert!(!passes(&sqlx::Error::RowNotFound));
+        assert!(!is_transient(&sqlx::Error::RowNotFound));
     }
 
     #[test]
-    fn what_the_database_refuses_for_now_passes_and_a_broken_promise_does_not() {
+    fn classifies_sqlstate_codes() {
         for code in ["08006", "25006", "25P03", "40001", "53300", "57P03"] {
-            assert!(code_passes(code), "{code}");
+            assert!(is_transient_code(code), "{code}");
         }
         for code in ["22021", "23505", "28P01", "42P01"] {
-            assert!(!code_passes(code), "{code}");
+            assert!(!is_transient_code(code), "{code}");
         }
     }
 }

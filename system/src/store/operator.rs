@@ -5,7 +5,7 @@ use sqlx::PgConnection;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
-use super::{Purpose, Store, StoreError};
+use super::{Context, Store, StoreError};
 use crate::message;
 
 /// A quarantine record without its content or history.
@@ -46,11 +46,11 @@ from_row!(
 
 /// The reason why an operator command was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum Rejection {
     /// No quarantine record has this ID.
     NotInQuarantine,
     /// The latest record has already been replayed or resolved.
-    Settled,
+    AlreadyClosed,
     /// A replay requires a recorded cause.
     NoCause,
     /// The outcome is unknown, so a replay requires `resolve not-done`.
@@ -62,10 +62,10 @@ pub(crate) enum Refusal {
 }
 
 /// The result of an operator command.
-pub(crate) type Decided = Result<(), Refusal>;
+pub(crate) type CommandResult = Result<(), Rejection>;
 
 /// The fields of a job's latest record that determine which commands are allowed.
-struct Latest {
+struct LatestRecord {
     id: i64,
     job_id: Option<Uuid>,
     label: String,
@@ -74,28 +74,28 @@ struct Latest {
     replayed: bool,
 }
 
-from_row!(Latest: id, job_id, label, cause, resolution, replayed);
+from_row!(LatestRecord: id, job_id, label, cause, resolution, replayed);
 
-impl Latest {
-    fn may_replay(&self) -> Decided {
+impl LatestRecord {
+    fn check_replay(&self) -> CommandResult {
         if self.replayed {
-            return Err(Refusal::Settled);
+            return Err(Rejection::AlreadyClosed);
         }
         if self.resolution.as_deref() == Some("done") {
-            return Err(Refusal::Done);
+            return Err(Rejection::Done);
         }
         if self.cause.is_none() {
-            return Err(Refusal::NoCause);
+            return Err(Rejection::NoCause);
         }
         if self.label == "outcome unknown" && self.resolution.is_none() {
-            return Err(Refusal::NotResolved);
+            return Err(Rejection::NotResolved);
         }
         Ok(())
     }
 
-    fn may_resolve(&self) -> Decided {
+    fn check_resolve(&self) -> CommandResult {
         if self.replayed || self.resolution.is_some() {
-            return Err(Refusal::Settled);
+            return Err(Rejection::AlreadyClosed);
         }
         Ok(())
     }
@@ -104,7 +104,7 @@ impl Latest {
 impl Store {
     /// Returns all quarantine records, oldest first.
     pub(crate) async fn quarantined(&self) -> Result<Vec<Summary>, StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             sqlx::query_as(
                 "select job_id, message_id, label, counted, last_stage, quarantined_at, cause,
                         resolution, replayed_at
@@ -114,12 +114,12 @@ impl Store {
             .await
         })
         .await
-        .to("list the quarantine")
+        .context("list quarantine records")
     }
 
     /// Returns the latest record for a job ID or `MessageId`.
     pub(crate) async fn record(&self, subject: &str) -> Result<Option<Record>, StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             sqlx::query_as(
                 "select q.job_id, q.message_id, q.label, q.counted, q.last_stage, q.quarantined_at,
                         q.cause, q.resolution, q.replayed_at, q.body, q.content, q.media_type,
@@ -134,7 +134,7 @@ impl Store {
             .await
         })
         .await
-        .to("read a quarantine record")
+        .context("read a quarantine record")
     }
 
     /// Stores the cause that an operator found.
@@ -142,23 +142,23 @@ impl Store {
         &self,
         subject: &str,
         cause: &str,
-    ) -> Result<Decided, StoreError> {
-        self.limit(async {
+    ) -> Result<CommandResult, StoreError> {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
-            let Some(latest) = latest(&mut transaction, subject).await? else {
-                return Ok(Err(Refusal::NotInQuarantine));
+            let Some(latest) = lock_latest_record(&mut transaction, subject).await? else {
+                return Ok(Err(Rejection::NotInQuarantine));
             };
             sqlx::query("update quarantine set cause = $2, cause_at = now() where id = $1")
                 .bind(latest.id)
                 .bind(cause)
                 .execute(&mut *transaction)
                 .await?;
-            remember(&mut transaction, latest.job_id, "cause", cause).await?;
+            log_action(&mut transaction, latest.job_id, "cause", cause).await?;
             transaction.commit().await?;
             Ok(Ok(()))
         })
         .await
-        .to("record a cause")
+        .context("record a cause")
     }
 
     /// Records that the external write was performed, and completes the job with the text that was
@@ -167,19 +167,19 @@ impl Store {
         &self,
         subject: &str,
         checked: &str,
-    ) -> Result<Decided, StoreError> {
-        self.limit(async {
+    ) -> Result<CommandResult, StoreError> {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
-            let (latest, job) = match settleable(&mut transaction, subject).await? {
+            let (latest, job) = match lock_job_record(&mut transaction, subject).await? {
                 Ok(found) => found,
-                Err(refusal) => return Ok(Err(refusal)),
+                Err(rejection) => return Ok(Err(rejection)),
             };
-            if let Err(refusal) = latest.may_resolve() {
-                return Ok(Err(refusal));
+            if let Err(rejection) = latest.check_resolve() {
+                return Ok(Err(rejection));
             }
             record_resolution(&mut transaction, &latest, "done", checked).await?;
             sqlx::query(
-                "update outside_writes set state = 'performed', answer = 'an operator checked'
+                "update outside_writes set state = 'performed', answer = 'checked by an operator'
                  where job_id = $1",
             )
             .bind(job)
@@ -203,7 +203,7 @@ impl Store {
             Ok(Ok(()))
         })
         .await
-        .to("resolve a job as done")
+        .context("resolve a job as done")
     }
 
     /// Records that the external write was not performed, which allows a replay.
@@ -211,19 +211,19 @@ impl Store {
         &self,
         subject: &str,
         checked: &str,
-    ) -> Result<Decided, StoreError> {
-        self.limit(async {
+    ) -> Result<CommandResult, StoreError> {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
-            let (latest, job) = match settleable(&mut transaction, subject).await? {
+            let (latest, job) = match lock_job_record(&mut transaction, subject).await? {
                 Ok(found) => found,
-                Err(refusal) => return Ok(Err(refusal)),
+                Err(rejection) => return Ok(Err(rejection)),
             };
-            if let Err(refusal) = latest.may_resolve() {
-                return Ok(Err(refusal));
+            if let Err(rejection) = latest.check_resolve() {
+                return Ok(Err(rejection));
             }
             record_resolution(&mut transaction, &latest, "not done", checked).await?;
             sqlx::query(
-                "update outside_writes set state = 'not_performed', answer = 'an operator checked'
+                "update outside_writes set state = 'not_performed', answer = 'checked by an operator'
                  where job_id = $1 and state in ('intended', 'unknown')",
             )
             .bind(job)
@@ -233,22 +233,22 @@ impl Store {
             Ok(Ok(()))
         })
         .await
-        .to("resolve a job as not done")
+        .context("resolve a job as not done")
     }
 
     /// Enqueues the job again through the outbox.
     ///
     /// This starts a new series, which resets the attempt count. Earlier attempts and records are
     /// kept.
-    pub(crate) async fn replay(&self, subject: &str) -> Result<Decided, StoreError> {
-        self.limit(async {
+    pub(crate) async fn replay(&self, subject: &str) -> Result<CommandResult, StoreError> {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
-            let (latest, job) = match settleable(&mut transaction, subject).await? {
+            let (latest, job) = match lock_job_record(&mut transaction, subject).await? {
                 Ok(found) => found,
-                Err(refusal) => return Ok(Err(refusal)),
+                Err(rejection) => return Ok(Err(rejection)),
             };
-            if let Err(refusal) = latest.may_replay() {
-                return Ok(Err(refusal));
+            if let Err(rejection) = latest.check_replay() {
+                return Ok(Err(rejection));
             }
             sqlx::query("update quarantine set replayed_at = now() where id = $1")
                 .bind(latest.id)
@@ -266,22 +266,22 @@ impl Store {
                 .bind(message::body(job))
                 .execute(&mut *transaction)
                 .await?;
-            remember(&mut transaction, Some(job), "replay", "").await?;
+            log_action(&mut transaction, Some(job), "replay", "").await?;
             transaction.commit().await?;
             Ok(Ok(()))
         })
         .await
-        .to("replay a job")
+        .context("replay a job")
     }
 }
 
 /// Locks and returns the latest record for `subject`.
 ///
 /// Locks the job's row first, as all other transactions do, to avoid deadlocks.
-async fn latest(
+async fn lock_latest_record(
     connection: &mut PgConnection,
     subject: &str,
-) -> Result<Option<Latest>, sqlx::Error> {
+) -> Result<Option<LatestRecord>, sqlx::Error> {
     sqlx::query("select 1 from jobs where id::text = $1 for no key update")
         .bind(subject)
         .execute(&mut *connection)
@@ -296,22 +296,22 @@ async fn latest(
     .await
 }
 
-async fn settleable(
+async fn lock_job_record(
     connection: &mut PgConnection,
     subject: &str,
-) -> Result<Result<(Latest, Uuid), Refusal>, sqlx::Error> {
-    Ok(match latest(connection, subject).await? {
-        None => Err(Refusal::NotInQuarantine),
+) -> Result<Result<(LatestRecord, Uuid), Rejection>, sqlx::Error> {
+    Ok(match lock_latest_record(connection, subject).await? {
+        None => Err(Rejection::NotInQuarantine),
         Some(latest) => match latest.job_id {
             Some(job) => Ok((latest, job)),
-            None => Err(Refusal::NoJob),
+            None => Err(Rejection::NoJob),
         },
     })
 }
 
 async fn record_resolution(
     connection: &mut PgConnection,
-    latest: &Latest,
+    latest: &LatestRecord,
     resolution: &str,
     checked: &str,
 ) -> Result<(), sqlx::Error> {
@@ -323,7 +323,7 @@ async fn record_resolution(
     .bind(checked)
     .execute(&mut *connection)
     .await?;
-    remember(
+    log_action(
         connection,
         latest.job_id,
         &format!("resolve {resolution}"),
@@ -332,7 +332,7 @@ async fn record_resolution(
     .await
 }
 
-async fn remember(
+async fn log_action(
     connection: &mut PgConnection,
     job: Option<Uuid>,
     action: &str,
@@ -351,8 +351,8 @@ async fn remember(
 mod tests {
     use super::*;
 
-    fn record(label: &str) -> Latest {
-        Latest {
+    fn record(label: &str) -> LatestRecord {
+        LatestRecord {
             id: 1,
             job_id: Some(Uuid::nil()),
             label: label.into(),
@@ -363,40 +363,40 @@ mod tests {
     }
 
     #[test]
-    fn a_replay_needs_a_cause() {
-        assert_eq!(record("attempt limit").may_replay(), Ok(()));
-        let unexplained = Latest {
+    fn replay_requires_cause() {
+        assert_eq!(record("attempt limit").check_replay(), Ok(()));
+        let unexplained = LatestRecord {
             cause: None,
             ..record("attempt limit")
         };
-        assert_eq!(unexplained.may_replay(), Err(Refusal::NoCause));
+        assert_eq!(unexplained.check_replay(), Err(Rejection::NoCause));
     }
 
     #[test]
-    fn a_replay_of_an_unknown_outcome_needs_not_done_as_well() {
+    fn replay_of_unknown_outcome_requires_not_done() {
         assert_eq!(
-            record("outcome unknown").may_replay(),
-            Err(Refusal::NotResolved)
+            record("outcome unknown").check_replay(),
+            Err(Rejection::NotResolved)
         );
-        let not_done = Latest {
+        let not_done = LatestRecord {
             resolution: Some("not done".into()),
             ..record("outcome unknown")
         };
-        assert_eq!(not_done.may_replay(), Ok(()));
-        let done = Latest {
+        assert_eq!(not_done.check_replay(), Ok(()));
+        let done = LatestRecord {
             resolution: Some("done".into()),
             ..record("outcome unknown")
         };
-        assert_eq!(done.may_replay(), Err(Refusal::Done));
+        assert_eq!(done.check_replay(), Err(Rejection::Done));
     }
 
     #[test]
-    fn what_was_replayed_is_neither_replayed_nor_resolved_again() {
-        let replayed = Latest {
+    fn replayed_record_is_closed() {
+        let replayed = LatestRecord {
             replayed: true,
             ..record("attempt limit")
         };
-        assert_eq!(replayed.may_replay(), Err(Refusal::Settled));
-        assert_eq!(replayed.may_resolve(), Err(Refusal::Settled));
+        assert_eq!(replayed.check_replay(), Err(Rejection::AlreadyClosed));
+        assert_eq!(replayed.check_resolve(), Err(Rejection::AlreadyClosed));
     }
 }

@@ -7,10 +7,10 @@ use sqlx::postgres::PgArguments;
 use sqlx::{Connection as _, PgConnection, Postgres, Transaction};
 use uuid::Uuid;
 
-use super::{Deadline, Purpose, Store, StoreError};
+use super::{Context, Deadline, Store, StoreError};
 
 /// The number of rejections after which a row becomes `unsendable`.
-pub(crate) const REFUSALS: i32 = 3;
+pub(crate) const MAX_REJECTIONS: i32 = 3;
 
 /// An unsent row.
 #[derive(Clone, Debug)]
@@ -18,11 +18,11 @@ pub(crate) struct Entry {
     pub(crate) id: i64,
     pub(crate) job_id: Uuid,
     pub(crate) body: String,
-    pub(crate) refusals: i32,
+    pub(crate) rejections: i32,
     pub(crate) failures: i32,
 }
 
-from_row!(Entry: id, job_id, body, refusals, failures);
+from_row!(Entry: id, job_id, body, rejections, failures);
 
 /// The size and age of the outbox backlog.
 #[derive(Debug, serde::Serialize)]
@@ -61,17 +61,17 @@ impl Reader<'_> {
     ) -> Result<Option<(Claim<'_>, Vec<Entry>)>, StoreError> {
         let Self { store, connection } = self;
         let claiming = async {
-            let kept = match connection.take() {
-                Some(kept) => kept,
+            let pooled = match connection.take() {
+                Some(pooled) => pooled,
                 None => store.pool.acquire().await?,
             };
-            let connection = connection.insert(kept);
+            let connection = connection.insert(pooled);
             if !is_any_due(connection).await? {
                 return Ok(None);
             }
             let mut transaction = connection.begin().await?;
             let entries: Vec<Entry> = sqlx::query_as(
-                "select id, job_id, body, refusals, failures from outbox
+                "select id, job_id, body, rejections, failures from outbox
                  where state = 'unsent' and next_try_at <= now()
                  order by next_try_at, id limit $1 for update skip locked",
             )
@@ -88,7 +88,10 @@ impl Reader<'_> {
             };
             Ok(Some((claim, entries)))
         };
-        store.limit(claiming).await.to("read the outbox")
+        store
+            .with_timeout(claiming)
+            .await
+            .context("read the outbox")
     }
 }
 
@@ -112,7 +115,7 @@ impl Store {
     /// Measures the backlog. It is lagging if the oldest unsent row is older than `lag`.
     pub(crate) async fn backlog(&self, lag: Duration) -> Result<Backlog, StoreError> {
         let mut backlog: Backlog = self
-            .limit(async {
+            .with_timeout(async {
                 sqlx::query_as(
                     "select count(*) filter (where state = 'unsent') as unsent,
                             extract(epoch from now() - min(created_at) filter (where state = 'unsent'))::float8
@@ -124,7 +127,7 @@ impl Store {
                 .await
             })
             .await
-            .to("measure the outbox")?;
+            .context("measure the outbox")?;
         let oldest = backlog.oldest_unsent_seconds;
         backlog.lagging = oldest.is_some_and(|age| age > lag.as_secs_f64());
         Ok(backlog)
@@ -133,7 +136,7 @@ impl Store {
 
 impl Claim<'_> {
     /// Records that the queue accepted this row as `message_id`.
-    pub(crate) async fn delivered(
+    pub(crate) async fn mark_delivered(
         &mut self,
         entry: &Entry,
         message_id: &str,
@@ -148,28 +151,32 @@ impl Claim<'_> {
 
     /// Records that the queue rejected this row. It is retried without delay until it reaches
     /// [`MAX_REJECTIONS`].
-    pub(crate) async fn refused(&mut self, entry: &Entry, why: &str) -> Result<(), StoreError> {
-        let query = if entry.refusals + 1 < REFUSALS {
+    pub(crate) async fn mark_rejected(
+        &mut self,
+        entry: &Entry,
+        reason: &str,
+    ) -> Result<(), StoreError> {
+        let query = if entry.rejections + 1 < MAX_REJECTIONS {
             sqlx::query(
-                "update outbox set refusals = refusals + 1, last_error = $2
+                "update outbox set rejections = rejections + 1, last_error = $2
                  where id = $1 and job_id = $3",
             )
         } else {
             sqlx::query(
-                "update outbox set state = 'unsendable', refusals = refusals + 1, last_error = $2,
+                "update outbox set state = 'unsendable', rejections = rejections + 1, last_error = $2,
                      settled_at = now()
                  where id = $1 and job_id = $3",
             )
         };
-        self.mark(query.bind(entry.id).bind(why).bind(entry.job_id))
+        self.mark(query.bind(entry.id).bind(reason).bind(entry.job_id))
             .await
     }
 
     /// Records a transient failure or a lost reply, and schedules a retry after `wait`.
-    pub(crate) async fn failed(
+    pub(crate) async fn mark_failed(
         &mut self,
         id: i64,
-        why: &str,
+        reason: &str,
         wait: Duration,
     ) -> Result<(), StoreError> {
         let query = sqlx::query(
@@ -177,7 +184,7 @@ impl Claim<'_> {
                  next_try_at = now() + make_interval(secs => $3)
              where id = $1",
         );
-        self.mark(query.bind(id).bind(why).bind(wait.as_secs_f64()))
+        self.mark(query.bind(id).bind(reason).bind(wait.as_secs_f64()))
             .await
     }
 
@@ -186,17 +193,17 @@ impl Claim<'_> {
         query: sqlx::query::Query<'_, Postgres, PgArguments>,
     ) -> Result<(), StoreError> {
         self.deadline
-            .limit(query.execute(&mut *self.transaction))
+            .with_timeout(query.execute(&mut *self.transaction))
             .await
             .map(|_| ())
-            .to("mark an outbox row")
+            .context("mark an outbox row")
     }
 
     /// Commits the updates and unlocks the rows.
-    pub(crate) async fn settle(self) -> Result<(), StoreError> {
+    pub(crate) async fn commit(self) -> Result<(), StoreError> {
         self.deadline
-            .limit(self.transaction.commit())
+            .with_timeout(self.transaction.commit())
             .await
-            .to("settle outbox rows")
+            .context("commit outbox updates")
     }
 }

@@ -3,32 +3,32 @@
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::attempts::{AttemptKey, without_nul};
+use super::attempts::{AttemptKey, replace_nul};
 use super::fleet::stop;
-use super::{Purpose, Store, StoreError};
+use super::{Context, Store, StoreError};
 use crate::config;
 
 /// The number of jobs that must finish before the quarantine rate is checked.
-const LEAST_SEEN: i64 = 10;
+const MIN_SAMPLE_SIZE: i64 = 10;
 
 /// The result of trying to write a quarantine record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kept {
+pub(crate) enum RecordOutcome {
     /// The record is committed, possibly by another process.
-    Durably,
+    Written,
     /// Nothing was quarantined, because the fleet is stopped.
     Stopped,
     /// Nothing was quarantined, because one of the job's failures no longer counts.
-    Reversed,
+    Stale,
 }
 
 /// The contents of a new quarantine record.
-pub(crate) struct HandOver<'a> {
+pub(crate) struct NewRecord<'a> {
     pub(crate) message_id: &'a str,
     pub(crate) label: &'static str,
     /// The body of the queue message.
     pub(crate) body: &'a [u8],
-    /// The exact bytes of the document, or the message body if there is no document.
+    /// The exact bytes of the document, or the message body for a message without a job.
     pub(crate) content: &'a [u8],
     pub(crate) media_type: Option<&'a str>,
     pub(crate) diagnostics: &'a str,
@@ -42,10 +42,10 @@ impl Store {
     pub(crate) async fn quarantine_job(
         &self,
         job: Uuid,
-        hand_over: &HandOver<'_>,
+        record: &NewRecord<'_>,
         limits: config::Quarantine,
-    ) -> Result<Kept, StoreError> {
-        self.limit(async {
+    ) -> Result<RecordOutcome, StoreError> {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
             let series: Option<i32> = sqlx::query_scalar(
                 "select series from jobs where id = $1 and state = 'pending' for no key update",
@@ -55,32 +55,32 @@ impl Store {
             .await?;
             let Some(series) = series else {
                 transaction.rollback().await?;
-                return Ok(Kept::Durably);
+                return Ok(RecordOutcome::Written);
             };
             // Lock the counted attempts. A worker that was presumed dead cannot uncount them until
             // this commits, and then it sees the record.
-            let charged = sqlx::query(
+            let counted = sqlx::query(
                 "select 1 from attempts where job_id = $1 and series = $2 and counted for update",
             )
             .bind(job)
             .bind(series)
             .execute(&mut *transaction)
             .await?;
-            if i64::try_from(charged.rows_affected()).unwrap_or(i64::MAX) < hand_over.failures {
+            if i64::try_from(counted.rows_affected()).unwrap_or(i64::MAX) < record.failures {
                 transaction.rollback().await?;
-                return Ok(Kept::Reversed);
+                return Ok(RecordOutcome::Stale);
             }
-            if let Some(reason) = reason_to_stop(&mut transaction, hand_over.label, limits).await? {
+            if let Some(reason) = reason_to_stop(&mut transaction, record.label, limits).await? {
                 stop(&mut transaction, reason).await?;
                 transaction.commit().await?;
-                return Ok(Kept::Stopped);
+                return Ok(RecordOutcome::Stopped);
             }
             sqlx::query(
                 "update jobs set state = 'quarantined', label = $2, ended_at = clock_timestamp()
                  where id = $1",
             )
             .bind(job)
-            .bind(hand_over.label)
+            .bind(record.label)
             .execute(&mut *transaction)
             .await?;
             sqlx::query(
@@ -93,36 +93,36 @@ impl Store {
                      coalesce((select jsonb_agg(to_jsonb(a) - 'delivery' order by received_at)
                                from attempts a where job_id = $3), '[]')",
             )
-            .bind(hand_over.message_id)
-            .bind(hand_over.label)
+            .bind(record.message_id)
+            .bind(record.label)
             .bind(job)
             .bind(series)
-            .bind(hand_over.body)
-            .bind(hand_over.content)
-            .bind(hand_over.media_type)
-            .bind(without_nul(hand_over.diagnostics))
+            .bind(record.body)
+            .bind(record.content)
+            .bind(record.media_type)
+            .bind(replace_nul(record.diagnostics))
             .execute(&mut *transaction)
             .await?;
             transaction.commit().await?;
-            Ok(Kept::Durably)
+            Ok(RecordOutcome::Written)
         })
         .await
-        .to("put a job into quarantine")
+        .context("quarantine a job")
     }
 
     /// Writes a record for a message that has no known job, and ends `attempt` if there is one.
     pub(crate) async fn quarantine_message(
         &self,
         attempt: Option<&AttemptKey>,
-        hand_over: &HandOver<'_>,
+        record: &NewRecord<'_>,
         limits: config::Quarantine,
-    ) -> Result<Kept, StoreError> {
-        self.limit(async {
+    ) -> Result<RecordOutcome, StoreError> {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
-            if let Some(reason) = reason_to_stop(&mut transaction, hand_over.label, limits).await? {
+            if let Some(reason) = reason_to_stop(&mut transaction, record.label, limits).await? {
                 stop(&mut transaction, reason).await?;
                 transaction.commit().await?;
-                return Ok(Kept::Stopped);
+                return Ok(RecordOutcome::Stopped);
             }
             if let Some(attempt) = attempt {
                 sqlx::query(
@@ -132,8 +132,8 @@ impl Store {
                 )
                 .bind(&attempt.message_id)
                 .bind(attempt.number)
-                .bind(hand_over.label)
-                .bind(without_nul(hand_over.diagnostics))
+                .bind(record.label)
+                .bind(replace_nul(record.diagnostics))
                 .execute(&mut *transaction)
                 .await?;
             }
@@ -146,17 +146,17 @@ impl Store {
                                from attempts a where message_id = $1), '[]')
                  on conflict do nothing",
             )
-            .bind(hand_over.message_id)
-            .bind(hand_over.label)
-            .bind(hand_over.body)
-            .bind(without_nul(hand_over.diagnostics))
+            .bind(record.message_id)
+            .bind(record.label)
+            .bind(record.body)
+            .bind(replace_nul(record.diagnostics))
             .execute(&mut *transaction)
             .await?;
             transaction.commit().await?;
-            Ok(Kept::Durably)
+            Ok(RecordOutcome::Written)
         })
         .await
-        .to("put a message into quarantine")
+        .context("quarantine a message")
     }
 }
 
@@ -175,7 +175,7 @@ async fn reason_to_stop(
     if stopped {
         return Ok(Some("stopped"));
     }
-    let (open, seen, spoiled): (i64, i64, i64) = sqlx::query_as(
+    let (open, finished, exhausted): (i64, i64, i64) = sqlx::query_as(
         "select (select count(*) from quarantine
                  where resolution is distinct from 'done' and replayed_at is null),
                 count(*),
@@ -185,34 +185,37 @@ async fn reason_to_stop(
     )
     .fetch_one(connection)
     .await?;
-    let recent = Recent {
+    let usage = Usage {
         open,
-        seen,
-        spoiled,
+        finished,
+        exhausted,
     };
-    Ok(recent.reason_to_stop(label, limits))
+    Ok(usage.reason_to_stop(label, limits))
 }
 
 /// The counts that are compared with the quarantine limits.
-struct Recent {
+struct Usage {
     /// The number of records that have been neither replayed nor resolved as done.
     open: i64,
     /// The number of recently finished jobs, at most 50.
-    seen: i64,
+    finished: i64,
     /// The number of those jobs that were quarantined as `attempt limit` or `timed out`.
-    spoiled: i64,
+    exhausted: i64,
 }
 
-impl Recent {
+impl Usage {
     /// Returns the limit that prevents adding a record with `label`, if there is one.
     fn reason_to_stop(&self, label: &str, limits: config::Quarantine) -> Option<&'static str> {
         if self.open >= i64::from(limits.quarantine_capacity) {
             return Some("quarantine full");
         }
         let share = i64::from(limits.quarantine_share);
-        let braked = matches!(label, "timed out" | "attempt limit");
-        if braked && self.seen >= LEAST_SEEN && self.spoiled * 100 > share * self.seen {
-            return Some("too large a share quarantined");
+        let brake_applies = matches!(label, "timed out" | "attempt limit");
+        if brake_applies
+            && self.finished >= MIN_SAMPLE_SIZE
+            && self.exhausted * 100 > share * self.finished
+        {
+            return Some("quarantine rate too high");
         }
         None
     }
@@ -227,54 +230,51 @@ mod tests {
         quarantine_share: 20,
     };
 
-    fn recent(open: i64, seen: i64, spoiled: i64) -> Recent {
-        Recent {
+    fn usage(open: i64, finished: i64, exhausted: i64) -> Usage {
+        Usage {
             open,
-            seen,
-            spoiled,
+            finished,
+            exhausted,
         }
     }
 
     #[test]
-    fn a_full_quarantine_stops_whatever_the_label() {
+    fn full_quarantine_stops_for_any_label() {
         for label in ["attempt limit", "outcome unknown", "undecodable"] {
-            let reason = recent(100, 0, 0).reason_to_stop(label, LIMITS);
+            let reason = usage(100, 0, 0).reason_to_stop(label, LIMITS);
             assert_eq!(reason, Some("quarantine full"));
         }
     }
 
     #[test]
-    fn the_brake_needs_ten_seen_and_more_than_the_share() {
+    fn brake_requires_ten_jobs_and_rate_above_threshold() {
+        assert_eq!(usage(9, 9, 9).reason_to_stop("attempt limit", LIMITS), None);
         assert_eq!(
-            recent(9, 9, 9).reason_to_stop("attempt limit", LIMITS),
-            None
-        );
-        assert_eq!(
-            recent(2, 10, 2).reason_to_stop("attempt limit", LIMITS),
+            usage(2, 10, 2).reason_to_stop("attempt limit", LIMITS),
             None
         );
         assert!(
-            recent(3, 10, 3)
+            usage(3, 10, 3)
                 .reason_to_stop("timed out", LIMITS)
                 .is_some()
         );
         assert!(
-            recent(10, 10, 10)
+            usage(10, 10, 10)
                 .reason_to_stop("attempt limit", LIMITS)
                 .is_some()
         );
     }
 
     #[test]
-    fn unknown_outcomes_are_not_braked_and_a_share_of_100_is_off() {
+    fn brake_ignores_unknown_outcomes_and_can_be_disabled() {
         assert_eq!(
-            recent(9, 50, 50).reason_to_stop("outcome unknown", LIMITS),
+            usage(9, 50, 50).reason_to_stop("outcome unknown", LIMITS),
             None
         );
         let off = config::Quarantine {
             quarantine_share: 100,
             ..LIMITS
         };
-        assert_eq!(recent(9, 50, 50).reason_to_stop("attempt limit", off), None);
+        assert_eq!(usage(9, 50, 50).reason_to_stop("attempt limit", off), None);
     }
 }

@@ -3,15 +3,15 @@
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::crashes::{adopt, judge_others};
-use super::{Purpose, Store, StoreError};
+use super::crashes::{close_dead_attempts, link_attempts_to_job};
+use super::{Context, Store, StoreError};
 use crate::queue::Delivery;
 
 /// The state of a dead letter's job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Finding {
     /// The job had already finished, and its state is unchanged.
-    Ended,
+    Finished,
     /// The job is now marked as `failed`.
     Failed,
     /// An open attempt can still commit.
@@ -35,16 +35,16 @@ impl Store {
         &self,
         delivery: &Delivery,
         job: Uuid,
-        judge: Uuid,
+        observer: Uuid,
     ) -> Result<Finding, StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
-            let finding = reconcile(&mut transaction, delivery, job, judge).await?;
+            let finding = reconcile(&mut transaction, delivery, job, observer).await?;
             transaction.commit().await?;
             Ok(finding)
         })
         .await
-        .to("reconcile a dead letter")
+        .context("reconcile a dead letter")
     }
 }
 
@@ -52,7 +52,7 @@ async fn reconcile(
     connection: &mut PgConnection,
     delivery: &Delivery,
     job: Uuid,
-    judge: Uuid,
+    observer: Uuid,
 ) -> Result<Finding, sqlx::Error> {
     let row: Option<(String, String, i32)> =
         sqlx::query_as("select state, document, series from jobs where id = $1 for no key update")
@@ -62,12 +62,12 @@ async fn reconcile(
     let Some((state, document, series)) = row else {
         return Ok(Finding::NoJob);
     };
-    adopt(connection, &delivery.message_id, job, series).await?;
-    let judged = judge_others(connection, None, job, judge).await?;
+    link_attempts_to_job(connection, &delivery.message_id, job, series).await?;
+    let sweep = close_dead_attempts(connection, None, job, observer).await?;
     if state != "pending" {
-        return Ok(Finding::Ended);
+        return Ok(Finding::Finished);
     }
-    if judged.others_alive {
+    if sweep.has_live_owner {
         return Ok(Finding::Open);
     }
     let unknown: bool = sqlx::query_scalar(
@@ -79,11 +79,11 @@ async fn reconcile(
     if unknown {
         return Ok(Finding::OutcomeUnknown { document });
     }
-    fail(connection, delivery, job, series).await?;
+    mark_failed(connection, delivery, job, series).await?;
     Ok(Finding::Failed)
 }
 
-async fn fail(
+async fn mark_failed(
     connection: &mut PgConnection,
     delivery: &Delivery,
     job: Uuid,

@@ -10,126 +10,129 @@ use tokio::sync::Notify;
 use super::Worker;
 use crate::store::StoreError;
 use crate::store::dependencies::Dependency;
-use crate::store::fleet::{Fleet, OPERATOR, SEVERAL_DEATHS};
+use crate::store::fleet::{Fleet, OPERATOR, SEVERAL_CRASHES};
 
 /// The number of messages in flight, and whether the fleet was on trial when last checked.
 #[derive(Default)]
-pub(super) struct Hands {
-    full: AtomicUsize,
+pub(super) struct InFlight {
+    count: AtomicUsize,
     freed: Notify,
     on_trial: AtomicBool,
 }
 
 /// Counts one message as in flight until it is dropped.
-pub(super) struct InHand(std::sync::Arc<Worker>);
+pub(super) struct InFlightGuard(std::sync::Arc<Worker>);
 
-impl Drop for InHand {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
-        self.0.hands.full.fetch_sub(1, Ordering::Relaxed);
-        self.0.hands.freed.notify_one();
+        self.0.in_flight.count.fetch_sub(1, Ordering::Relaxed);
+        self.0.in_flight.freed.notify_one();
     }
 }
 
 impl Worker {
-    pub(super) fn take(self: &std::sync::Arc<Self>) -> InHand {
-        self.hands.full.fetch_add(1, Ordering::Relaxed);
-        InHand(self.clone())
+    pub(super) fn track_message(self: &std::sync::Arc<Self>) -> InFlightGuard {
+        self.in_flight.count.fetch_add(1, Ordering::Relaxed);
+        InFlightGuard(self.clone())
     }
 
     /// Returns how many more messages the worker may take now.
-    pub(super) async fn room(&self) -> Result<usize, StoreError> {
-        Ok(self.room_in(&self.ask_fleet().await?))
+    pub(super) async fn free_slots(&self) -> Result<usize, StoreError> {
+        Ok(self.free_slots_in(&self.refresh_fleet().await?))
     }
 
     /// Waits until the worker may take messages, and returns how many.
     ///
     /// While the fleet is paused, this also probes dependencies and ends the pause when they
     /// recover.
-    pub(super) async fn admitted(&self) -> Result<usize, StoreError> {
+    pub(super) async fn wait_for_slots(&self) -> Result<usize, StoreError> {
         // If the worker is at its concurrency limit, the fleet's mode is irrelevant until a slot is
         // free.
-        if self.hands.full.load(Ordering::Relaxed) >= self.settings.concurrency as usize {
-            self.until_freed_or_due().await;
+        if self.in_flight.count.load(Ordering::Relaxed) >= self.settings.concurrency as usize {
+            self.wait_for_slot_or_poll().await;
         }
         loop {
-            let fleet = self.ask_fleet().await?;
-            let room = self.room_in(&fleet);
-            if room > 0 {
-                return Ok(room);
+            let fleet = self.refresh_fleet().await?;
+            let free_slots = self.free_slots_in(&fleet);
+            if free_slots > 0 {
+                return Ok(free_slots);
             }
             if let (None, Some(reason)) = (&fleet.stopped_reason, &fleet.paused_reason)
-                && self.ended_pause(reason).await?
+                && self.try_end_pause(reason).await?
             {
                 continue;
             }
-            self.until_freed_or_due().await;
+            self.wait_for_slot_or_poll().await;
         }
     }
 
-    async fn until_freed_or_due(&self) {
+    async fn wait_for_slot_or_poll(&self) {
         tokio::select! {
-            () = self.hands.freed.notified() => {}
+            () = self.in_flight.freed.notified() => {}
             () = tokio::time::sleep(self.settings.probe_interval) => {}
         }
     }
 
     /// Counts a message that finished without a crash toward the current trial, if there is one.
-    pub(super) async fn ended_without_crash(&self) -> Result<(), StoreError> {
-        if !self.hands.on_trial.load(Ordering::Relaxed) {
+    pub(super) async fn advance_trial(&self) -> Result<(), StoreError> {
+        if !self.in_flight.on_trial.load(Ordering::Relaxed) {
             return Ok(());
         }
-        self.store.insist(|| self.store.advance_trial()).await
+        self.store.retry(|| self.store.advance_trial()).await
     }
 
-    async fn ask_fleet(&self) -> Result<Fleet, StoreError> {
-        let judge = self.keeper.incarnation;
-        let rules = self.rules();
-        let fleet = self.store.insist(|| self.store.fleet(judge, rules)).await?;
-        self.hands
+    async fn refresh_fleet(&self) -> Result<Fleet, StoreError> {
+        let observer = self.heartbeat.incarnation;
+        let thresholds = self.thresholds();
+        let fleet = self
+            .store
+            .retry(|| self.store.fleet(observer, thresholds))
+            .await?;
+        self.in_flight
             .on_trial
             .store(fleet.trial_left.is_some(), Ordering::Relaxed);
         Ok(fleet)
     }
 
-    fn room_in(&self, fleet: &Fleet) -> usize {
-        let full = self.hands.full.load(Ordering::Relaxed);
+    fn free_slots_in(&self, fleet: &Fleet) -> usize {
+        let count = self.in_flight.count.load(Ordering::Relaxed);
         fleet
-            .in_hand(self.settings.concurrency as usize)
-            .saturating_sub(full)
+            .max_in_flight(self.settings.concurrency as usize)
+            .saturating_sub(count)
     }
 
-    async fn ended_pause(&self, reason: &str) -> Result<bool, StoreError> {
+    async fn try_end_pause(&self, reason: &str) -> Result<bool, StoreError> {
         if reason == OPERATOR {
             return Ok(false);
         }
-        if reason == SEVERAL_DEATHS {
+        if reason == SEVERAL_CRASHES {
             for dependency in Dependency::ALL {
-                if !self.probes.is_well(dependency).await {
-                    tracing::warn!("several deaths while the {} is ill", dependency.name());
+                if !self.probes.is_healthy(dependency).await {
+                    tracing::warn!(
+                        "attributing recent crashes to an outage of the {}",
+                        dependency.name()
+                    );
                     self.store
-                        .insist(|| self.store.blame_deaths_on(dependency.name()))
+                        .retry(|| self.store.attribute_crashes_to(dependency.name()))
                         .await?;
                     return Ok(false);
                 }
             }
-            return self
-                .store
-                .insist(|| self.store.end_pause(reason, 0.0))
-                .await;
+            return self.store.retry(|| self.store.end_pause(reason, 0.0)).await;
         }
-        let Some(dependency) = Dependency::named(reason) else {
+        let Some(dependency) = Dependency::from_name(reason) else {
             return Ok(false);
         };
-        if !self.probes.is_well(dependency).await {
+        if !self.probes.is_healthy(dependency).await {
             return Ok(false);
         }
-        let at_least = self.settings.outage_pause.as_secs_f64();
+        let min_seconds = self.settings.outage_pause.as_secs_f64();
         let ended = self
             .store
-            .insist(|| self.store.end_pause(reason, at_least))
+            .retry(|| self.store.end_pause(reason, min_seconds))
             .await?;
         if ended {
-            tracing::info!("the {reason} is well again; going on");
+            tracing::info!("the {reason} has recovered; resuming");
         }
         Ok(ended)
     }

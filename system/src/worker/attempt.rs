@@ -7,14 +7,14 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::Worker;
-use super::handler::Receipt;
+use super::handler::Disposition;
 use crate::documents::DocumentError;
-use crate::external::Answer;
+use crate::external::WriteOutcome;
 use crate::extract::extract;
 use crate::store::StoreError;
-use crate::store::attempts::{AttemptKey, Ending, Step};
+use crate::store::attempts::{AttemptKey, AttemptOutcome, StepOutcome};
 use crate::store::dependencies::{Blame, Dependency};
-use crate::store::external::Known;
+use crate::store::external::KnownOutcome;
 
 /// The inputs of a started attempt.
 pub(super) struct Work<'a> {
@@ -28,16 +28,16 @@ pub(super) struct Work<'a> {
 }
 
 /// The reason why an attempt ends without committing.
-enum Halt {
+enum Abort {
     /// The attempt failed or was stopped.
-    End(Ending),
+    Ended(AttemptOutcome),
     /// A call to a dependency failed, possibly because of an outage.
-    Dependency(Dependency, Ending),
+    Dependency(Dependency, AttemptOutcome),
     /// The outcome of the external write is unknown.
     Unknown {
-        why: String,
+        reason: String,
         /// Whether the request got no response at all, which may indicate an outage.
-        silent: bool,
+        no_response: bool,
     },
     /// Another process closed the attempt, so it must not continue.
     Superseded,
@@ -45,81 +45,92 @@ enum Halt {
 
 /// The result of a step. The outer error is fatal to the worker, while the inner one ends only the
 /// attempt.
-type Progress<T> = Result<Result<T, Halt>, StoreError>;
+type StepResult<T> = Result<Result<T, Abort>, StoreError>;
 
 macro_rules! advance {
-    ($progress:expr) => {
-        match $progress? {
+    ($result:expr) => {
+        match $result? {
             Ok(value) => value,
-            Err(halt) => return Ok(Err(halt)),
+            Err(abort) => return Ok(Err(abort)),
         }
     };
 }
 
 impl Worker {
     /// Runs the attempt, records its outcome and returns the disposition of its message.
-    pub(super) async fn work(&self, work: &Work<'_>) -> Result<Receipt, StoreError> {
-        let halt = match self.run(work).await? {
-            Ok(()) => return Ok(Receipt::Delete),
-            Err(halt) => halt,
+    pub(super) async fn work(&self, work: &Work<'_>) -> Result<Disposition, StoreError> {
+        let abort = match self.run(work).await? {
+            Ok(()) => return Ok(Disposition::Delete),
+            Err(abort) => abort,
         };
         let attempt = work.attempt;
-        match halt {
-            Halt::End(ending) => {
-                tracing::warn!(job = %work.job, "{}: {}", ending.reason, ending.diagnostics);
+        match abort {
+            Abort::Ended(outcome) => {
+                tracing::warn!(job = %work.job, "{}: {}", outcome.reason, outcome.diagnostics);
                 self.store
-                    .insist(|| self.store.end_attempt(attempt, &ending))
+                    .retry(|| self.store.end_attempt(attempt, &outcome))
                     .await?;
-                let after = if ending.state == "stopped" {
+                let after = if outcome.state == "stopped" {
                     Duration::ZERO
                 } else {
                     self.backoff(attempt)
                 };
-                Ok(Receipt::Release(after))
+                Ok(Disposition::Release(after))
             }
-            Halt::Dependency(dependency, ending) => {
-                tracing::warn!(job = %work.job, "{}: {}", ending.reason, ending.diagnostics);
-                let blame = self.blame(attempt, dependency, Some(&ending)).await?;
+            Abort::Dependency(dependency, outcome) => {
+                tracing::warn!(job = %work.job, "{}: {}", outcome.reason, outcome.diagnostics);
+                let blame = self
+                    .record_failure(attempt, dependency, Some(&outcome))
+                    .await?;
                 let after = if blame == Blame::Outage {
                     Duration::ZERO
                 } else {
                     self.backoff(attempt)
                 };
-                Ok(Receipt::Release(after))
+                Ok(Disposition::Release(after))
             }
-            Halt::Unknown { why, silent } => {
-                tracing::warn!(job = %work.job, "outcome unknown: {why}");
+            Abort::Unknown {
+                reason,
+                no_response,
+            } => {
+                tracing::warn!(job = %work.job, "outcome unknown: {reason}");
                 self.store
-                    .insist(|| self.store.write_unknown(attempt, work.job, &why))
+                    .retry(|| {
+                        self.store
+                            .record_unknown_outcome(attempt, work.job, &reason)
+                    })
                     .await?;
-                if silent {
-                    self.blame(attempt, Dependency::Outside, None).await?;
+                if no_response {
+                    self.record_failure(attempt, Dependency::ExternalService, None)
+                        .await?;
                 }
-                Ok(Receipt::Release(Duration::ZERO))
+                Ok(Disposition::Release(Duration::ZERO))
             }
-            Halt::Superseded => {
+            Abort::Superseded => {
                 tracing::warn!(job = %work.job, "superseded");
-                let ending = ending("superseded", false, "another attempt was faster", "");
+                let outcome = outcome("superseded", false, "superseded by another attempt", "");
                 self.store
-                    .insist(|| self.store.end_attempt(attempt, &ending))
+                    .retry(|| self.store.end_attempt(attempt, &outcome))
                     .await?;
-                Ok(Receipt::LeaveAlone)
+                Ok(Disposition::Leave)
             }
         }
     }
 
     /// Probes a dependency that failed, then records the failure or an outage.
-    async fn blame(
+    async fn record_failure(
         &self,
         attempt: &AttemptKey,
         dependency: Dependency,
-        ending: Option<&Ending>,
+        outcome: Option<&AttemptOutcome>,
     ) -> Result<Blame, StoreError> {
-        let ill = !self.probes.is_well(dependency).await;
-        let enough = self.settings.outage_after;
+        let is_down = !self.probes.is_healthy(dependency).await;
+        let threshold = self.settings.outage_after;
         let store = &self.store;
         let blame = store
-            .insist(|| store.fail_on_dependency(attempt, dependency, ending, ill, enough))
+            .retry(|| {
+                store.record_dependency_failure(attempt, dependency, outcome, is_down, threshold)
+            })
             .await?;
         if blame == Blame::Outage {
             tracing::warn!("outage of the {}: the fleet is paused", dependency.name());
@@ -127,45 +138,48 @@ impl Worker {
         Ok(blame)
     }
 
-    async fn run(&self, work: &Work<'_>) -> Progress<()> {
-        let text = advance!(self.text_in_time(work).await);
+    async fn run(&self, work: &Work<'_>) -> StepResult<()> {
+        let text = advance!(self.extract_with_deadline(work).await);
         if !work.performed {
-            advance!(self.write_outside(work, &text).await);
+            advance!(self.write_external(work, &text).await);
         }
         self.commit(work, &text).await
     }
 
     /// Extracts the text, unless the deadline passes or the grace period ends first. This step is
     /// safe to cancel because it has no external effects.
-    async fn text_in_time(&self, work: &Work<'_>) -> Progress<String> {
+    async fn extract_with_deadline(&self, work: &Work<'_>) -> StepResult<String> {
         tokio::select! {
             biased;
-            () = self.grace_over.cancelled() => {
-                Ok(Err(Halt::End(ending("stopped", false, "its owner was asked to stop", ""))))
+            () = self.grace_expired.cancelled() => {
+                Ok(Err(Abort::Ended(outcome("stopped", false, "the worker was asked to stop", ""))))
             }
             () = tokio::time::sleep_until(work.deadline) => {
                 Ok(Err(failed("timed out", "")))
             }
-            text = self.text(work) => text,
+            text = self.read_and_extract(work) => text,
         }
     }
 
-    async fn text(&self, work: &Work<'_>) -> Progress<String> {
+    async fn read_and_extract(&self, work: &Work<'_>) -> StepResult<String> {
         let document = match self.documents.read(work.document).await {
             Ok(document) => document,
             Err(error) => {
-                let said = error.to_string();
-                let halt = match error {
-                    DocumentError::Unwell(_) => Halt::Dependency(
+                let detail = error.to_string();
+                let abort = match error {
+                    DocumentError::Unavailable(_) => Abort::Dependency(
                         Dependency::DocumentStore,
-                        ending("failed", true, "dependency: document store", &said),
+                        outcome("failed", true, "dependency: document store", &detail),
                     ),
-                    DocumentError::Throttled => {
-                        Halt::End(ending("failed", false, "throttled: document store", &said))
-                    }
-                    DocumentError::Refused(_) => failed("document refused", &said),
+                    DocumentError::Throttled => Abort::Ended(outcome(
+                        "failed",
+                        false,
+                        "throttled: document store",
+                        &detail,
+                    )),
+                    DocumentError::Rejected(_) => failed("document read rejected", &detail),
                 };
-                return Ok(Err(halt));
+                return Ok(Err(abort));
             }
         };
         advance!(
@@ -188,84 +202,95 @@ impl Worker {
     ///
     /// The intent is committed before the request is sent. After that, neither the deadline nor a
     /// shutdown cancels the attempt.
-    async fn write_outside(&self, work: &Work<'_>, text: &str) -> Progress<()> {
+    async fn write_external(&self, work: &Work<'_>, text: &str) -> StepResult<()> {
         let (attempt, job) = (work.attempt, work.job);
         let characters = text.chars().count();
         advance!(
-            self.step(|| self.store.intend_write(attempt, job, text))
+            self.step(|| self.store.record_intent(attempt, job, text))
                 .await
         );
-        let answer = self.outside.notify(job, work.document, characters).await;
-        let (known, said) = match &answer {
-            Answer::Performed(said) => (Known::Performed, said),
-            Answer::NotPerformed(said) | Answer::Throttled(said) | Answer::Refused(said) => {
-                (Known::NotPerformed, said)
-            }
-            Answer::Unknown { why, silent } => {
-                let (why, silent) = (why.clone(), *silent);
-                return Ok(Err(Halt::Unknown { why, silent }));
+        let response = self.external.notify(job, work.document, characters).await;
+        let (known, detail) = match &response {
+            WriteOutcome::Performed(detail) => (KnownOutcome::Performed, detail),
+            WriteOutcome::NotPerformed(detail)
+            | WriteOutcome::Throttled(detail)
+            | WriteOutcome::Rejected(detail) => (KnownOutcome::NotPerformed, detail),
+            WriteOutcome::Unknown {
+                reason,
+                no_response,
+            } => {
+                let (reason, no_response) = (reason.clone(), *no_response);
+                return Ok(Err(Abort::Unknown {
+                    reason,
+                    no_response,
+                }));
             }
         };
         let recorded = self
-            .step(|| self.store.write_answered(attempt, job, known, said))
+            .step(|| self.store.record_response(attempt, job, known, detail))
             .await?;
-        if let Err(halt) = recorded {
-            let late = format!("late answer, {known:?}: {said}");
+        if let Err(abort) = recorded {
+            let late = format!("late response ({known:?}): {detail}");
             self.store
-                .insist(|| self.store.keep_evidence(attempt, job, &late))
+                .retry(|| self.store.record_evidence(attempt, job, &late))
                 .await?;
-            return Ok(Err(halt));
+            return Ok(Err(abort));
         }
-        Ok(match answer {
-            Answer::Performed(_) => Ok(()),
-            Answer::Throttled(said) => Err(Halt::End(ending(
+        Ok(match response {
+            WriteOutcome::Performed(_) => Ok(()),
+            WriteOutcome::Throttled(detail) => Err(Abort::Ended(outcome(
                 "failed",
                 false,
-                "throttled: outside service",
-                &said,
+                "throttled: external service",
+                &detail,
             ))),
-            Answer::NotPerformed(said) => Err(Halt::Dependency(
-                Dependency::Outside,
-                ending("failed", true, "dependency: outside service", &said),
+            WriteOutcome::NotPerformed(detail) => Err(Abort::Dependency(
+                Dependency::ExternalService,
+                outcome("failed", true, "dependency: external service", &detail),
             )),
-            Answer::Refused(said) | Answer::Unknown { why: said, .. } => {
-                Err(failed("refused by the outside service", &said))
+            WriteOutcome::Rejected(detail) | WriteOutcome::Unknown { reason: detail, .. } => {
+                Err(failed("rejected by the external service", &detail))
             }
         })
     }
 
-    async fn commit(&self, work: &Work<'_>, text: &str) -> Progress<()> {
-        let mut repeated = false;
+    async fn commit(&self, work: &Work<'_>, text: &str) -> StepResult<()> {
+        let mut has_tried = false;
         self.step(|| {
-            let look_first = std::mem::replace(&mut repeated, true);
+            let is_retry = std::mem::replace(&mut has_tried, true);
             self.store
-                .commit_result(work.attempt, work.job, text, look_first)
+                .commit_result(work.attempt, work.job, text, is_retry)
         })
         .await
     }
 
     /// Runs a database step that requires a live owner. If the lock or lease was lost, renews it
     /// and tries again.
-    async fn step<F>(&self, mut take: impl FnMut() -> F) -> Progress<()>
+    async fn step<F>(&self, mut run: impl FnMut() -> F) -> StepResult<()>
     where
-        F: Future<Output = Result<Step, StoreError>>,
+        F: Future<Output = Result<StepOutcome, StoreError>>,
     {
         loop {
-            match self.store.insist(&mut take).await? {
-                Step::Taken => return Ok(Ok(())),
-                Step::Superseded => return Ok(Err(Halt::Superseded)),
-                Step::NotNow => self.keeper.report_back().await,
+            match self.store.retry(&mut run).await? {
+                StepOutcome::Applied => return Ok(Ok(())),
+                StepOutcome::Superseded => return Ok(Err(Abort::Superseded)),
+                StepOutcome::LeaseLost => self.heartbeat.renew_now().await,
             }
         }
     }
 }
 
-fn failed(reason: &'static str, diagnostics: &str) -> Halt {
-    Halt::End(ending("failed", true, reason, diagnostics))
+fn failed(reason: &'static str, diagnostics: &str) -> Abort {
+    Abort::Ended(outcome("failed", true, reason, diagnostics))
 }
 
-fn ending(state: &'static str, counted: bool, reason: &'static str, diagnostics: &str) -> Ending {
-    Ending {
+fn outcome(
+    state: &'static str,
+    counted: bool,
+    reason: &'static str,
+    diagnostics: &str,
+) -> AttemptOutcome {
+    AttemptOutcome {
         state,
         counted,
         reason,

@@ -9,24 +9,24 @@ use super::Worker;
 use super::attempt::Work;
 use super::visibility::Extension;
 use crate::message;
-use crate::quarantine::{Ground, HandedOver, Quarantine};
+use crate::quarantine::{Grounds, Quarantine, QuarantineOutcome};
 use crate::queue::Delivery;
 use crate::store::StoreError;
 use crate::store::attempts::AttemptKey;
-use crate::store::decision::{Decision, Rules};
-use crate::store::undecoded::Unread;
+use crate::store::decision::{Decision, Thresholds};
+use crate::store::undecoded::DecodeCheck;
 
-const LONGEST_BACKOFF: Duration = Duration::from_mins(15);
+const MAX_BACKOFF: Duration = Duration::from_mins(15);
 
 /// The action to take on a queue message after handling it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Receipt {
+pub(super) enum Disposition {
     /// Delete it, because its final state is committed.
     Delete,
     /// Make it visible again after this delay.
     Release(Duration),
     /// Let its visibility timeout expire, because another attempt owns the job.
-    LeaveAlone,
+    Leave,
 }
 
 impl Worker {
@@ -44,21 +44,21 @@ impl Worker {
             settings.visibility_timeout,
             deadline + settings.outside_timeout,
         );
-        let receipt = self.deal_with(&delivery, &attempt, deadline).await?;
+        let disposition = self.process(&delivery, &attempt, deadline).await?;
         extension.stop().await;
-        self.settle(&delivery, receipt).await;
+        self.apply_disposition(&delivery, disposition).await;
         Ok(())
     }
 
-    async fn deal_with(
+    async fn process(
         &self,
         delivery: &Delivery,
         attempt: &AttemptKey,
         deadline: Instant,
-    ) -> Result<Receipt, StoreError> {
-        let job = match self.job_of(delivery, attempt).await? {
+    ) -> Result<Disposition, StoreError> {
+        let job = match self.resolve_job(delivery, attempt).await? {
             Ok(job) => job,
-            Err(receipt) => return Ok(receipt),
+            Err(disposition) => return Ok(disposition),
         };
         let mut probed = false;
         loop {
@@ -76,83 +76,84 @@ impl Worker {
                         performed,
                         deadline,
                     };
-                    let receipt = self.work(&work).await?;
-                    self.ended_without_crash().await?;
-                    Ok(receipt)
+                    let disposition = self.work(&work).await?;
+                    self.advance_trial().await?;
+                    Ok(disposition)
                 }
-                Decision::Duplicate => Ok(Receipt::Delete),
-                Decision::OwnerAlive => Ok(Receipt::LeaveAlone),
-                Decision::Pause => Ok(Receipt::Release(Duration::ZERO)),
-                Decision::HandOver {
+                Decision::Duplicate => Ok(Disposition::Delete),
+                Decision::OwnerAlive => Ok(Disposition::Leave),
+                Decision::Pause => Ok(Disposition::Release(Duration::ZERO)),
+                Decision::Quarantine {
                     label,
                     document,
                     failures,
                 } => {
-                    let ground = Ground { label, failures };
-                    let kept = self
+                    let grounds = Grounds { label, failures };
+                    let outcome = self
                         .quarantine()
-                        .hand_over(delivery, job, ground, &document)
+                        .add_job(delivery, job, grounds, &document)
                         .await?;
-                    self.ended_without_crash().await?;
-                    Ok(self.after(kept, attempt))
+                    self.advance_trial().await?;
+                    Ok(self.disposition_for(outcome, attempt))
                 }
-                Decision::UnknownJob => self.unknown_job(delivery, attempt).await,
+                Decision::UnknownJob => self.quarantine_unknown_job(delivery, attempt).await,
                 Decision::ProbeFirst(dependency) => {
-                    if self.probes.is_well(dependency).await {
+                    if self.probes.is_healthy(dependency).await {
                         probed = true;
                         continue;
                     }
                     self.store
-                        .insist(|| self.store.declare_outage(dependency))
+                        .retry(|| self.store.declare_outage(dependency))
                         .await?;
                     self.store
-                        .insist(|| self.store.step_back(attempt, "outage"))
+                        .retry(|| self.store.step_back(attempt, "outage"))
                         .await?;
-                    Ok(Receipt::Release(Duration::ZERO))
+                    Ok(Disposition::Release(Duration::ZERO))
                 }
             };
         }
     }
 
-    async fn unknown_job(
+    async fn quarantine_unknown_job(
         &self,
         delivery: &Delivery,
         attempt: &AttemptKey,
-    ) -> Result<Receipt, StoreError> {
-        let why = "no job has this id";
-        self.set_aside(delivery, attempt, "unknown job", why).await
+    ) -> Result<Disposition, StoreError> {
+        let reason = "no job has this ID";
+        self.quarantine_message(delivery, attempt, "unknown job", reason)
+            .await
     }
 
     /// Returns the message's job ID, or its disposition if it has no usable ID.
     ///
     /// If decoding the body has crashed workers up to the attempt limit, this looks the job up in
     /// the outbox instead.
-    async fn job_of(
+    async fn resolve_job(
         &self,
         delivery: &Delivery,
         attempt: &AttemptKey,
-    ) -> Result<Result<Uuid, Receipt>, StoreError> {
+    ) -> Result<Result<Uuid, Disposition>, StoreError> {
         let limit = self.settings.attempt_limit;
         let earlier = u32::try_from(attempt.number - 1).unwrap_or(0);
         if earlier >= limit {
             let message_id = &attempt.message_id;
-            let unread = self
+            let check = self
                 .store
-                .insist(|| self.store.unread(message_id, limit))
+                .retry(|| self.store.check_decode(message_id, limit))
                 .await?;
-            match unread {
-                Unread::MayBeRead => {}
-                Unread::Of(job) => return Ok(Ok(job)),
-                Unread::OfNobody => {
+            match check {
+                DecodeCheck::Allowed => {}
+                DecodeCheck::KnownJob(job) => return Ok(Ok(job)),
+                DecodeCheck::UnknownJob => {
                     self.store
-                        .insist(|| self.store.step_back(attempt, "hand-over"))
+                        .retry(|| self.store.step_back(attempt, "quarantine"))
                         .await?;
-                    let why = "every attempt died before its body was read";
-                    let kept = self
+                    let reason = "every attempt crashed before it decoded the body";
+                    let outcome = self
                         .quarantine()
-                        .set_aside(delivery, None, "attempt limit", why)
+                        .add_message(delivery, None, "attempt limit", reason)
                         .await?;
-                    return Ok(Err(self.after(kept, attempt)));
+                    return Ok(Err(self.disposition_for(outcome, attempt)));
                 }
             }
         }
@@ -162,28 +163,28 @@ impl Worker {
         match message::job(&delivery.body) {
             Ok(job) => Ok(Ok(job)),
             Err(error) => {
-                let why = error.to_string();
-                let receipt = self
-                    .set_aside(delivery, attempt, "undecodable", &why)
+                let reason = error.to_string();
+                let disposition = self
+                    .quarantine_message(delivery, attempt, "undecodable", &reason)
                     .await?;
-                Ok(Err(receipt))
+                Ok(Err(disposition))
             }
         }
     }
 
     /// Quarantines a message that has no known job, and ends its attempt.
-    async fn set_aside(
+    async fn quarantine_message(
         &self,
         delivery: &Delivery,
         attempt: &AttemptKey,
         label: &'static str,
-        why: &str,
-    ) -> Result<Receipt, StoreError> {
-        let kept = self
+        reason: &str,
+    ) -> Result<Disposition, StoreError> {
+        let outcome = self
             .quarantine()
-            .set_aside(delivery, Some(attempt), label, why)
+            .add_message(delivery, Some(attempt), label, reason)
             .await?;
-        Ok(self.after(kept, attempt))
+        Ok(self.disposition_for(outcome, attempt))
     }
 
     async fn decide(
@@ -192,18 +193,21 @@ impl Worker {
         job: Uuid,
         probed: bool,
     ) -> Result<Decision, StoreError> {
-        let judge = self.keeper.incarnation;
-        let rules = self.rules();
+        let observer = self.heartbeat.incarnation;
+        let thresholds = self.thresholds();
         self.store
-            .insist(|| self.store.decide(attempt, job, judge, rules, probed))
+            .retry(|| {
+                self.store
+                    .decide(attempt, job, observer, thresholds, probed)
+            })
             .await
     }
 
-    pub(super) fn rules(&self) -> Rules {
-        Rules {
+    pub(super) fn thresholds(&self) -> Thresholds {
+        Thresholds {
             attempt_limit: self.settings.attempt_limit,
-            deaths: self.settings.outage_after,
-            death_window: self.settings.death_window,
+            crash_threshold: self.settings.outage_after,
+            crash_window: self.settings.crash_window,
         }
     }
 
@@ -216,11 +220,13 @@ impl Worker {
     }
 
     /// Maps a quarantine result to a disposition. Only a committed record allows a delete.
-    fn after(&self, kept: HandedOver, attempt: &AttemptKey) -> Receipt {
-        match kept {
-            HandedOver::Done => Receipt::Delete,
-            HandedOver::Waits => Receipt::Release(self.backoff(attempt)),
-            HandedOver::Stopped | HandedOver::Reversed => Receipt::Release(Duration::ZERO),
+    fn disposition_for(&self, outcome: QuarantineOutcome, attempt: &AttemptKey) -> Disposition {
+        match outcome {
+            QuarantineOutcome::Done => Disposition::Delete,
+            QuarantineOutcome::Deferred => Disposition::Release(self.backoff(attempt)),
+            QuarantineOutcome::Stopped | QuarantineOutcome::Stale => {
+                Disposition::Release(Duration::ZERO)
+            }
         }
     }
 
@@ -230,18 +236,20 @@ impl Worker {
         self.settings
             .retry_backoff
             .saturating_mul(1 << doublings)
-            .min(LONGEST_BACKOFF)
+            .min(MAX_BACKOFF)
     }
 
     /// Deletes or releases the message. Errors are only logged, because SQS will deliver the
     /// message again.
-    async fn settle(&self, delivery: &Delivery, receipt: Receipt) {
-        let settled = match receipt {
-            Receipt::Delete => self.queue.delete(&delivery.receipt).await,
-            Receipt::Release(after) => self.queue.reappear(&delivery.receipt, after).await,
-            Receipt::LeaveAlone => Ok(()),
+    async fn apply_disposition(&self, delivery: &Delivery, disposition: Disposition) {
+        let result = match disposition {
+            Disposition::Delete => self.queue.delete(&delivery.receipt).await,
+            Disposition::Release(after) => {
+                self.queue.set_visibility(&delivery.receipt, after).await
+            }
+            Disposition::Leave => Ok(()),
         };
-        if let Err(error) = settled {
+        if let Err(error) = result {
             tracing::warn!(message_id = delivery.message_id, "{error}");
         }
     }

@@ -25,27 +25,27 @@ use tokio_util::sync::CancellationToken;
 
 use crate::checkpoint::Checkpoint;
 use crate::documents::DocumentStore;
-use crate::external::Outside;
-use crate::heartbeat::Keeper;
+use crate::external::ExternalService;
+use crate::heartbeat::Heartbeat;
 use crate::probe::Probes;
 use crate::queue::Queue;
 use crate::store::incarnations::Session;
 use crate::store::{Store, StoreError};
 use crate::{config, shutdown};
 
-use admission::Hands;
+use admission::InFlight;
 
 /// A fatal error in the worker.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WorkerError {
-    #[error("cannot listen for signals")]
+    #[error("cannot install signal handlers")]
     Signals(#[from] std::io::Error),
-    #[error("a setting makes no sense: {0}")]
+    #[error("invalid setting: {0}")]
     Setting(String),
     /// A database error that a retry cannot fix.
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("the handling of a message panicked")]
+    #[error("a message handler panicked")]
     Panicked(#[from] tokio::task::JoinError),
 }
 
@@ -55,21 +55,21 @@ struct Worker {
     store: Store,
     queue: Queue,
     documents: DocumentStore,
-    outside: Outside,
+    external: ExternalService,
     checkpoint: Checkpoint,
     probes: Probes,
-    keeper: Keeper,
-    hands: Hands,
+    heartbeat: Heartbeat,
+    in_flight: InFlight,
     /// Canceled when the shutdown grace period ends, so that unfinished work is released.
-    grace_over: CancellationToken,
+    grace_expired: CancellationToken,
 }
 
 /// Runs until SIGTERM.
 pub(crate) async fn run(settings: config::Worker) -> Result<(), WorkerError> {
-    let stop = shutdown::requested()?;
+    let stop = shutdown::listen()?;
     let documents = DocumentStore::new(&settings.document_store_url, settings.document_timeout)
         .map_err(WorkerError::Setting)?;
-    let outside = Outside::new(
+    let external = ExternalService::new(
         &settings.outside_url,
         settings.outside_timeout,
         &settings.outside_not_performed,
@@ -83,56 +83,56 @@ pub(crate) async fn run(settings: config::Worker) -> Result<(), WorkerError> {
         settings.probe_timeout,
     )
     .map_err(WorkerError::Setting)?;
-    let checkpoint =
-        Checkpoint::from_environment().map_err(|error| WorkerError::Setting(crate::text(error)))?;
+    let checkpoint = Checkpoint::from_environment()
+        .map_err(|error| WorkerError::Setting(crate::error_chain(error)))?;
     let Some((store, session)) = stop
-        .run_until_cancelled(begin(&settings))
+        .run_until_cancelled(connect(&settings))
         .await
         .transpose()?
     else {
         return Ok(());
     };
-    let keeper = Keeper::start(session, settings.lease);
+    let heartbeat = Heartbeat::start(session, settings.lease);
     let queue = Queue::new(&settings.sqs, &settings.queue_url);
-    tokio::spawn(preflight(
+    tokio::spawn(check_redrive_policy(
         queue.clone(),
         settings.attempt_limit,
-        settings.expected_setbacks,
+        settings.expected_extra_receives,
     ));
-    tracing::info!(incarnation = %keeper.incarnation, "receiving");
+    tracing::info!(incarnation = %heartbeat.incarnation, "receiving");
     let worker = Arc::new(Worker {
         queue,
         store,
         documents,
-        outside,
+        external,
         checkpoint,
         probes,
-        keeper,
-        hands: Hands::default(),
-        grace_over: CancellationToken::new(),
+        heartbeat,
+        in_flight: InFlight::default(),
+        grace_expired: CancellationToken::new(),
         settings,
     });
     receiver::run(worker, stop).await
 }
 
 /// Connects to the database and registers an incarnation, retrying while it is unavailable.
-async fn begin(settings: &config::Worker) -> Result<(Store, Session), StoreError> {
+async fn connect(settings: &config::Worker) -> Result<(Store, Session), StoreError> {
     let connections = settings.concurrency.saturating_add(1);
-    let store = Store::wait_for(&settings.database, "worker", connections).await?;
+    let store = Store::connect_with_retry(&settings.database, "worker", connections).await?;
     let session = store
-        .insist(|| store.open_session(settings.lease, settings.trial_length))
+        .retry(|| store.open_session(settings.lease, settings.trial_length))
         .await?;
     Ok((store, session))
 }
 
 /// Warns if the redrive policy could dead-letter a message before it reaches the attempt limit. SQS
 /// counts every receive, including those that are not failures.
-async fn preflight(queue: Queue, limit: u32, setbacks: u32) {
-    let needed = limit.saturating_add(1).saturating_add(setbacks);
-    match queue.most_receives().await {
+async fn check_redrive_policy(queue: Queue, limit: u32, extra_receives: u32) {
+    let needed = limit.saturating_add(1).saturating_add(extra_receives);
+    match queue.max_receive_count().await {
         Ok(Some(allowed)) if allowed < needed => tracing::warn!(
-            "maxReceiveCount is {allowed}, but should be at least {needed} ({limit} attempts, 1 receive \
-             to quarantine, {extra_receives} extra); healthy jobs may reach the dead-letter queue"
+            "maxReceiveCount is {allowed}, but should be at least {needed} ({limit} attempts, \
+             1 to quarantine, {extra_receives} extra); healthy jobs may reach the dead-letter queue"
         ),
         Ok(_) => {}
         Err(error) => tracing::warn!("{error}"),

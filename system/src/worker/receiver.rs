@@ -14,8 +14,8 @@ use crate::store::StoreError;
 use crate::store::attempts::{AttemptKey, Received};
 
 type Tasks = JoinSet<Result<(), StoreError>>;
-type Taken = Result<Result<Vec<Delivery>, QueueError>, StoreError>;
-type Receiving = Pin<Box<dyn Future<Output = Taken> + Send>>;
+type ReceiveResult = Result<Result<Vec<Delivery>, QueueError>, StoreError>;
+type PendingReceive = Pin<Box<dyn Future<Output = ReceiveResult> + Send>>;
 
 /// Receives messages until a stop is `requested`, then drains the work in flight.
 pub(super) async fn run(
@@ -34,26 +34,26 @@ pub(super) async fn run(
     let mut tasks = Tasks::new();
     receive(&worker, &stop, &mut tasks).await?;
     drain(&worker, &mut tasks).await?;
-    let ended = worker.store.incarnation_ended(worker.keeper.incarnation);
+    let ended = worker.store.end_incarnation(worker.heartbeat.incarnation);
     if tokio::time::timeout(worker.settings.grace, ended)
         .await
         .is_err()
     {
-        tracing::warn!("the database does not answer; the lease will end by itself");
+        tracing::warn!("timed out recording the shutdown; the lease will expire instead");
     }
     Ok(())
 }
 
 /// Records the stop request, so that a crash during shutdown does not count against any message.
 async fn request_stop(worker: &Worker) {
-    let incarnation = worker.keeper.incarnation;
+    let incarnation = worker.heartbeat.incarnation;
     let recorded = worker
         .store
-        .insist(|| worker.store.stop_requested(incarnation));
+        .retry(|| worker.store.record_stop_request(incarnation));
     match tokio::time::timeout(worker.settings.grace, recorded).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::error!("{}", crate::text(error)),
-        Err(_) => tracing::warn!("the database does not answer; stopping without a record of it"),
+        Ok(Err(error)) => tracing::error!("{}", crate::error_chain(error)),
+        Err(_) => tracing::warn!("timed out recording the stop request; stopping anyway"),
     }
 }
 
@@ -66,19 +66,19 @@ async fn receive(
     stop: &CancellationToken,
     tasks: &mut Tasks,
 ) -> Result<(), WorkerError> {
-    let mut receiving: Option<Receiving> = None;
+    let mut pending: Option<PendingReceive> = None;
     loop {
-        if receiving.is_none() {
-            receiving = Some(start(worker.clone()));
+        if pending.is_none() {
+            pending = Some(start_receive(worker.clone()));
         }
         tokio::select! {
             biased;
             () = stop.cancelled() => return Ok(()),
             Some(done) = tasks.join_next(), if !tasks.is_empty() => done??,
-            batch = taken(&mut receiving), if receiving.is_some() => {
-                receiving = None;
+            batch = wait_for_batch(&mut pending), if pending.is_some() => {
+                pending = None;
                 match batch? {
-                    Ok(batch) => begin(worker, batch, tasks).await?,
+                    Ok(batch) => dispatch(worker, batch, tasks).await?,
                     Err(error) => {
                         tracing::warn!("{error}");
                         tokio::select! {
@@ -92,32 +92,32 @@ async fn receive(
     }
 }
 
-fn start(worker: Arc<Worker>) -> Receiving {
+fn start_receive(worker: Arc<Worker>) -> PendingReceive {
     Box::pin(async move {
-        let room = worker.admitted().await?;
+        let free_slots = worker.wait_for_slots().await?;
         let settings = &worker.settings;
         Ok(worker
             .queue
-            .receive(room, settings.wait_time, settings.visibility_timeout)
+            .receive(free_slots, settings.wait_time, settings.visibility_timeout)
             .await)
     })
 }
 
-async fn taken(receiving: &mut Option<Receiving>) -> Taken {
-    match receiving {
-        Some(receiving) => receiving.await,
+async fn wait_for_batch(pending: &mut Option<PendingReceive>) -> ReceiveResult {
+    match pending {
+        Some(pending) => pending.await,
         None => std::future::pending().await,
     }
 }
 
 /// Releases messages that the worker may no longer take, because the fleet's mode changed during
 /// the receive.
-async fn give_back(worker: &Worker, batch: &mut Vec<Delivery>) -> Result<(), StoreError> {
-    let room = worker.room().await?;
-    for surplus in batch.split_off(room.min(batch.len())) {
+async fn release_excess(worker: &Worker, batch: &mut Vec<Delivery>) -> Result<(), StoreError> {
+    let free_slots = worker.free_slots().await?;
+    for surplus in batch.split_off(free_slots.min(batch.len())) {
         if let Err(error) = worker
             .queue
-            .reappear(&surplus.receipt, Duration::ZERO)
+            .set_visibility(&surplus.receipt, Duration::ZERO)
             .await
         {
             tracing::warn!("{error}");
@@ -127,7 +127,7 @@ async fn give_back(worker: &Worker, batch: &mut Vec<Delivery>) -> Result<(), Sto
 }
 
 /// Records an attempt for every message in the batch, then spawns a task for each.
-async fn begin(
+async fn dispatch(
     worker: &Arc<Worker>,
     mut batch: Vec<Delivery>,
     tasks: &mut Tasks,
@@ -135,7 +135,7 @@ async fn begin(
     if batch.is_empty() {
         return Ok(());
     }
-    give_back(worker, &mut batch).await?;
+    release_excess(worker, &mut batch).await?;
     let received: Vec<Received<'_>> = batch
         .iter()
         .map(|delivery| Received {
@@ -144,20 +144,20 @@ async fn begin(
             receive_count: delivery.receive_count,
         })
         .collect();
-    let incarnation = worker.keeper.incarnation;
+    let incarnation = worker.heartbeat.incarnation;
     let numbers = worker
         .store
-        .insist(|| worker.store.record_attempts(incarnation, &received))
+        .retry(|| worker.store.record_attempts(incarnation, &received))
         .await?;
     for (delivery, number) in batch.into_iter().zip(numbers) {
         let attempt = AttemptKey {
             message_id: delivery.message_id.clone(),
             number,
         };
-        let in_hand = worker.take();
+        let guard = worker.track_message();
         let worker = worker.clone();
         tasks.spawn(async move {
-            let _in_hand = in_hand;
+            let _guard = guard;
             worker.handle(delivery, attempt).await
         });
     }
@@ -176,8 +176,8 @@ async fn drain(worker: &Worker, tasks: &mut Tasks) -> Result<(), WorkerError> {
     if let Ok(outcome) = tokio::time::timeout(worker.settings.grace, finished).await {
         return outcome;
     }
-    tracing::warn!("the grace is over; releasing what is in hand");
-    worker.grace_over.cancel();
+    tracing::warn!("the grace period has ended; releasing messages in flight");
+    worker.grace_expired.cancel();
     while let Some(done) = tasks.join_next().await {
         done??;
     }

@@ -25,18 +25,18 @@ impl Extension {
         deadline: Instant,
     ) -> Self {
         let task = tokio::spawn(async move {
-            let every = visibility / 3;
-            let mut next = Instant::now() + every;
+            let interval = visibility / 3;
+            let mut next = Instant::now() + interval;
             loop {
                 tokio::time::sleep_until(next).await;
-                next = Instant::now() + every;
+                next = Instant::now() + interval;
                 if next > deadline {
                     return;
                 }
-                match timeout_at(next, queue.reappear(&receipt, visibility)).await {
+                match timeout_at(next, queue.set_visibility(&receipt, visibility)).await {
                     Ok(Ok(())) => {}
                     Ok(Err(error)) => tracing::warn!("{error}"),
-                    Err(_) => tracing::warn!("the queue did not answer an extension in time"),
+                    Err(_) => tracing::warn!("timed out extending the visibility timeout"),
                 }
             }
         });
