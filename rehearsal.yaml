@@ -138,7 +138,7 @@ processes:
       QUEUE_ENDPOINT: ${queue.url}
       QUEUE_URL: ${queue.jobs.url}
       DOCUMENT_STORE_URL: ${document-store.url}
-      OUTSIDE_URL: ${partner.url}
+      EXTERNAL_URL: ${partner.url}
       ATTEMPT_LIMIT: ${setting.attempt limit}
       CONCURRENCY: ${setting.concurrency}
       VISIBILITY_TIMEOUT: "${setting.visibility timeout}s"
@@ -155,9 +155,9 @@ processes:
       DATABASE_TIMEOUT: ${setting.database timeout}
       DATABASE_RETRY: 200ms
       QUEUE_PAUSE: 100ms
-      OUTSIDE_TIMEOUT: ${setting.partner timeout}
-      OUTSIDE_IDEMPOTENCY_HEADER: ${setting.idempotency header}
-      EXPECTED_SETBACKS: ${setting.extra receive allowance}
+      EXTERNAL_TIMEOUT: ${setting.partner timeout}
+      EXTERNAL_IDEMPOTENCY_HEADER: ${setting.idempotency header}
+      EXPECTED_EXTRA_RECEIVES: ${setting.extra receive allowance}
     memory: 256MiB
     # The worker reads the fleet mode before each receive. A receive cannot signal readiness,
     # because a stopped fleet makes none.
@@ -287,7 +287,7 @@ stages:
   intent-recorded:
     doc: The intent to write to the partner is committed. The request has not been sent yet.
     process: worker
-    after: { dependency: database, transaction: insert into outside_writes }
+    after: { dependency: database, transaction: insert into external_writes }
   partner-sending:
     doc: The request is about to reach the partner.
     process: worker
@@ -300,7 +300,7 @@ stages:
   response-recorded:
     doc: The partner's response is committed. The result is not committed yet.
     process: worker
-    after: { dependency: database, transaction: update outside_writes w set }
+    after: { dependency: database, transaction: update external_writes w set }
   finishing:
     doc: The worker is about to write the result and the job state.
     process: worker
@@ -336,7 +336,7 @@ stages:
     doc: Recent crashes no longer count, because a dependency was down when they happened.
     global: true
     process: worker
-    after: { dependency: database, transaction: "where paused_reason = 'several deaths'" }
+    after: { dependency: database, transaction: "where paused_reason = 'several crashes'" }
   resumed:
     doc: The fleet's pause has ended.
     global: true
@@ -433,7 +433,7 @@ totals:
     reported:
       dependency: database
       query: >-
-        select count(*) from results r left join outside_writes w using (job_id)
+        select count(*) from results r left join external_writes w using (job_id)
         where r.message_id is not null and (w.state is distinct from 'performed' or w.text <> r.text)
     always: 0
   jobs with altered metadata:
@@ -570,13 +570,13 @@ observations:
 # and a crash during a write to the partner quarantines the job.
 explore:
   allowed: [quarantined]
-  ignore: [attempts, outside_writes.number, results.number, outbox.failures, dependencies.last_success_at]
+  ignore: [attempts, external_writes.number, results.number, outbox.failures, dependencies.last_success_at]
 
 # Deliberate bugs that `rehearse mutate` enables to check that the scenarios catch them.
 mutants:
-  build: [cargo build --quiet --bin document-service --features document-service/defects]
-  environment: { DEFECT: "${mutant}" }
-  file: system/defects.yaml
+  build: [cargo build --quiet --bin document-service --features document-service/mutants]
+  environment: { MUTANT: "${mutant}" }
+  file: system/mutants/mutants.yaml
 
 # Four parallel scenarios with 200 messages each take over a minute on two busy cores.
 limits: { step: 3m, scenario: 5m, idle: 150s, build: 15m }

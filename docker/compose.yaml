@@ -29,9 +29,9 @@ services:
 
   # Stubs the document store and the external service. It returns the same text for every
   # document and accepts every notification.
-  outside:
+  stub:
     image: nginx:alpine
-    volumes: ["./outside.conf:/etc/nginx/conf.d/default.conf:ro"]
+    volumes: ["./stub.conf:/etc/nginx/conf.d/default.conf:ro"]
 
   migrate:
     <<: *system
@@ -66,6 +66,6 @@ services:
     entrypoint: [/program/document-service, worker]
     environment:
       <<: *queueing
-      DOCUMENT_STORE_URL: http://outside
-      OUTSIDE_URL: http://outside
-    depends_on: [migrate, queue, outside]
+      DOCUMENT_STORE_URL: http://stub
+      EXTERNAL_URL: http://stub
+    depends_on: [migrate, queue, stub]

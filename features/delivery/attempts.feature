@@ -11,11 +11,11 @@ Feature: Retrying failed attempts
     And the worker is killed at attempt-recorded of M1 once
     When M1 is submitted
     Then the totals are
-      | attempts started | 2 |
-      | completed        | 1 |
-      | quarantined      | 0 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 2 |
+      | completed         | 1 |
+      | quarantined       | 0 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And M1 was received twice
 
   Scenario Outline: a job completes once after its worker is killed at <stage>
@@ -23,11 +23,11 @@ Feature: Retrying failed attempts
     And the worker is killed at <stage> of M1 once
     When M1 is submitted
     Then the totals are
-      | attempts started | <started> |
-      | completed        | 1         |
-      | quarantined      | 0         |
-      | left in queue    | 0         |
-      | outside requests | 1         |
+      | attempts started  | <started> |
+      | completed         | 1         |
+      | quarantined       | 0         |
+      | left in queue     | 0         |
+      | external requests | 1         |
     And M1 finished as completed
     And M1 reached committed once
     And M1 was received <receives> times
@@ -55,10 +55,10 @@ Feature: Retrying failed attempts
     And M1 has not reached deleted yet
     When the worker is killed
     Then the totals are
-      | attempts started | 1 |
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And M1 was received twice
     And M1 reached stepped-back once
 
@@ -82,10 +82,10 @@ Feature: Retrying failed attempts
     And the worker loses its request at committed of M2 once
     When all messages are submitted
     Then the totals are
-      | attempts started | 2 |
-      | completed        | 2 |
-      | left in queue    | 0 |
-      | outside requests | 2 |
+      | attempts started  | 2 |
+      | completed         | 2 |
+      | left in queue     | 0 |
+      | external requests | 2 |
     And M1 and M2 reached committed once
     And M1 and M2 were received once
     And M1 reached committing once
@@ -101,11 +101,11 @@ Feature: Retrying failed attempts
     And M1 has reached deleted
     And the visibility timeout of M1 expires
     Then the totals are
-      | attempts started | 1 |
-      | attempts counted | 0 |
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | attempts counted  | 0 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And M1 reached committed once
     And M1 was received 3 times
 
@@ -114,11 +114,11 @@ Feature: Retrying failed attempts
     And the publisher sends a duplicate request at accepted of each message once
     When all messages are submitted
     Then the totals are
-      | attempts started | 5 |
-      | completed        | 5 |
-      | left in queue    | 0 |
-      | outside requests | 5 |
-      | dead letters     | 0 |
+      | attempts started  | 5 |
+      | completed         | 5 |
+      | left in queue     | 0 |
+      | external requests | 5 |
+      | dead letters      | 0 |
     And M1 to M5 were sent twice
     And M1 to M5 were received twice
 
@@ -132,10 +132,10 @@ Feature: Retrying failed attempts
     And M1 has reached committed
     And the worker resumes
     Then the totals are
-      | attempts started | 2 |
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 2 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And M1 reached committed once
 
   Scenario: a temporary read error is retried, and a malformed document is quarantined
@@ -148,7 +148,7 @@ Feature: Retrying failed attempts
       | completed                   | 1 |
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
-      | outside requests            | 1 |
+      | external requests           | 1 |
     And M1 has 2 attempts started
     And M2 has 3 attempts started
     And M2 was received 4 times
@@ -175,10 +175,10 @@ Feature: Retrying failed attempts
     And the visibility timeout of M1 expires at deleted the first 3 times
     When M1 is submitted
     Then the totals are
-      | attempts started | 1 |
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And M1 was received 4 times
 
   Scenario: a lost reply to a receive does not use up an attempt
@@ -212,11 +212,11 @@ Feature: Retrying failed attempts
     And the worker is held at processing of M1 once
     When M1 is submitted
     Then the totals are
-      | attempts started | 2 |
-      | attempts counted | 1 |
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 2 |
+      | attempts counted  | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And no receipt handle was used after a delete or release
 
   Scenario: a job that always exceeds its deadline is quarantined as timed out
@@ -231,7 +231,7 @@ Feature: Retrying failed attempts
       | completed               | 0 |
       | quarantined (timed out) | 1 |
       | left in queue           | 0 |
-      | outside requests        | 0 |
+      | external requests       | 0 |
     And the client label of M1 is "timed out"
     And the stored content of M1 equals the submitted content
     And the last stage of M1 is "processing"
@@ -254,7 +254,7 @@ Feature: Retrying failed attempts
       | attempts counted            | 1 |
       | completed                   | 4 |
       | quarantined (attempt limit) | 1 |
-      | outside requests            | 4 |
+      | external requests           | 4 |
     And M1 to M4 were received once
     And the quarantine record count of M5 is 1
     And the worker was started once

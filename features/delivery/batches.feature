@@ -13,11 +13,11 @@ Feature: Rejected batches
     And the publisher is started
     Then the unsendable row count of M3 becomes "1" within 8s
     And the totals are
-      | attempts started | 4 |
-      | completed        | 4 |
-      | unsendable       | 1 |
-      | left in queue    | 0 |
-      | outside requests | 4 |
+      | attempts started  | 4 |
+      | completed         | 4 |
+      | unsendable        | 1 |
+      | left in queue     | 0 |
+      | external requests | 4 |
     And M1, M2, M4 and M5 were sent once
     And M3 was sent 0 times
     And M3 reached sending <tries> times

@@ -20,12 +20,12 @@ Feature: Reconciling dead letters
     And the operator runs reconcile
     Then the command output contains '"failed": 0'
     And the totals are
-      | attempts started | 11 |
-      | completed        | 11 |
-      | failed           | 0  |
-      | dead letters     | 0  |
-      | left in queue    | 0  |
-      | outside requests | 11 |
+      | attempts started  | 11 |
+      | completed         | 11 |
+      | failed            | 0  |
+      | dead letters      | 0  |
+      | left in queue     | 0  |
+      | external requests | 11 |
     And the client state of M1 is "succeeded"
 
   Scenario: a dead-lettered job stays pending until the reconciler fails it
@@ -125,12 +125,12 @@ Feature: Reconciling dead letters
     And the client state of M1 is still "pending"
     When the held worker resumes
     Then the totals are
-      | attempts started | 1 |
-      | completed        | 1 |
-      | failed           | 0 |
-      | dead letters     | 0 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | completed         | 1 |
+      | failed            | 0 |
+      | dead letters      | 0 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And the client state of M1 is "succeeded"
     And M1 reached dead-letter-received no sooner than 1900ms after dead-letter-received
 
@@ -151,11 +151,11 @@ Feature: Reconciling dead letters
     And the worker resumes
     And the reconciler resumes
     Then the totals are
-      | completed        | 0 |
-      | failed           | 1 |
-      | dead letters     | 0 |
-      | left in queue    | 0 |
-      | outside requests | 0 |
+      | completed         | 0 |
+      | failed            | 1 |
+      | dead letters      | 0 |
+      | left in queue     | 0 |
+      | external requests | 0 |
     And the client state of M1 is "failed"
 
   # Suspending the reconciler only makes the race more likely. The outcome is the same.
@@ -176,10 +176,10 @@ Feature: Reconciling dead letters
     And M1 has reached finishing
     And the reconciler resumes
     Then the totals are
-      | completed        | 0 |
-      | failed           | 1 |
-      | dead letters     | 0 |
-      | outside requests | 1 |
+      | completed         | 0 |
+      | failed            | 1 |
+      | dead letters      | 0 |
+      | external requests | 1 |
     And M1 never reached committed
     And M1 finished as failed
 
@@ -198,11 +198,11 @@ Feature: Reconciling dead letters
     And M1 has reached committed
     And the reconciler is started
     Then the totals are
-      | completed        | 1 |
-      | failed           | 0 |
-      | dead letters     | 0 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | completed         | 1 |
+      | failed            | 0 |
+      | dead letters      | 0 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And M1 finished as completed
 
   Scenario: a job stays failed if the worker resumes after the reconciler ran (K11)
@@ -219,10 +219,10 @@ Feature: Reconciling dead letters
     Then the client state of M1 is still "failed"
     When the worker resumes
     Then the totals are
-      | completed        | 0 |
-      | failed           | 1 |
-      | dead letters     | 0 |
-      | outside requests | 1 |
+      | completed         | 0 |
+      | failed            | 1 |
+      | dead letters      | 0 |
+      | external requests | 1 |
     And M1 never reached committed
 
   # A worker that is suspended for longer than its database timeout repeats the query and sends no
@@ -245,7 +245,7 @@ Feature: Reconciling dead letters
       | failed                        | 0          |
       | quarantined (outcome unknown) | 1          |
       | dead letters                  | 0          |
-      | outside requests              | <requests> |
+      | external requests             | <requests> |
     And M1 finished as quarantined
     And the stored content of M1 equals the submitted content
 

@@ -18,7 +18,7 @@ Feature: Invalid messages
       | quarantined (undecodable) | 5  |
       | left in queue             | 0  |
       | dead letters              | 0  |
-      | outside requests          | 15 |
+      | external requests         | 15 |
     And the worker was started once
     And M1 to M15 finished as completed
     And M16 to M20 finished as quarantined
@@ -41,7 +41,7 @@ Feature: Invalid messages
       | completed                 | 2 |
       | quarantined (unknown job) | 1 |
       | left in queue             | 0 |
-      | outside requests          | 2 |
+      | external requests         | 2 |
     And M3 finished as quarantined
     And M3 was received once
     And the stored body of M3 equals the delivered body

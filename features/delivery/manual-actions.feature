@@ -6,10 +6,10 @@ Feature: Manual queue operations and misbehaving processes
     And the system is idle
     And a duplicate of M1 is put on the queue jobs
     Then the totals are
-      | attempts started | 2 |
-      | completed        | 2 |
-      | left in queue    | 0 |
-      | outside requests | 2 |
+      | attempts started  | 2 |
+      | completed         | 2 |
+      | left in queue     | 0 |
+      | external requests | 2 |
     And M1 was sent twice
     And M1 was received at least twice
 
@@ -23,11 +23,11 @@ Feature: Manual queue operations and misbehaving processes
       | dead letters | 1 |
     When the queue jobs-dead is redriven to its source
     Then the totals are
-      | attempts started | 2 |
-      | completed        | 2 |
-      | dead letters     | 0 |
-      | left in queue    | 0 |
-      | outside requests | 2 |
+      | attempts started  | 2 |
+      | completed         | 2 |
+      | dead letters      | 0 |
+      | left in queue     | 0 |
+      | external requests | 2 |
     And M1 was sent twice
 
   Scenario: a duplicate of a running job is left in the queue and received again
@@ -43,10 +43,10 @@ Feature: Manual queue operations and misbehaving processes
     And M1 has reached stepped-back 2 times
     And the held worker resumes
     Then the totals are
-      | attempts started | 1 |
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
 
   Scenario: a permanently suspended worker does not block any job
     Given the messages M1 and M2
@@ -60,11 +60,11 @@ Feature: Manual queue operations and misbehaving processes
     And M2 is submitted
     Then M1 and M2 reach committed within 12s
     And the totals are
-      | attempts started | 3 |
-      | attempts counted | 1 |
-      | completed        | 2 |
-      | left in queue    | 0 |
-      | outside requests | 2 |
+      | attempts started  | 3 |
+      | attempts counted  | 1 |
+      | completed         | 2 |
+      | left in queue     | 0 |
+      | external requests | 2 |
 
   Scenario: a worker with its own retry backoff waits before it retries
     Given the message M1

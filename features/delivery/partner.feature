@@ -9,8 +9,8 @@ Feature: Writes to the partner service
     And the idempotency header is Idempotency-Key
     When M1 is submitted
     Then the totals are
-      | completed        | 1 |
-      | outside requests | 1 |
+      | completed         | 1 |
+      | external requests | 1 |
     And partner-sent of M1 captured the job ID as key
 
   Scenario Outline: sending an idempotency key does not permit a retry
@@ -23,7 +23,7 @@ Feature: Writes to the partner service
       | completed                     | 0 |
       | quarantined (outcome unknown) | 1 |
       | left in queue                 | 0 |
-      | outside requests              | 1 |
+      | external requests             | 1 |
     And the client label of M1 is "outcome unknown"
 
     Examples:
@@ -38,11 +38,11 @@ Feature: Writes to the partner service
     And the worker sends a duplicate request at partner-sending of M1 once
     When M1 is submitted
     Then the totals are
-      | attempts started    | 1 |
-      | completed           | 1 |
-      | left in queue       | 0 |
-      | outside requests    | 1 |
-      | outside repetitions | 1 |
+      | attempts started  | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
+      | external repeats  | 1 |
     And partner-sent of M1 captured the job ID as key
 
   Scenario: a lost response is not retried even if the partner supports idempotency keys
@@ -56,8 +56,8 @@ Feature: Writes to the partner service
       | completed                     | 0 |
       | quarantined (outcome unknown) | 1 |
       | left in queue                 | 0 |
-      | outside requests              | 1 |
-      | outside repetitions           | 0 |
+      | external requests             | 1 |
+      | external repeats              | 0 |
     And M1 reached partner-sending once
     And the client label of M1 is "outcome unknown"
 
@@ -67,11 +67,11 @@ Feature: Writes to the partner service
     And the worker is delayed by 2500ms at partner-sent of M1 once
     When M1 is submitted
     Then the totals are
-      | attempts started | 1 |
-      | attempts counted | 0 |
-      | completed        | 1 |
-      | quarantined      | 0 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | attempts counted  | 0 |
+      | completed         | 1 |
+      | quarantined       | 0 |
+      | external requests | 1 |
     And M1 reached committed no sooner than 2400ms after intent-recorded
 
   Scenario: a confirmed write is not repeated by the next attempt
@@ -79,7 +79,7 @@ Feature: Writes to the partner service
     And the worker is killed twice at finishing of M1
     When M1 is submitted
     Then the totals are
-      | attempts started | 3 |
-      | completed        | 1 |
-      | outside requests | 1 |
+      | attempts started  | 3 |
+      | completed         | 1 |
+      | external requests | 1 |
     And M1 reached partner-sent once

@@ -8,11 +8,11 @@ Feature: Publishing from the outbox
     And the publisher is killed at accepted of each message once
     When all messages are submitted
     Then the totals are
-      | attempts started | 10 |
-      | completed        | 10 |
-      | left in queue    | 0  |
-      | dead letters     | 0  |
-      | outside requests | 10 |
+      | attempts started  | 10 |
+      | completed         | 10 |
+      | left in queue     | 0  |
+      | dead letters      | 0  |
+      | external requests | 10 |
     And M1 to M10 were sent twice
     And M1 to M10 finished as completed
     And M1 to M10 did not reach accepted after marked
@@ -24,11 +24,11 @@ Feature: Publishing from the outbox
     And the publisher is killed at 10 of its first 200 stages
     When all messages are submitted
     Then the totals are
-      | attempts started | 100 |
-      | completed        | 100 |
-      | left in queue    | 0   |
-      | dead letters     | 0   |
-      | outside requests | 100 |
+      | attempts started  | 100 |
+      | completed         | 100 |
+      | left in queue     | 0   |
+      | dead letters      | 0   |
+      | external requests | 100 |
     And accepted was reached 100 to 110 times
     And M1 to M100 did not reach accepted after marked
     And the publisher was killed 10 times
@@ -69,9 +69,9 @@ Feature: Publishing from the outbox
     And 2 instances of the publisher run
     When all messages are submitted
     Then the totals are
-      | attempts started | 20 |
-      | completed        | 20 |
-      | outside requests | 20 |
+      | attempts started  | 20 |
+      | completed         | 20 |
+      | external requests | 20 |
     And M1 to M20 were sent once
 
   Scenario: all jobs complete if one of two publishers keeps crashing
@@ -80,9 +80,9 @@ Feature: Publishing from the outbox
     And the publisher-1 is killed at accepted of any message every time
     When all messages are submitted
     Then the totals are
-      | completed        | 10 |
-      | left in queue    | 0  |
-      | outside requests | 10 |
+      | completed         | 10 |
+      | left in queue     | 0  |
+      | external requests | 10 |
     And accepted was reached at least 11 times
 
   Scenario: only the rejected entry of a batch is sent again
@@ -110,10 +110,10 @@ Feature: Publishing from the outbox
     And the publisher loses the reply at accepted of any message once
     And the publisher is started
     Then the totals are
-      | attempts started | 5 |
-      | completed        | 5 |
-      | left in queue    | 0 |
-      | outside requests | 5 |
+      | attempts started  | 5 |
+      | completed         | 5 |
+      | left in queue     | 0 |
+      | external requests | 5 |
     And M1 to M5 were sent twice
 
   Scenario: a transient send error is retried until it clears
@@ -135,10 +135,10 @@ Feature: Publishing from the outbox
     And the publisher sends a duplicate request at accepted of M1 once
     When M1 is submitted
     Then the totals are
-      | attempts started | 1 |
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And M1 was sent twice
 
   Scenario: a permanently rejected row becomes unsendable and does not block other rows
@@ -148,10 +148,10 @@ Feature: Publishing from the outbox
     Then M1 and M3 reach marked within 10s
     And the unsendable row count of M2 becomes "1" within 10s
     And the totals are
-      | completed        | 2 |
-      | unsendable       | 1 |
-      | left in queue    | 0 |
-      | outside requests | 2 |
+      | completed         | 2 |
+      | unsendable        | 1 |
+      | left in queue     | 0 |
+      | external requests | 2 |
     And M1 and M3 finished as completed
     And M2 was sent 0 times
     And M2 reached sending 3 times

@@ -5,13 +5,13 @@ Feature: Redelivery of a finished job
     And the worker is killed at committed of M2 the first time
     When all messages are submitted
     Then the totals are
-      | attempts started | 3 |
-      | attempts counted | 0 |
-      | completed        | 3 |
-      | quarantined      | 0 |
-      | left in queue    | 0 |
-      | outside requests | 3 |
+      | attempts started  | 3 |
+      | attempts counted  | 0 |
+      | completed         | 3 |
+      | quarantined       | 0 |
+      | left in queue     | 0 |
+      | external requests | 3 |
     And M2 was received twice
     And M2 has 1 attempts started
-    And M2 has 1 outside requests
+    And M2 has 1 external requests
     And the state of M2 is "succeeded"

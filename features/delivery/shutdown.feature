@@ -10,13 +10,13 @@ Feature: Graceful shutdown
     And the worker is killed at stop-requested of any message the first 4 times
     When M1 is submitted
     Then the totals are
-      | attempts started | 5 |
-      | attempts counted | 0 |
-      | completed        | 1 |
-      | quarantined      | 0 |
-      | left in queue    | 0 |
-      | dead letters     | 0 |
-      | outside requests | 1 |
+      | attempts started  | 5 |
+      | attempts counted  | 0 |
+      | completed         | 1 |
+      | quarantined       | 0 |
+      | left in queue     | 0 |
+      | dead letters      | 0 |
+      | external requests | 1 |
     And M1 was received 5 times
     And the preflight had no warnings
 
@@ -64,11 +64,11 @@ Feature: Graceful shutdown
     And the worker is delayed by 500ms at partner-sending of M1 once
     When all messages are submitted
     Then the totals are
-      | attempts started | 2 |
-      | attempts counted | 0 |
-      | completed        | 2 |
-      | left in queue    | 0 |
-      | outside requests | 2 |
+      | attempts started  | 2 |
+      | attempts counted  | 0 |
+      | completed         | 2 |
+      | left in queue     | 0 |
+      | external requests | 2 |
     And M1 was received once
     And the worker stopped polling after SIGTERM
     And the worker exited with code 0
@@ -82,11 +82,11 @@ Feature: Graceful shutdown
     And the worker is held at processing of M1 once
     When M1 is submitted
     Then the totals are
-      | attempts started | 2 |
-      | attempts counted | 0 |
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 2 |
+      | attempts counted  | 0 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And M1 was received twice
     And M1 reached released once
     And the worker stopped polling after SIGTERM

@@ -12,10 +12,10 @@ Feature: Submitting jobs
     Then every response has the same job ID
     And no response was a server error
     And the totals are
-      | attempts started | 1 |
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And M1 was sent once
     And M1 reached submitted once
 
@@ -26,10 +26,10 @@ Feature: Submitting jobs
     And the client submits M1 again
     Then the outbox row count of M1 is still "1"
     And the totals are
-      | attempts started | 1 |
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And M1 reached submitted once
     And M1 was sent once
     And the response has the job ID of M1
@@ -41,9 +41,9 @@ Feature: Submitting jobs
     Then M1 never reached submitted
     When the client submits M1 again
     Then the totals are
-      | attempts started | 1 |
-      | completed        | 1 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | completed         | 1 |
+      | external requests | 1 |
     And M1 reached submitted once
 
   Scenario: a reused key with different content is rejected (K10 d)
@@ -52,9 +52,9 @@ Feature: Submitting jobs
     And the client submits M2 with the idempotency key of M1
     Then the response status is 422
     And the totals are
-      | attempts started | 1 |
-      | completed        | 1 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | completed         | 1 |
+      | external requests | 1 |
     And M2 never reached submitted
     And M1 finished as completed
 
@@ -73,10 +73,10 @@ Feature: Submitting jobs
     And the client loses the reply when it submits M1 once
     When the client submits M1 and gets no response
     Then the totals are
-      | attempts started | 1 |
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     When the client submits M1 again
     Then the response has the job ID of M1
     And M1 reached submitted once
@@ -100,9 +100,9 @@ Feature: Submitting jobs
     And the client sends a duplicate request when it submits M1 once
     When M1 is submitted
     Then the totals are
-      | attempts started | 1 |
-      | completed        | 1 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | completed         | 1 |
+      | external requests | 1 |
     And M1 reached submitted once
 
   Scenario: a lost request creates no job

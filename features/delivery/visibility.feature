@@ -31,10 +31,10 @@ Feature: Visibility timeouts and retry backoff
       | until | 1 call                  |
     When all messages are submitted
     Then the totals are
-      | attempts started | 2 |
-      | completed        | 2 |
-      | left in queue    | 0 |
-      | outside requests | 2 |
+      | attempts started  | 2 |
+      | completed         | 2 |
+      | left in queue     | 0 |
+      | external requests | 2 |
     And M1 and M2 were received once
 
   Scenario: a deleted message is no longer extended
@@ -80,10 +80,10 @@ Feature: Visibility timeouts and retry backoff
     Then M1 reaches stepped-back within 20s
     When the held worker resumes
     Then the totals are
-      | attempts started | 1 |
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
 
   Scenario: rate limits and dependency errors also trigger the retry backoff
     Given the messages M1 to M3

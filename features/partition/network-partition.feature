@@ -14,10 +14,10 @@ Feature: Network partitions
     And the held <process> resumes
     And the partition of the <process> heals
     Then the totals are
-      | completed        | 5 |
-      | quarantined      | 0 |
-      | left in queue    | 0 |
-      | outside requests | 5 |
+      | completed         | 5 |
+      | quarantined       | 0 |
+      | left in queue     | 0 |
+      | external requests | 5 |
 
     Examples:
       | process   | stage      |

@@ -13,7 +13,7 @@ Feature: Aborts, memory exhaustion and hangs
       | completed                   | 4 |
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
-      | outside requests            | 4 |
+      | external requests           | 4 |
 
   Scenario: a document that exceeds the memory limit is quarantined
     Given the messages M1 to M5
@@ -25,7 +25,7 @@ Feature: Aborts, memory exhaustion and hangs
       | completed                   | 4 |
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
-      | outside requests            | 4 |
+      | external requests           | 4 |
     And M3 was received 4 times
 
   Scenario: a job that hangs is quarantined as timed out
@@ -39,7 +39,7 @@ Feature: Aborts, memory exhaustion and hangs
       | completed               | 4 |
       | quarantined (timed out) | 1 |
       | left in queue           | 0 |
-      | outside requests        | 4 |
+      | external requests       | 4 |
 
   # The stalled heartbeat must have no visible effect.
   @always
@@ -56,8 +56,8 @@ Feature: Aborts, memory exhaustion and hangs
       | until | 2s                                |
     When all messages are submitted
     Then the totals are
-      | attempts counted | 0 |
-      | quarantined      | 0 |
-      | left in queue    | 0 |
-      | outside requests | 4 |
-      | completed        | 4 |
+      | attempts counted  | 0 |
+      | quarantined       | 0 |
+      | left in queue     | 0 |
+      | external requests | 4 |
+      | completed         | 4 |

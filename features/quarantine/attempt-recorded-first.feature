@@ -5,11 +5,11 @@ Feature: Recording an attempt before any work
     And the worker is killed at attempt-recorded of M1 the first time
     When all messages are submitted
     Then the totals are
-      | attempts started | 2 |
-      | attempts counted | 1 |
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 2 |
+      | attempts counted  | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And M1 was received twice
     And the worker was killed once
     And consumption is "normal"
@@ -35,5 +35,5 @@ Feature: Recording an attempt before any work
       | completed                   | 2 |
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
-      | outside requests            | 2 |
+      | external requests           | 2 |
     And M2 was received 4 times

@@ -19,7 +19,7 @@ Feature: Thresholds of the quarantine brake
     When the operator runs pause
     And the operator runs status
     Then the command output contains '"mode": "stopped"'
-    And the command output contains '"reason": "too large a share quarantined"'
+    And the command output contains '"reason": "quarantine rate too high"'
     When the operator runs resume
     Then the totals are
       | completed                   | 8 |

@@ -15,9 +15,9 @@ Feature: The quarantine brake
       | quarantined (attempt limit) | at most 11 |
       | quarantined + left in queue | 100        |
       | dead letters                | 0          |
-      | outside requests            | 0          |
+      | external requests           | 0          |
     And consumption is "stopped"
-    And stopped was reached with "too large a share quarantined"
+    And stopped was reached with "quarantine rate too high"
     When the worker is killed
     And the system is idle
     And the worker is killed
@@ -26,7 +26,7 @@ Feature: The quarantine brake
       | quarantined (attempt limit) | at most 11 |
       | quarantined + left in queue | 100        |
       | dead letters                | 0          |
-      | outside requests            | 0          |
+      | external requests           | 0          |
     And consumption is "stopped"
 
   # The restarts must have no visible effect.
@@ -43,6 +43,6 @@ Feature: The quarantine brake
       | quarantined (attempt limit) | 10 |
       | left in queue               | 10 |
       | dead letters                | 0  |
-      | outside requests            | 0  |
+      | external requests           | 0  |
     And consumption is "stopped"
-    And stopped was reached with "too large a share quarantined"
+    And stopped was reached with "quarantine rate too high"

@@ -23,7 +23,7 @@ Feature: A poison message among concurrent jobs
       | quarantined (attempt limit) | 1  |
       | quarantined                 | 1  |
       | left in queue               | 0  |
-      | outside requests            | 19 |
+      | external requests           | 19 |
     And M3 has 4 attempts started
     And the stored failure count of M3 is 3
     And M1, M2, M4 and M5 have 2 attempts started
@@ -48,8 +48,8 @@ Feature: A poison message among concurrent jobs
       | quarantined (attempt limit)   | 1  |
       | quarantined (outcome unknown) | 1  |
       | left in queue                 | 0  |
-      | outside requests              | 19 |
+      | external requests             | 19 |
     And M5 has 1 attempts started
-    And M5 has 1 outside requests
+    And M5 has 1 external requests
     And the label of M5 is "outcome unknown"
     And consumption is "normal"

@@ -23,7 +23,7 @@ Feature: Crashes at the attempt limit
       | quarantined                 | 1 |
       | completed                   | 0 |
       | left in queue               | 0 |
-      | outside requests            | 0 |
+      | external requests           | 0 |
 
   Scenario Outline: a crash just after quarantine is <progress> does not add an attempt
     Given the message M1
@@ -36,7 +36,7 @@ Feature: Crashes at the attempt limit
       | quarantined (attempt limit) | 1 |
       | quarantined                 | 1 |
       | left in queue               | 0 |
-      | outside requests            | 0 |
+      | external requests           | 0 |
     And M1 was received 5 times
     And the worker was killed 4 times
 

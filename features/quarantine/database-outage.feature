@@ -21,12 +21,12 @@ Feature: Database outages
       | until | 3s       |
     And the worker is started
     Then the totals are
-      | attempts counted | 0  |
-      | completed        | 50 |
-      | quarantined      | 0  |
-      | left in queue    | 0  |
-      | dead letters     | 0  |
-      | outside requests | 50 |
+      | attempts counted  | 0  |
+      | completed         | 50 |
+      | quarantined       | 0  |
+      | left in queue     | 0  |
+      | dead letters      | 0  |
+      | external requests | 50 |
 
   Scenario: all jobs complete after the database is temporarily read-only
     Given the system is running
@@ -39,12 +39,12 @@ Feature: Database outages
       | until | 20 calls |
     And the worker is started
     Then the totals are
-      | attempts counted | 0  |
-      | completed        | 50 |
-      | quarantined      | 0  |
-      | left in queue    | 0  |
-      | dead letters     | 0  |
-      | outside requests | 50 |
+      | attempts counted  | 0  |
+      | completed         | 50 |
+      | quarantined       | 0  |
+      | left in queue     | 0  |
+      | dead letters      | 0  |
+      | external requests | 50 |
     And the worker logged "trying again"
 
   # The outage must have no visible effect.
@@ -60,8 +60,8 @@ Feature: Database outages
       | until | 1s                  |
     And the worker is started
     Then the totals are
-      | completed        | 50 |
-      | quarantined      | 0  |
-      | left in queue    | 0  |
-      | outside requests | 50 |
+      | completed         | 50 |
+      | quarantined       | 0  |
+      | left in queue     | 0  |
+      | external requests | 50 |
     And the worker was started twice

@@ -14,10 +14,10 @@ Feature: Recovering from database errors
       | until | 2 calls   |
     And the <process> is started
     Then the totals are
-      | attempts started | 1 |
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And the <process> was started twice
 
     Examples:
@@ -34,10 +34,10 @@ Feature: Recovering from database errors
     And the publisher session count of M1 becomes "0"
     And the publisher resumes
     Then the totals are
-      | attempts started | 1 |
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And M1 was sent twice
     And the publisher was started once
 
@@ -46,10 +46,10 @@ Feature: Recovering from database errors
     And the worker gets error <code> at committed of M1 once
     When M1 is submitted
     Then the totals are
-      | attempts started | 1 |
-      | attempts counted | 0 |
-      | completed        | 1 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | attempts counted  | 0 |
+      | completed         | 1 |
+      | external requests | 1 |
     And M1 reached committing twice
     And the worker was started once
     And paused was reached 0 times
@@ -77,12 +77,12 @@ Feature: Recovering from database errors
     Then the failure count of M1 is still "0"
     When the worker resumes
     Then the totals are
-      | attempts started | 2 |
-      | attempts counted | 0 |
-      | completed        | 2 |
-      | outside requests | 2 |
+      | attempts started  | 2 |
+      | attempts counted  | 0 |
+      | completed         | 2 |
+      | external requests | 2 |
     And attributing-crash was reached 0 times
-    And the worker logged "reporting back"
+    And the worker logged "reconnecting"
 
   Scenario Outline: the <process> replaces database connections that stop responding
     Given the message M1
@@ -94,10 +94,10 @@ Feature: Recovering from database errors
     When M1 is submitted
     Then M1 reaches committed within 30s
     And the totals are
-      | attempts started | 1 |
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And the <process> was started once
     And the <process> logged "<error>"
 

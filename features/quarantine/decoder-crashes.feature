@@ -17,7 +17,7 @@ Feature: Message bodies that crash the decoder
       | completed                   | 1 |
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
-      | outside requests            | 1 |
+      | external requests           | 1 |
     And M2 was received 4 times
     And M2 reached decoding 3 times
     And the stored body of M2 equals the delivered body
@@ -33,7 +33,7 @@ Feature: Message bodies that crash the decoder
       | completed                   | 1 |
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
-      | outside requests            | 1 |
+      | external requests           | 1 |
     And M2 was received 4 times
     And M2 reached decoding 3 times
     And the client label of M2 is "attempt limit"

@@ -15,7 +15,7 @@ Feature: One poison message among five
       | quarantined (attempt limit) | 1         |
       | left in queue               | 0         |
       | dead letters                | 0         |
-      | outside requests            | 4         |
+      | external requests           | 4         |
     And M3 was received <receives> times
     And paused was reached 0 times
     And the worker crashed <limit> times
@@ -44,7 +44,7 @@ Feature: One poison message among five
       | completed                   | 4 |
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
-      | outside requests            | 4 |
+      | external requests           | 4 |
     And M3 was received 4 times
     And the worker was killed 3 times
     And M4 and M5 finished as completed

@@ -16,7 +16,7 @@ Feature: Writes with no usable response
       | quarantined (outcome unknown) | 1           |
       | quarantined                   | 1           |
       | left in queue                 | 0           |
-      | outside requests              | <performed> |
+      | external requests             | <performed> |
     And partner-sending was reached once
     When the worker is restarted
     And the worker is killed
@@ -25,7 +25,7 @@ Feature: Writes with no usable response
       | quarantined (outcome unknown) | 1           |
       | quarantined                   | 1           |
       | left in queue                 | 0           |
-      | outside requests              | <performed> |
+      | external requests             | <performed> |
     And partner-sending was reached once
 
     Examples:

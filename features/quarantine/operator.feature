@@ -33,10 +33,10 @@ Feature: Operator commands for quarantined jobs
     And the operator runs replay for M2
     Then M2 finished as completed
     And the totals are
-      | attempts started | 6 |
-      | completed        | 3 |
-      | left in queue    | 0 |
-      | outside requests | 3 |
+      | attempts started  | 6 |
+      | completed         | 3 |
+      | left in queue     | 0 |
+      | external requests | 3 |
     And the state of M2 is "succeeded"
     And M2 has 4 attempts started
     And the quarantine record count of M2 is 1
@@ -45,7 +45,7 @@ Feature: Operator commands for quarantined jobs
     And the operator log of M2 is "cause, replay"
     And the operator may not run replay for M2
     And the operator may not run resolve-done for M2
-    And the command output contains "settled already"
+    And the command output contains "already been replayed or resolved"
     When the operator runs list
     Then the command output contains '"cause": "the worker was killed by hand"'
 
@@ -65,7 +65,7 @@ Feature: Operator commands for quarantined jobs
     And the command output contains "a replay needs a recorded cause"
     When the operator runs replay for M3
     Then M3 finished as completed
-    And M3 has 1 outside requests
+    And M3 has 1 external requests
 
   Scenario: an unknown outcome that is resolved as done completes without another write
     Given the worker is killed at partner-sent of M3 the first time
@@ -74,7 +74,7 @@ Feature: Operator commands for quarantined jobs
     When the operator runs confirm-done "the service's own log" for M3
     Then the state of M3 is "succeeded"
     And the verification note of M3 is "the service's own log"
-    And M3 has 1 outside requests
+    And M3 has 1 external requests
     And the client text of M3 equals the submitted content
     And M3 was sent once
     And the state of M2 is "quarantined"
@@ -88,7 +88,7 @@ Feature: Operator commands for quarantined jobs
     When the operator runs status
     Then the command output contains '"mode": "normal"'
     And the command output contains '"workers": 1'
-    And the command output contains '"in_hand": 0'
+    And the command output contains '"in_flight": 0'
     And the command output contains '"in_quarantine": 1'
     And the command output contains '"pending": 0'
     When the operator runs resolve "done" for M2

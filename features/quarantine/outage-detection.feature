@@ -10,11 +10,11 @@ Feature: Detecting an outage
     And the worker gets error 503 at partner-sending of M1 and M2 once
     When all messages are submitted
     Then the totals are
-      | attempts started | 4 |
-      | attempts counted | 2 |
-      | completed        | 2 |
-      | quarantined      | 0 |
-      | outside requests | 2 |
+      | attempts started  | 4 |
+      | attempts counted  | 2 |
+      | completed         | 2 |
+      | quarantined       | 0 |
+      | external requests | 2 |
     And paused was reached 0 times
 
   Scenario: three jobs that fail together are an outage
@@ -26,21 +26,21 @@ Feature: Detecting an outage
       | until | paused              |
     When all messages are submitted
     Then the totals are
-      | attempts counted | 0 |
-      | completed        | 3 |
-      | quarantined      | 0 |
-      | outside requests | 3 |
-    And paused was reached with "outside service"
+      | attempts counted  | 0 |
+      | completed         | 3 |
+      | quarantined       | 0 |
+      | external requests | 3 |
+    And paused was reached with "external service"
 
   Scenario Outline: failures at <stage> with successes in between are not an outage
     Given the messages M1 to M5
     And the worker gets error 503 at <stage> of M1, M3 and M5 once
     When all messages are submitted
     Then the totals are
-      | attempts started | 8 |
-      | attempts counted | 3 |
-      | completed        | 5 |
-      | outside requests | 5 |
+      | attempts started  | 8 |
+      | attempts counted  | 3 |
+      | completed         | 5 |
+      | external requests | 5 |
     And paused was reached 0 times
 
     Examples:
@@ -57,7 +57,7 @@ Feature: Detecting an outage
       | attempts started            | 3 |
       | attempts counted            | 3 |
       | quarantined (attempt limit) | 1 |
-      | outside requests            | 0 |
+      | external requests           | 0 |
     And partner-sending was reached 3 times
     And paused was reached 0 times
 
@@ -70,10 +70,10 @@ Feature: Detecting an outage
     And the worker gets error 503 at partner-sending of M1 and M3 once
     When all messages are submitted
     Then the totals are
-      | attempts started | 6 |
-      | attempts counted | 3 |
-      | completed        | 3 |
-      | outside requests | 3 |
+      | attempts started  | 6 |
+      | attempts counted  | 3 |
+      | completed         | 3 |
+      | external requests | 3 |
     And paused was reached 0 times
 
   @always
@@ -101,16 +101,16 @@ Feature: Detecting an outage
       | until | paused                  |
     When M1 is submitted
     Then the totals are
-      | attempts started | 4 |
-      | attempts counted | 0 |
-      | completed        | 1 |
-      | quarantined      | 0 |
-      | outside requests | 1 |
+      | attempts started  | 4 |
+      | attempts counted  | 0 |
+      | completed         | 1 |
+      | quarantined       | 0 |
+      | external requests | 1 |
     And paused was reached with "<reason>"
 
     Examples:
       | dependency     | call                     | reason          |
-      | partner        | POST /notifications      | outside service |
+      | partner        | POST /notifications      | external service |
       | document-store | GET /documents/{message} | document store  |
 
   Scenario Outline: 404 responses from the <dependency> are not an outage
@@ -126,7 +126,7 @@ Feature: Detecting an outage
       | attempts counted            | 3 |
       | quarantined (attempt limit) | 3 |
       | left in queue               | 0 |
-      | outside requests            | 0 |
+      | external requests           | 0 |
     And paused was reached 0 times
 
     Examples:
@@ -157,7 +157,7 @@ Feature: Detecting an outage
       | left in queue               | 0  |
     And the failure count of M1 is 1
     And the failure count of M5 is 3
-    And paused was reached with "outside service"
+    And paused was reached with "external service"
 
   Scenario: a partner that never responds is an outage
     Given the messages M1 to M5
@@ -169,8 +169,8 @@ Feature: Detecting an outage
       | completed                     | 4 |
       | quarantined (outcome unknown) | 1 |
       | left in queue                 | 0 |
-      | outside requests              | 4 |
-    And paused was reached with "outside service"
+      | external requests             | 4 |
+    And paused was reached with "external service"
 
   Scenario Outline: a document store that <outage> is an outage, and no attempt counts
     Given the message M1

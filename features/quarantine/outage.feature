@@ -11,18 +11,18 @@ Feature: Outages of a shared dependency
     When all messages are submitted
     Then M1 to M5 reach committed within 12s
     And the totals are
-      | attempts started | 6 |
-      | attempts counted | 0 |
-      | completed        | 5 |
-      | quarantined      | 0 |
-      | left in queue    | 0 |
-      | outside requests | 5 |
+      | attempts started  | 6 |
+      | attempts counted  | 0 |
+      | completed         | 5 |
+      | quarantined       | 0 |
+      | left in queue     | 0 |
+      | external requests | 5 |
     And M2 has 2 attempts started
     And paused was reached with "<reason>"
 
     Examples:
       | dependency     | reason          |
-      | partner        | outside service |
+      | partner        | external service |
       | document-store | document store  |
 
   Scenario Outline: all 200 jobs complete after an outage with 20 in flight
@@ -35,12 +35,12 @@ Feature: Outages of a shared dependency
       | until | 10s          |
     When all messages are submitted
     Then the totals are
-      | attempts counted | 0   |
-      | completed        | 200 |
-      | quarantined      | 0   |
-      | left in queue    | 0   |
-      | dead letters     | 0   |
-      | outside requests | 200 |
+      | attempts counted  | 0   |
+      | completed         | 200 |
+      | quarantined       | 0   |
+      | left in queue     | 0   |
+      | dead letters      | 0   |
+      | external requests | 200 |
     And paused was reached at least once
 
     Examples:
@@ -75,11 +75,11 @@ Feature: Outages of a shared dependency
       | until          | 30 calls            |
     When all messages are submitted
     Then the totals are
-      | attempts counted | 0   |
-      | completed        | 200 |
-      | quarantined      | 0   |
-      | left in queue    | 0   |
-      | outside requests | 200 |
+      | attempts counted  | 0   |
+      | completed         | 200 |
+      | quarantined       | 0   |
+      | left in queue     | 0   |
+      | external requests | 200 |
     And paused was reached 0 times
     And released was reached at least once
 
@@ -94,7 +94,7 @@ Feature: Outages of a shared dependency
       | completed                   | 4 |
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
-      | outside requests            | 4 |
+      | external requests           | 4 |
     And M2 has 3 attempts started
     And M2 finished as quarantined
     And paused was reached 0 times
@@ -106,17 +106,17 @@ Feature: Outages of a shared dependency
       | until | paused |
     When all messages are submitted
     Then the totals are
-      | attempts counted | 0 |
-      | completed        | 5 |
-      | quarantined      | 0 |
-      | left in queue    | 0 |
-      | outside requests | 5 |
+      | attempts counted  | 0 |
+      | completed         | 5 |
+      | quarantined       | 0 |
+      | left in queue     | 0 |
+      | external requests | 5 |
     And paused was reached with "<reason>"
 
     Examples:
       | dependency     | code | call                     | reason          |
       | document-store | 500  | GET /documents/{message} | document store  |
-      | partner        | 503  | POST /notifications      | outside service |
+      | partner        | 503  | POST /notifications      | external service |
 
   Scenario: messages stay in the queue until a long outage ends
     Given the messages M1 to M5
@@ -124,20 +124,20 @@ Feature: Outages of a shared dependency
       | from | committed of M1 |
     When all messages are submitted
     Then the totals are
-      | attempts counted | 0 |
-      | completed        | 1 |
-      | quarantined      | 0 |
-      | left in queue    | 4 |
-      | outside requests | 1 |
+      | attempts counted  | 0 |
+      | completed         | 1 |
+      | quarantined       | 0 |
+      | left in queue     | 4 |
+      | external requests | 1 |
     And consumption is "paused"
     And nothing happens during the next 20 calls of the worker
     When the partner recovers
     And consumption becomes "normal"
     Then the totals are
-      | attempts counted | 0 |
-      | completed        | 5 |
-      | left in queue    | 0 |
-      | outside requests | 5 |
+      | attempts counted  | 0 |
+      | completed         | 5 |
+      | left in queue     | 0 |
+      | external requests | 5 |
 
   Scenario: the end of an outage does not end an operator's pause
     Given the message M1

@@ -15,20 +15,20 @@ Feature: Crashes around a write to the partner
       | quarantined (outcome unknown) | 1 |
       | quarantined (attempt limit)   | 0 |
       | left in queue                 | 0 |
-      | outside requests              | 5 |
-    And M3 has 1 outside requests
+      | external requests             | 5 |
+    And M3 has 1 external requests
     And M3 finished as quarantined
     And the label of M3 is "outcome unknown"
     And the stored content of M3 equals the submitted content
-    And the last stage of M3 is "outside-intended"
+    And the last stage of M3 is "external-intended"
     When the worker is restarted
     And the worker is restarted
     Then the totals are
       | attempts started              | 5 |
       | completed                     | 4 |
       | quarantined (outcome unknown) | 1 |
-      | outside requests              | 5 |
-    And M3 has 1 outside requests
+      | external requests             | 5 |
+    And M3 has 1 external requests
 
   Scenario: a crash before the request is sent also quarantines the job
     Given the worker is killed at intent-recorded of M3 the first time
@@ -38,5 +38,5 @@ Feature: Crashes around a write to the partner
       | completed                     | 4 |
       | quarantined (outcome unknown) | 1 |
       | left in queue                 | 0 |
-      | outside requests              | 4 |
-    And M3 has 0 outside requests
+      | external requests             | 4 |
+    And M3 has 0 external requests

@@ -13,12 +13,12 @@ Feature: Workers that are wrongly presumed dead
       | until | 1 call             |
     When all messages are submitted
     Then the totals are
-      | attempts counted | 0 |
-      | completed        | 4 |
-      | quarantined      | 0 |
-      | left in queue    | 0 |
-      | outside requests | 4 |
-    And the worker logged "reporting back"
+      | attempts counted  | 0 |
+      | completed         | 4 |
+      | quarantined       | 0 |
+      | left in queue     | 0 |
+      | external requests | 4 |
+    And the worker logged "reconnecting"
 
   # The delay only makes the race more likely.
   @always
@@ -33,12 +33,12 @@ Feature: Workers that are wrongly presumed dead
     And M1 has reached attributing-crash
     And the worker resumes
     Then the totals are
-      | attempts started | 2 |
-      | attempts counted | 0 |
-      | completed        | 1 |
-      | quarantined      | 0 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 2 |
+      | attempts counted  | 0 |
+      | completed         | 1 |
+      | quarantined       | 0 |
+      | left in queue     | 0 |
+      | external requests | 1 |
 
   Scenario: a late response from the partner is stored as evidence
     Given the message M1
@@ -55,8 +55,8 @@ Feature: Workers that are wrongly presumed dead
       | quarantined (outcome unknown) | 1 |
       | quarantined                   | 1 |
       | left in queue                 | 0 |
-      | outside requests              | 1 |
-    And the evidence of M1 is "late answer, Performed: it answered 202"
+      | external requests             | 1 |
+    And the evidence of M1 is "late response (Performed): HTTP 202"
 
   Scenario: a worker that is superseded during processing sends no write
     Given the message M1
@@ -68,11 +68,11 @@ Feature: Workers that are wrongly presumed dead
     Then M1 reaches committed within 12s
     When the worker resumes
     Then the totals are
-      | attempts started | 2 |
-      | completed        | 1 |
-      | quarantined      | 0 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 2 |
+      | completed         | 1 |
+      | quarantined       | 0 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And partner-sending was reached once
     And intent-recorded was reached once
 
@@ -86,13 +86,13 @@ Feature: Workers that are wrongly presumed dead
     And M1 has reached committed
     And the worker resumes
     Then the totals are
-      | attempts started | 2 |
-      | attempts counted | 0 |
-      | completed        | 1 |
-      | quarantined      | 0 |
-      | failed           | 0 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 2 |
+      | attempts counted  | 0 |
+      | completed         | 1 |
+      | quarantined       | 0 |
+      | failed            | 0 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And M1 reached partner-sending once
     And M1 reached intent-recorded once
     And M1 reached committed once
@@ -107,14 +107,14 @@ Feature: Workers that are wrongly presumed dead
     When M1 is submitted
     And M1 has reached quarantined
     And the worker resumes
-    And the evidence of M1 becomes "its owner reported back: it had not died" within 10s
+    And the evidence of M1 becomes "the worker was presumed dead but is alive" within 10s
     Then the totals are
       | attempts started            | 1 |
       | attempts counted            | 1 |
       | completed                   | 0 |
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
-      | outside requests            | 0 |
+      | external requests           | 0 |
     And the recorded failure count of M1 is 1
 
   Scenario: a job is not quarantined if its worker returns just in time
@@ -131,12 +131,12 @@ Feature: Workers that are wrongly presumed dead
     And the failure count of M1 becomes "0"
     And the held worker resumes
     Then the totals are
-      | attempts started | 2 |
-      | attempts counted | 0 |
-      | completed        | 1 |
-      | quarantined      | 0 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 2 |
+      | attempts counted  | 0 |
+      | completed         | 1 |
+      | quarantined       | 0 |
+      | left in queue     | 0 |
+      | external requests | 1 |
 
   # Neither worker may be presumed dead, so the outage must have no visible effect.
   @always
@@ -156,10 +156,10 @@ Feature: Workers that are wrongly presumed dead
       | until | 3500ms   |
     And the held worker resumes
     Then the totals are
-      | attempts started | 2 |
-      | attempts counted | 0 |
-      | completed        | 2 |
-      | outside requests | 2 |
+      | attempts started  | 2 |
+      | attempts counted  | 0 |
+      | completed         | 2 |
+      | external requests | 2 |
     And attributing-crash was reached 0 times
 
   Scenario: a superseded worker cannot record the intent to write
@@ -179,10 +179,10 @@ Feature: Workers that are wrongly presumed dead
     And M1 has not reached intent-recorded yet
     And the held worker resumes
     Then the totals are
-      | attempts started | 3 |
-      | attempts counted | 0 |
-      | completed        | 2 |
-      | quarantined      | 0 |
-      | outside requests | 2 |
+      | attempts started  | 3 |
+      | attempts counted  | 0 |
+      | completed         | 2 |
+      | quarantined       | 0 |
+      | external requests | 2 |
     And M1 reached intent-recorded once
     And M1 reached deleted once

@@ -13,12 +13,12 @@ Feature: Queue outages
       | until | 1s          |
     When all messages are submitted
     Then the totals are
-      | attempts counted | 0  |
-      | completed        | 10 |
-      | quarantined      | 0  |
-      | left in queue    | 0  |
-      | dead letters     | 0  |
-      | outside requests | 10 |
+      | attempts counted  | 0  |
+      | completed         | 10 |
+      | quarantined       | 0  |
+      | left in queue     | 0  |
+      | dead letters      | 0  |
+      | external requests | 10 |
 
   # The outage must have no visible effect.
   @always
@@ -29,11 +29,11 @@ Feature: Queue outages
       | until | 1s          |
     When all messages are submitted
     Then the totals are
-      | attempts counted | 0  |
-      | completed        | 10 |
-      | quarantined      | 0  |
-      | left in queue    | 0  |
-      | outside requests | 10 |
+      | attempts counted  | 0  |
+      | completed         | 10 |
+      | quarantined       | 0  |
+      | left in queue     | 0  |
+      | external requests | 10 |
 
   Scenario: no job is repeated while deletes fail
     Given the visibility timeout is 1
@@ -42,9 +42,9 @@ Feature: Queue outages
       | until | 10 calls      |
     When all messages are submitted
     Then the totals are
-      | attempts counted | 0  |
-      | completed        | 10 |
-      | quarantined      | 0  |
-      | left in queue    | 0  |
-      | outside requests | 10 |
+      | attempts counted  | 0  |
+      | completed         | 10 |
+      | quarantined       | 0  |
+      | left in queue     | 0  |
+      | external requests | 10 |
     And stepped-back was reached at least 10 times

@@ -31,6 +31,6 @@ Feature: Replaying a quarantined job
     When the operator runs cause "the worker was killed by hand" for M1
     And the operator runs replay for M1
     Then the totals are
-      | attempts started | 2 |
-      | completed        | 1 |
-      | outside requests | 1 |
+      | attempts started  | 2 |
+      | completed         | 1 |
+      | external requests | 1 |

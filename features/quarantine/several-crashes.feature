@@ -10,10 +10,10 @@ Feature: Several crashes in a short time
     Given the worker is killed at processing of M1 and M2 once
     When all messages are submitted
     Then the totals are
-      | attempts started | 7 |
-      | attempts counted | 2 |
-      | completed        | 5 |
-      | outside requests | 5 |
+      | attempts started  | 7 |
+      | attempts counted  | 2 |
+      | completed         | 5 |
+      | external requests | 5 |
     And paused was reached 0 times
 
   # The first three crashes trigger the probes. The fourth must not trigger them again.
@@ -21,13 +21,13 @@ Feature: Several crashes in a short time
     Given the worker is killed at processing of M1 to M4 once
     When all messages are submitted
     Then the totals are
-      | attempts started | 9 |
-      | attempts counted | 4 |
-      | completed        | 5 |
-      | quarantined      | 0 |
-      | left in queue    | 0 |
-      | outside requests | 5 |
-    And paused was reached with "several deaths"
+      | attempts started  | 9 |
+      | attempts counted  | 4 |
+      | completed         | 5 |
+      | quarantined       | 0 |
+      | left in queue     | 0 |
+      | external requests | 5 |
+    And paused was reached with "several crashes"
     And paused was reached once
     And consumption is "normal"
 
@@ -38,13 +38,13 @@ Feature: Several crashes in a short time
       | until | crashes-excused |
     When all messages are submitted
     Then the totals are
-      | attempts started | 8 |
-      | attempts counted | 0 |
-      | completed        | 5 |
-      | quarantined      | 0 |
-      | left in queue    | 0 |
-      | outside requests | 5 |
-    And paused was reached with "several deaths"
+      | attempts started  | 8 |
+      | attempts counted  | 0 |
+      | completed         | 5 |
+      | quarantined       | 0 |
+      | left in queue     | 0 |
+      | external requests | 5 |
+    And paused was reached with "several crashes"
     And consumption is "normal"
 
     Examples:
@@ -53,7 +53,7 @@ Feature: Several crashes in a short time
       | document-store |
 
   Scenario: crashes that are far apart do not pause the fleet
-    Given the variable DEATH_WINDOW of the worker is "1ms"
+    Given the variable CRASH_WINDOW of the worker is "1ms"
     And the worker is killed at processing of M1, M2 and M3 once
     When all messages are submitted
     Then the totals are

@@ -13,7 +13,7 @@ Feature: HTTP status codes from dependencies
       | completed                   | 0 |
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
-      | outside requests            | 0 |
+      | external requests           | 0 |
     And partner-sending was reached 3 times
     And paused was reached 0 times
 
@@ -39,7 +39,7 @@ Feature: HTTP status codes from dependencies
       | completed                     | 0 |
       | quarantined (outcome unknown) | 1 |
       | left in queue                 | 0 |
-      | outside requests              | 0 |
+      | external requests             | 0 |
     And partner-sending was reached once
 
     Examples:
@@ -62,11 +62,11 @@ Feature: HTTP status codes from dependencies
       | only | POST /notifications |
     When M1 is submitted
     Then the totals are
-      | attempts started | 1 |
-      | completed        | 1 |
-      | quarantined      | 0 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | attempts started  | 1 |
+      | completed         | 1 |
+      | quarantined       | 0 |
+      | left in queue     | 0 |
+      | external requests | 1 |
 
     Examples:
       | code |
@@ -83,9 +83,9 @@ Feature: HTTP status codes from dependencies
     When M1 is submitted
     Then the totals are
       | quarantined (outcome unknown) | 1 |
-      | outside requests              | 1 |
+      | external requests             | 1 |
     And nothing happens during the next 7 calls of the worker
-    And M1 has 1 outside requests
+    And M1 has 1 external requests
 
   Scenario: 429 from the document store does not count as a failure
     Given the messages M1 and M2
@@ -110,7 +110,7 @@ Feature: HTTP status codes from dependencies
       | attempts counted            | 3 |
       | quarantined (attempt limit) | 1 |
       | left in queue               | 0 |
-      | outside requests            | 0 |
+      | external requests           | 0 |
     And paused was reached 0 times
     And the stored content of M1 equals the submitted content
 

@@ -106,6 +106,6 @@ Feature: Trial mode
     And M3 has reached released
     And the partner recovers
     Then M3 finished as completed
-    And paused was reached with "outside service"
+    And paused was reached with "external service"
     When the operator runs status
     Then the command output contains '"trial_left": 1'

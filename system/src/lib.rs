@@ -1,33 +1,32 @@
-//! `document-service`: clients submit document references, workers extract the text.
+//! A service that extracts text from the documents that clients submit.
 //!
 //! ```text
 //! client ──► api ──► PostgreSQL ◄── publisher ──► SQS ──► worker ──► document store
-//!                        ▲                                  │ └────► outside service
+//!                        ▲                                  │ └────► external service
 //!                        └──────────────────────────────────┘
 //! ```
 //!
-//! One binary, one subcommand per role. Every durable effect of a role is one statement
-//! or one transaction in `store`, so that the places at which a crash matters can be
-//! read there.
+//! The binary has one subcommand per role. All database access is in `store`, where each change is
+//! a single statement or transaction. Start there to see what survives a crash.
 
 // With this feature, `main.rs` compiles a mutated copy of the library instead.
-#![cfg(not(feature = "defects"))]
+#![cfg(not(feature = "mutants"))]
 
 mod api;
 mod checkpoint;
 mod config;
 mod documents;
 mod duration;
+mod external;
 mod extract;
+mod heartbeat;
 mod message;
 mod operator;
-mod outside;
 mod probe;
 mod publisher;
 mod quarantine;
 mod queue;
 mod reconciler;
-mod session;
 mod shutdown;
 mod store;
 mod worker;
@@ -39,7 +38,7 @@ use tracing::Level;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
 
-/// Extracts text from documents, once per job, whatever crashes.
+/// Extracts text from documents, without losing or repeating a job after a crash.
 #[derive(Parser)]
 #[command(version, about)]
 struct Arguments {
@@ -49,69 +48,68 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Role {
-    /// Takes submissions and answers for the state of jobs.
+    /// Accept jobs over HTTP and report their status.
     Api(config::Api),
-    /// Sends what the outbox holds to the queue.
+    /// Send outbox rows to the queue.
     Publisher(config::Publisher),
-    /// Receives messages and does the work.
+    /// Receive and process jobs.
     Worker(Box<config::Worker>),
-    /// Tells what the dead-letter queue holds apart, and settles it.
+    /// Resolve the messages in the dead-letter queue.
     Reconciler(config::ReconcilerRole),
-    /// What a person can look at and decide.
+    /// Inspect and manage quarantine, the fleet and the outbox.
     Operator(config::Operator),
-    /// Brings the database's schema up to date.
+    /// Apply database migrations.
     Migrate(config::Database),
 }
 
-/// Runs the role that the command line names.
-// A role waits for its dependencies nearly all the time, and parsers have threads of their own.
+/// Runs the role given on the command line.
+// One thread is enough: roles mostly wait for I/O, and parsers run on the blocking pool.
 #[tokio::main(flavor = "current_thread")]
 pub async fn run() -> ExitCode {
-    start_log();
+    init_logging();
     let outcome = match Arguments::parse().role {
-        Role::Api(settings) => api::run(settings).await.map_err(text),
-        Role::Publisher(settings) => publisher::run(settings).await.map_err(text),
-        Role::Worker(settings) => worker::run(*settings).await.map_err(text),
-        Role::Reconciler(settings) => reconciler::run(settings).await.map_err(text),
+        Role::Api(settings) => api::run(settings).await.map_err(error_chain),
+        Role::Publisher(settings) => publisher::run(settings).await.map_err(error_chain),
+        Role::Worker(settings) => worker::run(*settings).await.map_err(error_chain),
+        Role::Reconciler(settings) => reconciler::run(settings).await.map_err(error_chain),
         Role::Operator(settings) => return operator(settings).await,
-        Role::Migrate(settings) => migrate(&settings).await.map_err(text),
+        Role::Migrate(settings) => migrate(&settings).await.map_err(error_chain),
     };
     let code = match outcome {
         Ok(()) => 0,
-        Err(problem) => {
-            tracing::error!("{problem}");
+        Err(error) => {
+            tracing::error!("{error}");
             1
         }
     };
-    // A parser that never returns has a thread of its own, which must not keep a process
-    // alive that has nothing left to do.
+    // Exit directly, because dropping the runtime would wait forever for a stuck parser.
     std::process::exit(code)
 }
 
-/// `LOG` is a level, or levels by target: `warn,sqlx=debug`.
-fn start_log() {
-    let chosen = std::env::var("LOG").ok().and_then(|it| it.parse().ok());
-    let targets = chosen.unwrap_or_else(|| {
-        let usual = Targets::new().with_default(Level::INFO);
-        usual.with_target("html5ever", Level::ERROR)
+/// Sets up logging. `LOG` is a level or a list of filters, such as `warn,sqlx=debug`.
+fn init_logging() {
+    let configured = std::env::var("LOG").ok().and_then(|it| it.parse().ok());
+    let targets = configured.unwrap_or_else(|| {
+        let defaults = Targets::new().with_default(Level::INFO);
+        defaults.with_target("html5ever", Level::ERROR)
     });
-    let lines = tracing_subscriber::fmt::layer()
+    let layer = tracing_subscriber::fmt::layer()
         .with_writer(std::io::stderr)
         .with_ansi(false);
     tracing_subscriber::registry()
-        .with(lines)
+        .with(layer)
         .with(targets)
         .init();
 }
 
-/// A command for people: what stands in the way is said in one plain line.
+/// Runs an operator command. Errors are printed as plain text instead of being logged.
 async fn operator(settings: config::Operator) -> ExitCode {
     use std::io::Write;
 
     match operator::run(settings).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            let _ = writeln!(std::io::stderr(), "error: {}", text(error));
+            let _ = writeln!(std::io::stderr(), "error: {}", error_chain(error));
             ExitCode::FAILURE
         }
     }
@@ -124,8 +122,8 @@ async fn migrate(settings: &config::Database) -> Result<(), store::StoreError> {
         .await
 }
 
-/// An error with all its causes on one line.
-fn text(error: impl std::error::Error) -> String {
+/// Formats an error and all its sources on one line.
+fn error_chain(error: impl std::error::Error) -> String {
     let mut line = error.to_string();
     let mut cause = error.source();
     while let Some(inner) = cause {

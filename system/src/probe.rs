@@ -1,31 +1,30 @@
-//! Health probes: one GET that neither receives nor writes anything.
+//! Health probes. A probe is a single GET request with no side effects.
 
 use std::time::Duration;
 
-use crate::documents::base;
+use crate::documents::parse_base_url;
 use crate::store::dependencies::Dependency;
 
-/// Asks dependencies whether they are well.
+/// A client for the health endpoints of the dependencies.
 pub(crate) struct Probes {
     client: reqwest::Client,
     document_store: reqwest::Url,
-    outside: reqwest::Url,
+    external: reqwest::Url,
 }
 
 impl Probes {
-    /// Probes `path` of both dependencies; an answer that takes longer than `timeout` is
-    /// none.
+    /// Creates probes for `path` on both dependencies. A probe fails after `timeout`.
     pub(crate) fn new(
         document_store: &str,
-        outside: &str,
+        external: &str,
         path: &str,
         timeout: Duration,
     ) -> Result<Self, String> {
-        let at = |url: &str| {
-            let mut url = base(url)?;
+        let probe_url = |url: &str| {
+            let mut url = parse_base_url(url)?;
             let segments = path.split('/').filter(|segment| !segment.is_empty());
             url.path_segments_mut()
-                .expect("checked by `base`")
+                .expect("`parse_base_url` accepts only base URLs")
                 .pop_if_empty()
                 .extend(segments);
             Ok::<_, String>(url)
@@ -38,22 +37,22 @@ impl Probes {
             .redirect(reqwest::redirect::Policy::none())
             .timeout(timeout)
             .build()
-            .map_err(crate::text)?;
+            .map_err(crate::error_chain)?;
         Ok(Self {
             client,
-            document_store: at(document_store)?,
-            outside: at(outside)?,
+            document_store: probe_url(document_store)?,
+            external: probe_url(external)?,
         })
     }
 
-    /// Whether it answers, with anything but a server's error.
-    pub(crate) async fn is_well(&self, dependency: Dependency) -> bool {
+    /// Returns whether the dependency responds with a status other than 5xx.
+    pub(crate) async fn is_healthy(&self, dependency: Dependency) -> bool {
         let url = match dependency {
             Dependency::DocumentStore => &self.document_store,
-            Dependency::Outside => &self.outside,
+            Dependency::ExternalService => &self.external,
         };
         match self.client.get(url.clone()).send().await {
-            Ok(answer) => !answer.status().is_server_error(),
+            Ok(response) => !response.status().is_server_error(),
             Err(_) => false,
         }
     }

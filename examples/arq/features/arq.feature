@@ -4,9 +4,9 @@ Feature: arq
     Given the messages M1 to M5
     When all messages are submitted
     Then the totals are
-      | completed        | 5 |
-      | left in queue    | 0 |
-      | outside requests | 5 |
+      | completed         | 5 |
+      | left in queue     | 0 |
+      | external requests | 5 |
 
   # Use one job only: arq reruns every unfinished job after a crash, which could duplicate writes.
   Scenario: a job runs again after its worker crashes
@@ -14,7 +14,7 @@ Feature: arq
     And the worker is killed before "POST /charges" of M1 once
     When M1 is submitted
     Then the totals are
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And M1 was received 2 times

@@ -5,9 +5,9 @@ Feature: Dramatiq on Redis
     And the worker gets error 503 at "POST /charges" of M2 once
     When all messages are submitted
     Then the totals are
-      | completed        | 5 |
-      | left in queue    | 0 |
-      | outside requests | 5 |
+      | completed         | 5 |
+      | left in queue     | 0 |
+      | external requests | 5 |
     And M2 was sent 3 times
 
   Scenario: the worker crashes during a job
@@ -15,9 +15,9 @@ Feature: Dramatiq on Redis
     And the worker is killed before "POST /charges" of M1 once
     When all messages are submitted
     Then the totals are
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And M1 was received 2 times
 
   Scenario: a job that always fails is dead-lettered

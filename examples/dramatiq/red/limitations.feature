@@ -6,6 +6,6 @@ Feature: Limitations of Dramatiq on Redis
     And the worker is killed at charged of M1 once
     When all messages are submitted
     Then the totals are
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |

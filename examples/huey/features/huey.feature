@@ -5,7 +5,7 @@ Feature: huey
     And the worker gets error 503 at "POST /charges" of M2 once
     When all messages are submitted
     Then the totals are
-      | completed        | 5 |
-      | left in queue    | 0 |
-      | outside requests | 5 |
+      | completed         | 5 |
+      | left in queue     | 0 |
+      | external requests | 5 |
     And M2 was sent 2 times

@@ -4,9 +4,9 @@ Feature: PgQueuer
     Given the messages M1 to M5
     When all messages are submitted
     Then the totals are
-      | completed        | 5 |
-      | left in queue    | 0 |
-      | outside requests | 5 |
+      | completed         | 5 |
+      | left in queue     | 0 |
+      | external requests | 5 |
 
   # Another worker claims the job after `heartbeat_timeout`.
   Scenario: the worker crashes during a job
@@ -14,7 +14,7 @@ Feature: PgQueuer
     And the worker is killed before "POST /charges" of M1 once
     When all messages are submitted
     Then the totals are
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
     And M1 was received 2 times

@@ -5,9 +5,9 @@ Feature: PyQS
     And the worker is killed before "POST /charges" of M2 once
     When all messages are submitted
     Then the totals are
-      | completed        | 5 |
-      | left in queue    | 0 |
-      | outside requests | 5 |
+      | completed         | 5 |
+      | left in queue     | 0 |
+      | external requests | 5 |
 
   Scenario: a child process crashes during a job
     Given the message M1
@@ -15,6 +15,6 @@ Feature: PyQS
     And a child of the worker is killed before "POST /charges" of M1 once
     When all messages are submitted
     Then the totals are
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |

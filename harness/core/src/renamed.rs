@@ -423,4 +423,24 @@ pub const STEPS: &[Rename] = &[
         r"^of \| who passes it$",
         "of | triggering process",
     ),
+    rename(
+        "Then M1 has 1 outside requests",
+        r"^(\S+ has .+) outside request(s?)$",
+        "${1} external request${2}",
+    ),
+    rename(
+        "Then M1 has 1 outside repetitions",
+        r"^(\S+ has .+) outside repetitions$",
+        "${1} external repeats",
+    ),
+    rename(
+        "Then the totals are\n| outside requests | 1 |",
+        r"^outside requests \| ",
+        "external requests | ",
+    ),
+    rename(
+        "Then the totals are\n| outside repetitions | 1 |",
+        r"^outside repetitions \| ",
+        "external repeats | ",
+    ),
 ];

@@ -1,4 +1,4 @@
-//! The API: takes submissions, answers for the state of jobs.
+//! The HTTP API, which accepts jobs and reports their status.
 
 mod canonical;
 mod status;
@@ -15,23 +15,22 @@ use serde_json::json;
 use crate::store::{Store, StoreError};
 use crate::{config, shutdown};
 
-/// Why the API ended.
+/// A fatal error in the API.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApiError {
-    /// The address is taken, or the signal handlers could not be installed.
+    /// The address is in use, or the signal handlers could not be installed.
     #[error("cannot serve on {0}")]
     Serve(std::net::SocketAddr, #[source] std::io::Error),
-    /// The database could not be reached.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
-/// Serves until SIGTERM; requests in hand are answered first.
+/// Serves requests until SIGTERM, then finishes those in flight.
 pub(crate) async fn run(settings: config::Api) -> Result<(), ApiError> {
-    let cannot = |error| ApiError::Serve(settings.listen, error);
-    let stop = shutdown::requested().map_err(cannot)?;
+    let serve_error = |error| ApiError::Serve(settings.listen, error);
+    let stop = shutdown::listen().map_err(serve_error)?;
     let connections = settings.database_connections;
-    let connected = Store::wait_for(&settings.database, "api", connections);
+    let connected = Store::connect_with_retry(&settings.database, "api", connections);
     let Some(store) = stop.run_until_cancelled(connected).await.transpose()? else {
         return Ok(());
     };
@@ -46,14 +45,14 @@ pub(crate) async fn run(settings: config::Api) -> Result<(), ApiError> {
         });
     let listener = tokio::net::TcpListener::bind(settings.listen)
         .await
-        .map_err(cannot)?;
+        .map_err(serve_error)?;
     axum::serve(listener, router)
         .with_graceful_shutdown(stop.cancelled_owned())
         .await
-        .map_err(cannot)
+        .map_err(serve_error)
 }
 
-/// What answering a request needs.
+/// The state shared by all request handlers.
 #[derive(Clone)]
 struct Api {
     store: Store,
@@ -61,8 +60,8 @@ struct Api {
 }
 
 async fn health(State(api): State<Api>) -> Result<&'static str, Unavailable> {
-    api.store.answers().await?;
-    Ok("well\n")
+    api.store.ping().await?;
+    Ok("ok\n")
 }
 
 async fn backlog(State(api): State<Api>) -> Result<Response, Unavailable> {
@@ -70,7 +69,7 @@ async fn backlog(State(api): State<Api>) -> Result<Response, Unavailable> {
     Ok(Json(api.store.backlog(lag).await?).into_response())
 }
 
-/// The database could not say. Nothing was promised; the same request may be sent again.
+/// A database error, returned to the client as 503. The request is safe to retry.
 struct Unavailable(StoreError);
 
 impl From<StoreError> for Unavailable {
@@ -81,10 +80,10 @@ impl From<StoreError> for Unavailable {
 
 impl IntoResponse for Unavailable {
     fn into_response(self) -> Response {
-        tracing::error!("{}", crate::text(self.0));
+        tracing::error!("{}", crate::error_chain(self.0));
         problem(
             StatusCode::SERVICE_UNAVAILABLE,
-            "the database did not answer; send the same request again",
+            "the database is unavailable; retry the same request",
         )
     }
 }

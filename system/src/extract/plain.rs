@@ -1,9 +1,8 @@
-//! Plain text, in the encoding that its media type names.
+//! Decodes plain text, using the charset of its media type.
 
 use encoding_rs::{Encoding, UTF_8};
 
-/// Decodes `content`; what has no meaning in the encoding becomes U+FFFD. A byte order
-/// mark outweighs the media type.
+/// Decodes `content`, replacing invalid bytes with U+FFFD. A byte order mark overrides the charset.
 pub(super) fn text(media_type: &str, content: &[u8]) -> String {
     let encoding = charset(media_type)
         .and_then(|label| Encoding::for_label(label.as_bytes()))
@@ -25,13 +24,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_named_encoding_is_used() {
+    fn uses_declared_charset() {
         assert_eq!(text("text/plain; charset=ISO-8859-1", b"caf\xe9"), "café");
         assert_eq!(text("text/plain; charset=\"utf-16le\"", b"h\0i\0"), "hi");
     }
 
     #[test]
-    fn utf_8_is_the_default_and_a_byte_order_mark_decides() {
+    fn defaults_to_utf8_and_honors_byte_order_mark() {
         assert_eq!(text("text/plain", "café".as_bytes()), "café");
         assert_eq!(
             text("text/plain; charset=latin1", b"\xef\xbb\xbfcaf\xc3\xa9"),

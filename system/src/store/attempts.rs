@@ -1,57 +1,57 @@
-//! Attempts: one row per receive, written before anything else happens to a message.
+//! The `attempts` table, which gets one row per receive before the message is processed.
 
 use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::dependencies::Dependency;
-use super::{Purpose, Store, StoreError};
+use super::{Context, Store, StoreError};
 
-/// Which attempt: the n-th of a `MessageId`.
+/// Identifies an attempt by its `MessageId` and its number, counted from 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AttemptKey {
     pub(crate) message_id: String,
     pub(crate) number: i32,
 }
 
-/// A receive that is to be recorded.
+/// A receive to record.
 pub(crate) struct Received<'a> {
-    /// Made once per receive: recording it twice records it once.
+    /// A unique ID for this receive, which makes the insert idempotent.
     pub(crate) delivery: Uuid,
     pub(crate) message_id: &'a str,
     pub(crate) receive_count: Option<i32>,
 }
 
-/// What became of a step that only a living owner of an open attempt may take.
+/// The result of a step that requires an open attempt with a live owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
-    /// It is durable.
-    Taken,
-    /// The lock or the lease is lost, but nobody has judged the attempt yet.
-    NotNow,
-    /// The attempt is no longer open.
+pub(crate) enum StepOutcome {
+    /// The step is committed.
+    Applied,
+    /// The lock or lease was lost, but the attempt is still open.
+    LeaseLost,
+    /// The attempt has already been closed.
     Superseded,
 }
 
-/// How an attempt ended without a result.
+/// The outcome of an attempt that produced no result.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Ending {
-    /// One of the states of `attempts`.
+pub(crate) struct AttemptOutcome {
+    /// The value for `attempts.state`.
     pub(crate) state: &'static str,
-    /// Whether it counts toward the limit.
+    /// Whether the attempt counts toward the attempt limit.
     pub(crate) counted: bool,
     pub(crate) reason: &'static str,
     pub(crate) diagnostics: String,
 }
 
 impl Store {
-    /// Records a whole batch as in hand, before any of it is looked at. Numbers come back
-    /// in the order of `batch`.
+    /// Records an attempt for each message in one transaction. Returns the attempt numbers in the
+    /// order of `batch`.
     pub(crate) async fn record_attempts(
         &self,
         incarnation: Uuid,
         batch: &[Received<'_>],
     ) -> Result<Vec<i32>, StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
             for received in batch {
                 sqlx::query(
@@ -79,16 +79,19 @@ impl Store {
             Ok(numbers)
         })
         .await
-        .to("record attempts")
+        .context("record attempts")
     }
 
-    /// The document was read and the parser is about to run: makes that the attempt's last
-    /// known stage. Also a sign that the document store is well, which costs no write
-    /// while it was well before.
-    pub(crate) async fn enter_processing(&self, attempt: &AttemptKey) -> Result<Step, StoreError> {
-        self.limit(async {
+    /// Records that the document was read and the parser is about to run.
+    ///
+    /// Also marks the document store as healthy if it was failing.
+    pub(crate) async fn enter_processing(
+        &self,
+        attempt: &AttemptKey,
+    ) -> Result<StepOutcome, StoreError> {
+        self.with_timeout(async {
             let entered = sqlx::query(
-                "with well as (
+                "with recovered as (
                      update dependencies set failing = false, outage = false, last_success_at = clock_timestamp(),
                          outage_ended_at = case when outage then clock_timestamp() else outage_ended_at end
                      where name = $3 and failing)
@@ -101,35 +104,35 @@ impl Store {
             .execute(&self.pool)
             .await?;
             if entered.rows_affected() == 1 {
-                return Ok(Step::Taken);
+                return Ok(StepOutcome::Applied);
             }
-            self.why_refused(attempt).await
+            self.diagnose_rejection(attempt).await
         })
         .await
-        .to("record a stage")
+        .context("record a stage")
     }
 
-    /// Steps back from an attempt that was not started.
+    /// Closes an attempt without starting it.
     pub(crate) async fn step_back(
         &self,
         attempt: &AttemptKey,
         reason: &str,
     ) -> Result<(), StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let mut connection = self.pool.acquire().await?;
             step_back(&mut connection, attempt, reason).await
         })
         .await
-        .to("step back from an attempt")
+        .context("step back from an attempt")
     }
 
-    /// Ends an open attempt. One that somebody judged already stays as it was judged.
+    /// Ends an open attempt. Does nothing if another process has already closed it.
     pub(crate) async fn end_attempt(
         &self,
         attempt: &AttemptKey,
-        ending: &Ending,
+        outcome: &AttemptOutcome,
     ) -> Result<(), StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             sqlx::query(
                 "update attempts set state = $3, counted = $4, reason = $5, diagnostics = $6,
                      ended_at = clock_timestamp()
@@ -137,20 +140,23 @@ impl Store {
             )
             .bind(&attempt.message_id)
             .bind(attempt.number)
-            .bind(ending.state)
-            .bind(ending.counted)
-            .bind(ending.reason)
-            .bind(without_nul(&ending.diagnostics))
+            .bind(outcome.state)
+            .bind(outcome.counted)
+            .bind(outcome.reason)
+            .bind(replace_nul(&outcome.diagnostics))
             .execute(&self.pool)
             .await
         })
         .await
         .map(|_| ())
-        .to("end an attempt")
+        .context("end an attempt")
     }
 
-    /// Tells a lost lock from a lost attempt.
-    pub(super) async fn why_refused(&self, attempt: &AttemptKey) -> Result<Step, sqlx::Error> {
+    /// Determines whether a step was rejected because of a lost lease or a closed attempt.
+    pub(super) async fn diagnose_rejection(
+        &self,
+        attempt: &AttemptKey,
+    ) -> Result<StepOutcome, sqlx::Error> {
         let open: bool = sqlx::query_scalar(
             "select state = 'started' from attempts where message_id = $1 and number = $2",
         )
@@ -158,11 +164,15 @@ impl Store {
         .bind(attempt.number)
         .fetch_one(&self.pool)
         .await?;
-        Ok(if open { Step::NotNow } else { Step::Superseded })
+        Ok(if open {
+            StepOutcome::LeaseLost
+        } else {
+            StepOutcome::Superseded
+        })
     }
 }
 
-/// Steps back inside a transaction that goes on.
+/// Closes an attempt without starting it, in the caller's transaction.
 pub(super) async fn step_back(
     connection: &mut PgConnection,
     attempt: &AttemptKey,
@@ -180,7 +190,7 @@ pub(super) async fn step_back(
     .map(|_| ())
 }
 
-/// `PostgreSQL` holds no NUL in text.
-pub(super) fn without_nul(text: &str) -> String {
+/// Replaces NUL characters, which PostgreSQL cannot store in text.
+pub(super) fn replace_nul(text: &str) -> String {
     text.replace('\0', "\u{fffd}")
 }

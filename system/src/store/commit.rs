@@ -1,24 +1,25 @@
-//! The commit: result, job and attempt end together or not at all.
+//! Commits a job's result, its state and its attempt's state in one transaction.
 
 use uuid::Uuid;
 
-use super::attempts::{AttemptKey, Step, without_nul};
-use super::{Purpose, Store, StoreError};
+use super::attempts::{AttemptKey, StepOutcome, replace_nul};
+use super::{Context, Store, StoreError};
 
 impl Store {
-    /// Saves the result, while the job is pending and this attempt is the open one of a
-    /// living owner. Looks first whether an earlier try was committed whose answer was
-    /// lost, so that it is safe to repeat.
+    /// Commits the result if the job is pending, the attempt is open and its owner is alive.
+    ///
+    /// If `is_retry` is set, first checks whether an earlier commit succeeded and only its reply
+    /// was lost.
     pub(crate) async fn commit_result(
         &self,
         attempt: &AttemptKey,
         job: Uuid,
         text: &str,
-        repeated: bool,
-    ) -> Result<Step, StoreError> {
-        self.limit(async {
-            if repeated && self.is_committed(attempt).await? {
-                return Ok(Step::Taken);
+        is_retry: bool,
+    ) -> Result<StepOutcome, StoreError> {
+        self.with_timeout(async {
+            if is_retry && self.is_committed(attempt).await? {
+                return Ok(StepOutcome::Applied);
             }
             let mut transaction = self.pool.begin().await?;
             let finished = sqlx::query(
@@ -38,26 +39,26 @@ impl Store {
             .await?;
             if ended.rows_affected() == 0 {
                 transaction.rollback().await?;
-                return self.why_refused(attempt).await;
+                return self.diagnose_rejection(attempt).await;
             }
             if finished.rows_affected() == 0 {
                 transaction.rollback().await?;
-                return Ok(Step::Superseded);
+                return Ok(StepOutcome::Superseded);
             }
             sqlx::query(
                 "insert into results (job_id, text, message_id, number) values ($1, $2, $3, $4)",
             )
             .bind(job)
-            .bind(without_nul(text))
+            .bind(replace_nul(text))
             .bind(&attempt.message_id)
             .bind(attempt.number)
             .execute(&mut *transaction)
             .await?;
             transaction.commit().await?;
-            Ok(Step::Taken)
+            Ok(StepOutcome::Applied)
         })
         .await
-        .to("commit a result")
+        .context("commit a result")
     }
 
     async fn is_committed(&self, attempt: &AttemptKey) -> Result<bool, sqlx::Error> {

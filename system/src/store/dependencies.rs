@@ -1,98 +1,99 @@
-//! Whose failure it was: several different messages failing against one dependency with
-//! no success there in between are an outage, and none of them is to blame.
+//! Detects outages.
+//!
+//! If several jobs fail against one dependency with no success in between, the dependency is
+//! considered down and those failures do not count.
 
 use sqlx::PgConnection;
 
-use super::attempts::{AttemptKey, Ending, without_nul};
-use super::{Purpose, Store, StoreError};
+use super::attempts::{AttemptKey, AttemptOutcome, replace_nul};
+use super::{Context, Store, StoreError};
 
-/// What workers depend on, by the names of the table `dependencies`.
+/// A service that workers call, with a row in the `dependencies` table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dependency {
-    /// Where documents are read.
     DocumentStore,
-    /// Where the one write per job goes.
-    Outside,
+    ExternalService,
 }
 
 impl Dependency {
-    /// All of them.
-    pub(crate) const ALL: [Self; 2] = [Self::DocumentStore, Self::Outside];
+    pub(crate) const ALL: [Self; 2] = [Self::DocumentStore, Self::ExternalService];
 
-    /// Its name in the database and in reports.
+    /// Returns the name used in the database and in reports.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::DocumentStore => "document store",
-            Self::Outside => "outside service",
+            Self::ExternalService => "external service",
         }
     }
 
-    /// The dependency with this name.
-    pub(crate) fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|known| known.name() == name)
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        Self::ALL
+            .into_iter()
+            .find(|dependency| dependency.name() == name)
     }
 }
 
-/// What a failure against a dependency turned out to be.
+/// The cause to which a failed dependency call is attributed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Blame {
-    /// The message's, as far as anybody knows.
+    /// The message, because nothing indicates an outage.
     Message,
-    /// The dependency's: the fleet is paused, and nothing of it counts.
+    /// An outage. The failure does not count.
     Outage,
 }
 
 impl Store {
-    /// Ends an attempt that failed against a dependency, and declares an outage when a
-    /// health probe `confirmed` it, or when `enough` different jobs failed there since it
-    /// last worked.
-    pub(crate) async fn fail_on_dependency(
+    /// Records a failed dependency call, and ends the attempt if `outcome` is given.
+    ///
+    /// Declares an outage if a health probe has `confirmed` it, or if `threshold` different jobs
+    /// have failed since the dependency's last success.
+    pub(crate) async fn record_dependency_failure(
         &self,
         attempt: &AttemptKey,
         dependency: Dependency,
-        ending: Option<&Ending>,
+        outcome: Option<&AttemptOutcome>,
         confirmed: bool,
-        enough: u32,
+        threshold: u32,
     ) -> Result<Blame, StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
-            let blame = blame(
+            let blame = record_failure(
                 &mut transaction,
                 attempt,
                 dependency,
-                ending,
+                outcome,
                 confirmed,
-                enough,
+                threshold,
             )
             .await?;
             transaction.commit().await?;
             Ok(blame)
         })
         .await
-        .to("record a dependency's failure")
+        .context("record a dependency's failure")
     }
 
-    /// Declares an outage that a probe found.
+    /// Declares an outage that was found by a health probe.
     pub(crate) async fn declare_outage(&self, dependency: Dependency) -> Result<(), StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
             declare(&mut transaction, dependency).await?;
             transaction.commit().await
         })
         .await
-        .to("declare an outage")
+        .context("declare an outage")
     }
 }
 
-async fn blame(
+async fn record_failure(
     connection: &mut PgConnection,
     attempt: &AttemptKey,
     dependency: Dependency,
-    ending: Option<&Ending>,
+    outcome: Option<&AttemptOutcome>,
     confirmed: bool,
-    enough: u32,
+    threshold: u32,
 ) -> Result<Blame, sqlx::Error> {
-    if let Some(ending) = ending {
+    if let Some(outcome) = outcome {
         sqlx::query(
             "update attempts set state = $3, counted = $4, reason = $5, diagnostics = $6,
                  ended_at = clock_timestamp()
@@ -100,10 +101,10 @@ async fn blame(
         )
         .bind(&attempt.message_id)
         .bind(attempt.number)
-        .bind(ending.state)
-        .bind(ending.counted)
-        .bind(ending.reason)
-        .bind(without_nul(&ending.diagnostics))
+        .bind(outcome.state)
+        .bind(outcome.counted)
+        .bind(outcome.reason)
+        .bind(replace_nul(&outcome.diagnostics))
         .execute(&mut *connection)
         .await?;
     }
@@ -117,7 +118,7 @@ async fn blame(
         .bind(dependency.name())
         .execute(&mut *connection)
         .await?;
-    let (jobs, lasts): (i64, bool) = sqlx::query_as(
+    let (jobs, in_known_outage): (i64, bool) = sqlx::query_as(
         "select (select count(distinct a.job_id) from attempts a
                  where a.dependency = $1 and a.ended_at > d.last_success_at),
                 f.paused_reason is not distinct from $1
@@ -130,24 +131,24 @@ async fn blame(
     .bind(attempt.number)
     .fetch_one(&mut *connection)
     .await?;
-    if lasts && !confirmed {
-        take_back(connection, dependency).await?;
+    if in_known_outage && !confirmed {
+        uncount_failures(connection, dependency).await?;
         return Ok(Blame::Outage);
     }
-    if !confirmed && jobs < i64::from(enough) {
+    if !confirmed && jobs < i64::from(threshold) {
         return Ok(Blame::Message);
     }
     declare(connection, dependency).await?;
     Ok(Blame::Outage)
 }
 
-/// Declares an outage: nobody is charged, and the fleet is paused.
+/// Marks the dependency as down, stops counting its recent failures and pauses the fleet.
 async fn declare(connection: &mut PgConnection, dependency: Dependency) -> Result<(), sqlx::Error> {
     sqlx::query("update dependencies set outage = true where name = $1")
         .bind(dependency.name())
         .execute(&mut *connection)
         .await?;
-    take_back(connection, dependency).await?;
+    uncount_failures(connection, dependency).await?;
     sqlx::query(
         "update fleet set paused_reason = $1, paused_at = clock_timestamp() where paused_reason is null",
     )
@@ -157,8 +158,9 @@ async fn declare(connection: &mut PgConnection, dependency: Dependency) -> Resul
     .map(|_| ())
 }
 
-/// Takes back what was charged since the dependency last worked.
-async fn take_back(
+/// Stops counting the failures that occurred since the dependency's last success or that overlapped
+/// an outage.
+async fn uncount_failures(
     connection: &mut PgConnection,
     dependency: Dependency,
 ) -> Result<(), sqlx::Error> {
@@ -176,8 +178,8 @@ async fn take_back(
     .map(|_| ())
 }
 
-/// The dependency did what it was asked. Costs no write while it was well before.
-pub(super) async fn worked(
+/// Marks the dependency as healthy. Writes nothing unless it was failing.
+pub(super) async fn record_success(
     connection: &mut PgConnection,
     dependency: Dependency,
 ) -> Result<(), sqlx::Error> {

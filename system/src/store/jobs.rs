@@ -1,29 +1,29 @@
-//! Submission and state of jobs.
+//! Creates jobs and reads their status.
 
 use serde_json::Value;
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::{Purpose, Store, StoreError};
+use super::{Context, Store, StoreError};
 use crate::message;
 
-/// What became of a submission.
+/// The result of a submission.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Submitted {
-    /// A new job, with its outbox row.
+    /// A job and its outbox row were created.
     New(Uuid),
-    /// The job that the same request made before.
-    Same(Uuid),
-    /// The key belongs to a request with another meaning.
-    Other,
+    /// An identical request already created this job.
+    Existing(Uuid),
+    /// The key was already used for a different request.
+    Conflict,
 }
 
-/// What a client may know of its job.
+/// A job's status, as reported to clients.
 pub(crate) struct Status {
     pub(crate) state: String,
     pub(crate) label: Option<String>,
     pub(crate) text: Option<String>,
-    /// Why it failed.
+    /// A summary of the failure, if the job is `failed`.
     pub(crate) error: Option<String>,
     pub(crate) metadata: Option<Value>,
 }
@@ -31,8 +31,9 @@ pub(crate) struct Status {
 from_row!(Status: state, label, text, error, metadata);
 
 impl Store {
-    /// Records a job and "enqueue this job" in one transaction, or finds the job that this
-    /// key made before. A loser of a race waits on the key's index for the winner.
+    /// Creates a job and its outbox row in one transaction, or returns the existing job for `key`.
+    ///
+    /// Concurrent requests with the same key wait on its unique index until the first one commits.
     pub(crate) async fn submit(
         &self,
         key: &str,
@@ -40,11 +41,11 @@ impl Store {
         document: &str,
         metadata: Option<&Value>,
     ) -> Result<Submitted, StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let job = Uuid::now_v7();
             let mut transaction = self.pool.begin().await?;
-            if let Some(known) = submitted(&mut transaction, key, hash).await? {
-                return Ok(known);
+            if let Some(existing) = find_by_key(&mut transaction, key, hash).await? {
+                return Ok(existing);
             }
             let inserted = sqlx::query(
                 "insert into jobs (id, request_key, request_hash, document, metadata)
@@ -58,7 +59,7 @@ impl Store {
             .execute(&mut *transaction)
             .await?;
             if inserted.rows_affected() == 0 {
-                return submitted(&mut transaction, key, hash)
+                return find_by_key(&mut transaction, key, hash)
                     .await?
                     .ok_or(sqlx::Error::RowNotFound);
             }
@@ -71,12 +72,11 @@ impl Store {
             Ok(Submitted::New(job))
         })
         .await
-        .to("record the job")
+        .context("record the job")
     }
 
-    /// The state of a job as it is now.
     pub(crate) async fn status(&self, job: Uuid) -> Result<Option<Status>, StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             sqlx::query_as(
                 "select j.state, j.label, r.text, f.summary as error, j.metadata
                  from jobs j left join results r on r.job_id = j.id
@@ -88,11 +88,11 @@ impl Store {
             .await
         })
         .await
-        .to("read the job")
+        .context("read the job")
     }
 }
 
-async fn submitted(
+async fn find_by_key(
     connection: &mut PgConnection,
     key: &str,
     hash: &[u8],
@@ -102,11 +102,11 @@ async fn submitted(
             .bind(key)
             .fetch_optional(connection)
             .await?;
-    Ok(row.map(|(job, known)| {
-        if known == hash {
-            Submitted::Same(job)
+    Ok(row.map(|(job, existing)| {
+        if existing == hash {
+            Submitted::Existing(job)
         } else {
-            Submitted::Other
+            Submitted::Conflict
         }
     }))
 }

@@ -1,4 +1,4 @@
-//! The outbox: what is to be sent, and what became of it.
+//! The `outbox` table, which holds the messages to send and their delivery state.
 
 use std::time::Duration;
 
@@ -7,30 +7,30 @@ use sqlx::postgres::PgArguments;
 use sqlx::{Connection as _, PgConnection, Postgres, Transaction};
 use uuid::Uuid;
 
-use super::{Deadline, Purpose, Store, StoreError};
+use super::{Context, Deadline, Store, StoreError};
 
-/// Refusals after which a row counts as one that can never be sent.
-pub(crate) const REFUSALS: i32 = 3;
+/// The number of rejections after which a row becomes `unsendable`.
+pub(crate) const MAX_REJECTIONS: i32 = 3;
 
-/// A row to send.
+/// An unsent row.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) id: i64,
     pub(crate) job_id: Uuid,
     pub(crate) body: String,
-    pub(crate) refusals: i32,
+    pub(crate) rejections: i32,
     pub(crate) failures: i32,
 }
 
-from_row!(Entry: id, job_id, body, refusals, failures);
+from_row!(Entry: id, job_id, body, rejections, failures);
 
-/// How far behind the outbox is.
+/// The size and age of the outbox backlog.
 #[derive(Debug, serde::Serialize)]
 pub(crate) struct Backlog {
     pub(crate) unsent: i64,
     pub(crate) oldest_unsent_seconds: Option<f64>,
     pub(crate) unsendable: i64,
-    /// Whether the oldest waits for longer than it should.
+    /// Whether the oldest unsent row is older than the configured threshold.
     pub(crate) lagging: bool,
 }
 
@@ -38,38 +38,40 @@ from_row!(
     Backlog: unsent, oldest_unsent_seconds, unsendable; lagging = |_| Ok::<_, sqlx::Error>(false)
 );
 
-/// Rows that this publisher alone holds. They are freed when it ends, however it ends.
+/// A transaction that locks a batch of rows. The locks are released even if the publisher crashes.
 pub(crate) struct Claim<'c> {
     transaction: Transaction<'c, Postgres>,
     deadline: Deadline,
 }
 
-/// A publisher's way to the outbox. It keeps its connection, since the pool spends a round trip
-/// on testing each that comes back: after an error it has to be dropped.
+/// A publisher's connection to the outbox. Drop it after an error.
+///
+/// It keeps one connection, because the pool spends a round trip checking each one that is
+/// returned.
 pub(crate) struct Reader<'s> {
     store: &'s Store,
     connection: Option<PoolConnection<Postgres>>,
 }
 
 impl Reader<'_> {
-    /// Takes up to `batch` unsent rows that are due, skipping what another publisher holds.
+    /// Locks up to `batch` unsent rows that are due, skipping rows locked by other publishers.
     pub(crate) async fn claim_unsent(
         &mut self,
         batch: u8,
     ) -> Result<Option<(Claim<'_>, Vec<Entry>)>, StoreError> {
         let Self { store, connection } = self;
         let claiming = async {
-            let kept = match connection.take() {
-                Some(kept) => kept,
+            let pooled = match connection.take() {
+                Some(pooled) => pooled,
                 None => store.pool.acquire().await?,
             };
-            let connection = connection.insert(kept);
+            let connection = connection.insert(pooled);
             if !is_any_due(connection).await? {
                 return Ok(None);
             }
             let mut transaction = connection.begin().await?;
             let entries: Vec<Entry> = sqlx::query_as(
-                "select id, job_id, body, refusals, failures from outbox
+                "select id, job_id, body, rejections, failures from outbox
                  where state = 'unsent' and next_try_at <= now()
                  order by next_try_at, id limit $1 for update skip locked",
             )
@@ -86,11 +88,14 @@ impl Reader<'_> {
             };
             Ok(Some((claim, entries)))
         };
-        store.limit(claiming).await.to("read the outbox")
+        store
+            .with_timeout(claiming)
+            .await
+            .context("read the outbox")
     }
 }
 
-/// An idle publisher asks often: that takes no transaction.
+/// Returns whether any row is due. This saves an idle publisher a transaction on each poll.
 async fn is_any_due(connection: &mut PgConnection) -> Result<bool, sqlx::Error> {
     sqlx::query_scalar(
         "select exists (select 1 from outbox where state = 'unsent' and next_try_at <= now())",
@@ -107,11 +112,10 @@ impl Store {
         }
     }
 
-    /// How many rows wait, since when, whether that is longer than `lag`, and how many never
-    /// will be sent.
+    /// Measures the backlog. It is lagging if the oldest unsent row is older than `lag`.
     pub(crate) async fn backlog(&self, lag: Duration) -> Result<Backlog, StoreError> {
         let mut backlog: Backlog = self
-            .limit(async {
+            .with_timeout(async {
                 sqlx::query_as(
                     "select count(*) filter (where state = 'unsent') as unsent,
                             extract(epoch from now() - min(created_at) filter (where state = 'unsent'))::float8
@@ -123,7 +127,7 @@ impl Store {
                 .await
             })
             .await
-            .to("measure the outbox")?;
+            .context("measure the outbox")?;
         let oldest = backlog.oldest_unsent_seconds;
         backlog.lagging = oldest.is_some_and(|age| age > lag.as_secs_f64());
         Ok(backlog)
@@ -131,8 +135,8 @@ impl Store {
 }
 
 impl Claim<'_> {
-    /// The queue accepted this row as `message_id`.
-    pub(crate) async fn delivered(
+    /// Records that the queue accepted this row as `message_id`.
+    pub(crate) async fn mark_delivered(
         &mut self,
         entry: &Entry,
         message_id: &str,
@@ -145,29 +149,34 @@ impl Claim<'_> {
             .await
     }
 
-    /// The queue refused the row itself. It is tried again at once, three times in all.
-    pub(crate) async fn refused(&mut self, entry: &Entry, why: &str) -> Result<(), StoreError> {
-        let query = if entry.refusals + 1 < REFUSALS {
+    /// Records that the queue rejected this row. It is retried without delay until it reaches
+    /// [`MAX_REJECTIONS`].
+    pub(crate) async fn mark_rejected(
+        &mut self,
+        entry: &Entry,
+        reason: &str,
+    ) -> Result<(), StoreError> {
+        let query = if entry.rejections + 1 < MAX_REJECTIONS {
             sqlx::query(
-                "update outbox set refusals = refusals + 1, last_error = $2
+                "update outbox set rejections = rejections + 1, last_error = $2
                  where id = $1 and job_id = $3",
             )
         } else {
             sqlx::query(
-                "update outbox set state = 'unsendable', refusals = refusals + 1, last_error = $2,
+                "update outbox set state = 'unsendable', rejections = rejections + 1, last_error = $2,
                      settled_at = now()
                  where id = $1 and job_id = $3",
             )
         };
-        self.mark(query.bind(entry.id).bind(why).bind(entry.job_id))
+        self.mark(query.bind(entry.id).bind(reason).bind(entry.job_id))
             .await
     }
 
-    /// Sending failed for a passing reason, or its answer was lost.
-    pub(crate) async fn failed(
+    /// Records a transient failure or a lost reply, and schedules a retry after `wait`.
+    pub(crate) async fn mark_failed(
         &mut self,
         id: i64,
-        why: &str,
+        reason: &str,
         wait: Duration,
     ) -> Result<(), StoreError> {
         let query = sqlx::query(
@@ -175,7 +184,7 @@ impl Claim<'_> {
                  next_try_at = now() + make_interval(secs => $3)
              where id = $1",
         );
-        self.mark(query.bind(id).bind(why).bind(wait.as_secs_f64()))
+        self.mark(query.bind(id).bind(reason).bind(wait.as_secs_f64()))
             .await
     }
 
@@ -184,17 +193,17 @@ impl Claim<'_> {
         query: sqlx::query::Query<'_, Postgres, PgArguments>,
     ) -> Result<(), StoreError> {
         self.deadline
-            .limit(query.execute(&mut *self.transaction))
+            .with_timeout(query.execute(&mut *self.transaction))
             .await
             .map(|_| ())
-            .to("mark an outbox row")
+            .context("mark an outbox row")
     }
 
-    /// Makes what was recorded durable and frees the rows.
-    pub(crate) async fn settle(self) -> Result<(), StoreError> {
+    /// Commits the updates and unlocks the rows.
+    pub(crate) async fn commit(self) -> Result<(), StoreError> {
         self.deadline
-            .limit(self.transaction.commit())
+            .with_timeout(self.transaction.commit())
             .await
-            .to("settle outbox rows")
+            .context("commit outbox updates")
     }
 }

@@ -1,48 +1,50 @@
-//! What became of a job whose message ended in the dead-letter queue.
+//! Determines the final state of a job whose message is in the dead-letter queue.
 
 use sqlx::PgConnection;
 use uuid::Uuid;
 
-use super::judgement::{adopt, judge_others};
-use super::{Purpose, Store, StoreError};
+use super::crashes::{close_dead_attempts, link_attempts_to_job};
+use super::{Context, Store, StoreError};
 use crate::queue::Delivery;
 
-/// What a dead letter's job turned out to be.
+/// The state of a dead letter's job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Finding {
-    /// It had its end already, and keeps it.
-    Ended,
-    /// It is `failed` from now on.
+    /// The job had already finished, and its state is unchanged.
+    Finished,
+    /// The job is now marked as `failed`.
     Failed,
-    /// An attempt is open that can still commit.
+    /// An open attempt can still commit.
     Open,
-    /// Its outside write was sent and not answered: that is no failure.
+    /// The job's external write has an unknown outcome, so the job must be quarantined.
     OutcomeUnknown {
         /// The document's reference.
         document: String,
     },
-    /// There is no such job.
+    /// The job does not exist.
     NoJob,
 }
 
 impl Store {
-    /// Judges the open attempts of a job and marks it `failed`, if it is pending and none
-    /// of them can still commit. The job's row is held throughout: a commit comes before
-    /// all of this or finds the job failed.
+    /// Closes the job's dead attempts, then marks it as `failed` if it is pending and no attempt
+    /// can still commit.
+    ///
+    /// The job's row stays locked throughout, so a worker's commit either happens first or finds
+    /// the job failed.
     pub(crate) async fn reconcile(
         &self,
         delivery: &Delivery,
         job: Uuid,
-        judge: Uuid,
+        observer: Uuid,
     ) -> Result<Finding, StoreError> {
-        self.limit(async {
+        self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
-            let finding = reconcile(&mut transaction, delivery, job, judge).await?;
+            let finding = reconcile(&mut transaction, delivery, job, observer).await?;
             transaction.commit().await?;
             Ok(finding)
         })
         .await
-        .to("reconcile a dead letter")
+        .context("reconcile a dead letter")
     }
 }
 
@@ -50,7 +52,7 @@ async fn reconcile(
     connection: &mut PgConnection,
     delivery: &Delivery,
     job: Uuid,
-    judge: Uuid,
+    observer: Uuid,
 ) -> Result<Finding, sqlx::Error> {
     let row: Option<(String, String, i32)> =
         sqlx::query_as("select state, document, series from jobs where id = $1 for no key update")
@@ -60,16 +62,16 @@ async fn reconcile(
     let Some((state, document, series)) = row else {
         return Ok(Finding::NoJob);
     };
-    adopt(connection, &delivery.message_id, job, series).await?;
-    let judged = judge_others(connection, None, job, judge).await?;
+    link_attempts_to_job(connection, &delivery.message_id, job, series).await?;
+    let sweep = close_dead_attempts(connection, None, job, observer).await?;
     if state != "pending" {
-        return Ok(Finding::Ended);
+        return Ok(Finding::Finished);
     }
-    if judged.others_alive {
+    if sweep.has_live_owner {
         return Ok(Finding::Open);
     }
     let unknown: bool = sqlx::query_scalar(
-        "select exists (select 1 from outside_writes where job_id = $1 and state in ('intended', 'unknown'))",
+        "select exists (select 1 from external_writes where job_id = $1 and state in ('intended', 'unknown'))",
     )
     .bind(job)
     .fetch_one(&mut *connection)
@@ -77,11 +79,11 @@ async fn reconcile(
     if unknown {
         return Ok(Finding::OutcomeUnknown { document });
     }
-    fail(connection, delivery, job, series).await?;
+    mark_failed(connection, delivery, job, series).await?;
     Ok(Finding::Failed)
 }
 
-async fn fail(
+async fn mark_failed(
     connection: &mut PgConnection,
     delivery: &Delivery,
     job: Uuid,

@@ -1,21 +1,23 @@
-//! The worker: records every receive before anything else happens, works, commits,
-//! deletes.
+//! The worker, which records each receive, processes the job, commits and then deletes the message.
 //!
 //! ```text
-//! receive ─► record ─► decode ─► decide ─┬─► start ─► read ─► extract ─► outside write ─► commit ─► delete
+//! receive ─► record ─► decode ─► decide ─┬─► start ─► read ─► extract ─► external write ─► commit
+//! ─► delete
 //!                                        ├─► duplicate ─► delete
-//!                                        ├─► owner alive ─► leave alone
-//!                                        └─► hand over ─► quarantine ─► delete
+//!                                        ├─► owner alive ─► leave in the queue
+//!                                        └─► quarantine ─► delete
 //! ```
 //!
-//! `admission` says how many may be taken, `receiving` takes messages and gives them to tasks, `handling` carries one message
-//! through the picture above, `working` is the line at its top.
+//! - `admission` limits the number of messages in flight.
+//! - `receiver` receives messages and spawns a task for each.
+//! - `handler` takes one message through the diagram.
+//! - `attempt` runs the top branch, from `start` to `commit`.
 
 mod admission;
-mod handling;
-mod receiving;
+mod attempt;
+mod handler;
+mod receiver;
 mod visibility;
-mod working;
 
 use std::sync::Arc;
 
@@ -23,117 +25,114 @@ use tokio_util::sync::CancellationToken;
 
 use crate::checkpoint::Checkpoint;
 use crate::documents::DocumentStore;
-use crate::outside::Outside;
+use crate::external::ExternalService;
+use crate::heartbeat::Heartbeat;
 use crate::probe::Probes;
 use crate::queue::Queue;
-use crate::session::Keeper;
 use crate::store::incarnations::Session;
 use crate::store::{Store, StoreError};
 use crate::{config, shutdown};
 
-use admission::Hands;
+use admission::InFlight;
 
-/// Why a worker ended.
+/// A fatal error in the worker.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WorkerError {
-    /// The signal handlers could not be installed.
-    #[error("cannot listen for signals")]
+    #[error("cannot install signal handlers")]
     Signals(#[from] std::io::Error),
-    /// A setting makes no sense.
-    #[error("a setting makes no sense: {0}")]
+    #[error("invalid setting: {0}")]
     Setting(String),
-    /// The database refuses what only a person can mend.
+    /// A database error that a retry cannot fix.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The handling of a message panicked.
-    #[error("the handling of a message panicked")]
+    #[error("a message handler panicked")]
     Panicked(#[from] tokio::task::JoinError),
 }
 
-/// All that handling a message needs.
+/// The state shared by all message handlers.
 struct Worker {
     settings: config::Worker,
     store: Store,
     queue: Queue,
     documents: DocumentStore,
-    outside: Outside,
+    external: ExternalService,
     checkpoint: Checkpoint,
     probes: Probes,
-    keeper: Keeper,
-    hands: Hands,
-    /// Cancelled at the end of the grace: what can be given back is given back.
-    grace_over: CancellationToken,
+    heartbeat: Heartbeat,
+    in_flight: InFlight,
+    /// Canceled when the shutdown grace period ends, so that unfinished work is released.
+    grace_expired: CancellationToken,
 }
 
 /// Runs until SIGTERM.
 pub(crate) async fn run(settings: config::Worker) -> Result<(), WorkerError> {
-    let stop = shutdown::requested()?;
+    let stop = shutdown::listen()?;
     let documents = DocumentStore::new(&settings.document_store_url, settings.document_timeout)
         .map_err(WorkerError::Setting)?;
-    let outside = Outside::new(
-        &settings.outside_url,
-        settings.outside_timeout,
-        &settings.outside_not_performed,
-        &settings.outside_idempotency_header,
+    let external = ExternalService::new(
+        &settings.external_url,
+        settings.external_timeout,
+        &settings.external_not_performed,
+        &settings.external_idempotency_header,
     )
     .map_err(WorkerError::Setting)?;
     let probes = Probes::new(
         &settings.document_store_url,
-        &settings.outside_url,
+        &settings.external_url,
         &settings.probe_path,
         settings.probe_timeout,
     )
     .map_err(WorkerError::Setting)?;
-    let checkpoint =
-        Checkpoint::from_environment().map_err(|error| WorkerError::Setting(crate::text(error)))?;
+    let checkpoint = Checkpoint::from_environment()
+        .map_err(|error| WorkerError::Setting(crate::error_chain(error)))?;
     let Some((store, session)) = stop
-        .run_until_cancelled(begin(&settings))
+        .run_until_cancelled(connect(&settings))
         .await
         .transpose()?
     else {
         return Ok(());
     };
-    let keeper = Keeper::start(session, settings.lease);
+    let heartbeat = Heartbeat::start(session, settings.lease);
     let queue = Queue::new(&settings.sqs, &settings.queue_url);
-    tokio::spawn(preflight(
+    tokio::spawn(check_redrive_policy(
         queue.clone(),
         settings.attempt_limit,
-        settings.expected_setbacks,
+        settings.expected_extra_receives,
     ));
-    tracing::info!(incarnation = %keeper.incarnation, "receiving");
+    tracing::info!(incarnation = %heartbeat.incarnation, "receiving");
     let worker = Arc::new(Worker {
         queue,
         store,
         documents,
-        outside,
+        external,
         checkpoint,
         probes,
-        keeper,
-        hands: Hands::default(),
-        grace_over: CancellationToken::new(),
+        heartbeat,
+        in_flight: InFlight::default(),
+        grace_expired: CancellationToken::new(),
         settings,
     });
-    receiving::run(worker, stop).await
+    receiver::run(worker, stop).await
 }
 
-/// The database and an incarnation of this process in it, as soon as it lets us.
-async fn begin(settings: &config::Worker) -> Result<(Store, Session), StoreError> {
+/// Connects to the database and registers an incarnation, retrying while it is unavailable.
+async fn connect(settings: &config::Worker) -> Result<(Store, Session), StoreError> {
     let connections = settings.concurrency.saturating_add(1);
-    let store = Store::wait_for(&settings.database, "worker", connections).await?;
+    let store = Store::connect_with_retry(&settings.database, "worker", connections).await?;
     let session = store
-        .insist(|| store.open_session(settings.lease, settings.trial_length))
+        .retry(|| store.open_session(settings.lease, settings.trial_length))
         .await?;
     Ok((store, session))
 }
 
-/// Warns of a redrive policy that gives messages up before the attempt limit does:
-/// receives are counted there, and not every receive is a failure.
-async fn preflight(queue: Queue, limit: u32, setbacks: u32) {
-    let needed = limit.saturating_add(1).saturating_add(setbacks);
-    match queue.most_receives().await {
+/// Warns if the redrive policy could dead-letter a message before it reaches the attempt limit. SQS
+/// counts every receive, including those that are not failures.
+async fn check_redrive_policy(queue: Queue, limit: u32, extra_receives: u32) {
+    let needed = limit.saturating_add(1).saturating_add(extra_receives);
+    match queue.max_receive_count().await {
         Ok(Some(allowed)) if allowed < needed => tracing::warn!(
-            "maxReceiveCount is {allowed}, but {limit} attempts, their hand-over and {setbacks} \
-             setbacks need {needed}: messages may reach the dead-letter queue although nothing failed"
+            "maxReceiveCount is {allowed}, but should be at least {needed} ({limit} attempts, \
+             1 to quarantine, {extra_receives} extra); healthy jobs may reach the dead-letter queue"
         ),
         Ok(_) => {}
         Err(error) => tracing::warn!("{error}"),

@@ -55,7 +55,7 @@ pub(crate) async fn measure(program: &Path, load: Load, proxied: bool) -> Option
         ("QUEUE_ENDPOINT", format!("http://{queue}")),
         ("QUEUE_URL", format!("http://{queue}/000000000000/jobs")),
         ("DOCUMENT_STORE_URL", format!("http://{store}")),
-        ("OUTSIDE_URL", format!("http://{external}")),
+        ("EXTERNAL_URL", format!("http://{external}")),
         ("POLL_INTERVAL", "50ms".to_owned()),
         ("CONCURRENCY", concurrency.to_string()),
         ("WAIT_TIME", "1s".to_owned()),

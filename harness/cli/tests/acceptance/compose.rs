@@ -19,7 +19,7 @@ const FEATURE: &str = "Feature: five messages
     Then the system is idle
     And the totals are
       | left in queue    | 0 |
-      | outside requests | 5 |
+      | external requests | 5 |
     And M1 to M5 were received 1 time
 ";
 

@@ -43,8 +43,8 @@ fn containers_keep_data_across_outages() {
     assert!(built.unwrap().success());
     let project = containerized_project(&root);
     let output = Command::new(env!("CARGO_BIN_EXE_rehearse"))
-        .args(["features/quarantine/ill-database.feature"])
-        .args(["features/quarantine/ill-queue.feature"])
+        .args(["features/quarantine/database-outage.feature"])
+        .args(["features/quarantine/queue-outage.feature"])
         .current_dir(project.path())
         .output()
         .unwrap();

@@ -22,9 +22,9 @@ pub mod built_in_totals {
     /// The messages in dead-letter queues.
     pub const DEAD_LETTERS: &str = "dead letters";
     /// The writes that stubs performed.
-    pub const EXTERNAL_REQUESTS: &str = "outside requests";
+    pub const EXTERNAL_REQUESTS: &str = "external requests";
     /// The writes that stubs skipped because of a repeated idempotency key.
-    pub const EXTERNAL_REPETITIONS: &str = "outside repetitions";
+    pub const EXTERNAL_REPETITIONS: &str = "external repeats";
 
     pub const ALL: &[&str] = &[
         LEFT_IN_QUEUE,

@@ -4,8 +4,8 @@ Feature: Your own service
     Given the messages M1 to M3
     When all messages are submitted
     Then the totals are
-      | left in queue    | 0 |
-      | outside requests | 3 |
+      | left in queue     | 0 |
+      | external requests | 3 |
 
   Scenario: the service crashes and one request fails
     Given the messages M1 to M4
@@ -15,6 +15,6 @@ Feature: Your own service
     And the bank is killed
     And M2 to M4 are submitted
     Then the totals are
-      | left in queue    | 0 |
-      | outside requests | 4 |
+      | left in queue     | 0 |
+      | external requests | 4 |
     And the bank was killed 1 time

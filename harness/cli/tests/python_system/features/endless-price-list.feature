@@ -16,7 +16,7 @@ Feature: An order that crashes the packer
       | set aside (too many tries) | 1         |
       | left in queue              | 0         |
       | dead letters               | 0         |
-      | outside requests           | 4         |
+      | external requests          | 4         |
     And the packer crashed <limit> times
     And M3 was received <deliveries> times
     And M1, M2, M4 and M5 finished as invoiced

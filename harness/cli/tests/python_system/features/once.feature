@@ -17,7 +17,7 @@ Feature: No duplicate effects
     Then the totals are
       | invoices                           | 0 |
       | set aside (carrier did not answer) | 1 |
-      | outside requests                   | 1 |
+      | external requests                  | 1 |
 
   Scenario: after SIGTERM the packer finishes its order and takes no more
     Given the message M1

@@ -8,6 +8,6 @@ Feature: Crashes with TLS connections
     Then M1 was received 2 times
     And M2 was received 2 times
     And the totals are
-      | paid             | 3 |
-      | outside requests | 3 |
-      | left in queue    | 0 |
+      | paid              | 3 |
+      | external requests | 3 |
+      | left in queue     | 0 |

@@ -8,9 +8,9 @@ Feature: Acknowledging in a finally block
       | until | 1 calls |
     When all messages are submitted
     Then the totals are
-      | completed        | 3 |
-      | left in queue    | 0 |
-      | outside requests | 3 |
+      | completed         | 3 |
+      | left in queue     | 0 |
+      | external requests | 3 |
 
     Examples:
       | variant |

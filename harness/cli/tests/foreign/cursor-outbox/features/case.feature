@@ -10,9 +10,9 @@ Feature: Outbox rows that commit out of order
     And the held api resumes
     And the client submits M1 again
     Then the totals are
-      | completed        | 2 |
-      | left in queue    | 0 |
-      | outside requests | 2 |
+      | completed         | 2 |
+      | left in queue     | 0 |
+      | external requests | 2 |
 
     Examples:
       | variant |

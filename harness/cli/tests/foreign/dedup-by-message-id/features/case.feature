@@ -7,9 +7,9 @@ Feature: Duplicate events from a topic
     And M2 has reached committed
     And a duplicate of M2 is put on the queue jobs
     Then the totals are
-      | completed        | 3 |
-      | left in queue    | 0 |
-      | outside requests | 3 |
+      | completed         | 3 |
+      | left in queue     | 0 |
+      | external requests | 3 |
 
     Examples:
       | variant |

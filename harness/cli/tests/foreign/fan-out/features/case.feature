@@ -6,10 +6,10 @@ Feature: Splitting a job into parts
     And the splitter is killed at part-sent of any message once
     When all messages are submitted
     Then the totals are
-      | split            | 2 |
-      | completed        | 6 |
-      | left in queue    | 0 |
-      | outside requests | 6 |
+      | split             | 2 |
+      | completed         | 6 |
+      | left in queue     | 0 |
+      | external requests | 6 |
 
     Examples:
       | variant |

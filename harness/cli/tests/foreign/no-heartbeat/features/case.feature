@@ -5,9 +5,9 @@ Feature: Long-running jobs
     And the message M1
     When all messages are submitted
     Then the totals are
-      | completed        | 1 |
-      | left in queue    | 0 |
-      | outside requests | 1 |
+      | completed         | 1 |
+      | left in queue     | 0 |
+      | external requests | 1 |
 
     Examples:
       | variant |

@@ -5,8 +5,8 @@ Feature: A job that takes longer than the visibility timeout
     And the message M1
     When all messages are submitted
     Then the totals are
-      | completed        | 1 |
-      | outside requests | 1 |
+      | completed         | 1 |
+      | external requests | 1 |
 
     Examples:
       | variant |

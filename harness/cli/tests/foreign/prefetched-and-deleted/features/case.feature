@@ -6,9 +6,9 @@ Feature: Prefetched messages
     And the worker gets SIGTERM at committed of M2 once
     When all messages are submitted
     Then the totals are
-      | completed        | 6 |
-      | left in queue    | 0 |
-      | outside requests | 6 |
+      | completed         | 6 |
+      | left in queue     | 0 |
+      | external requests | 6 |
 
     Examples:
       | variant |

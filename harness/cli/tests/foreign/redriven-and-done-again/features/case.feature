@@ -7,8 +7,8 @@ Feature: Redriving a finished job
     And M1 has reached deleted
     And the queue dead is redriven to its source
     Then the totals are
-      | completed        | 1 |
-      | outside requests | 1 |
+      | completed         | 1 |
+      | external requests | 1 |
 
     Examples:
       | variant |

@@ -7,9 +7,9 @@ Feature: Retrying with a new message
     And the worker is killed at resent of M1 once
     When all messages are submitted
     Then the totals are
-      | completed        | 2 |
-      | left in queue    | 0 |
-      | outside requests | 2 |
+      | completed         | 2 |
+      | left in queue     | 0 |
+      | external requests | 2 |
 
     Examples:
       | variant |

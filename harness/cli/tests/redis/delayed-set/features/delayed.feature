@@ -6,9 +6,9 @@ Feature: Delayed messages in a sorted set
     And the worker is killed at due of M2 once
     When all messages are submitted
     Then the totals are
-      | completed        | 3 |
-      | left in queue    | 0 |
-      | outside requests | 3 |
+      | completed         | 3 |
+      | left in queue     | 0 |
+      | external requests | 3 |
 
     Examples:
       | variant |

@@ -6,9 +6,9 @@ Feature: Killing one child process of a worker
     And a child of the worker is killed <where> of M2 once
     When all messages are submitted
     Then the totals are
-      | completed        | 3 |
-      | left in queue    | 0 |
-      | outside requests | 3 |
+      | completed         | 3 |
+      | left in queue     | 0 |
+      | external requests | 3 |
     And M2 was received <received> times
 
     Examples:

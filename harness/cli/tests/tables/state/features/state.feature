@@ -6,9 +6,9 @@ Feature: Claiming and finishing jobs with database functions
     And the worker is killed before "POST /charges" of M2 once
     When all messages are submitted
     Then the totals are
-      | completed        | 3 |
-      | left in queue    | 0 |
-      | outside requests | 3 |
+      | completed         | 3 |
+      | left in queue     | 0 |
+      | external requests | 3 |
 
     Examples:
       | variant |
@@ -21,9 +21,9 @@ Feature: Claiming and finishing jobs with database functions
     When all messages are submitted
     Then M1 was received 1 time
     And the totals are
-      | completed        | 10 |
-      | left in queue    | 0  |
-      | outside requests | 10 |
+      | completed         | 10 |
+      | left in queue     | 0  |
+      | external requests | 10 |
 
   Scenario: the job of a crashed worker is redelivered (fixed)
     Given the messages M1 to M3

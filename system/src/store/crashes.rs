@@ -1,0 +1,279 @@
+//! Closes the attempts of dead workers, and decides whether each crash counts against its message.
+//!
+//! Callers must lock the job's row first. This prevents an attempt from being both closed here and
+//! committed by its owner.
+
+use sqlx::PgConnection;
+use uuid::Uuid;
+
+use super::attempts::AttemptKey;
+
+/// The circumstances in which an attempt's owner died.
+struct Crash {
+    /// Whether the attempt recorded the intent of an external write, but no response.
+    has_pending_write: bool,
+    /// Whether the owner had been asked to stop.
+    stop_requested: bool,
+    /// The number of open attempts that the owner had.
+    in_flight: i32,
+}
+
+impl Crash {
+    /// Returns the attempt's final state, whether it counts, and the reason.
+    fn outcome(&self) -> (&'static str, bool, &'static str) {
+        let attributed = self.in_flight <= 1 && !self.stop_requested;
+        if self.has_pending_write {
+            let reason = "the worker crashed while waiting for the external service";
+            return ("outcome_unknown", attributed, reason);
+        }
+        if self.stop_requested {
+            return ("stopped", false, "the worker was asked to stop");
+        }
+        if attributed {
+            return (
+                "died",
+                true,
+                "the worker crashed with only this message in flight",
+            );
+        }
+        (
+            "unattributed",
+            false,
+            "the worker crashed with several messages in flight",
+        )
+    }
+}
+
+struct OpenAttempt {
+    message_id: String,
+    number: i32,
+    incarnation: Uuid,
+    has_pending_write: bool,
+    stop_requested: bool,
+    dead: bool,
+}
+
+from_row!(OpenAttempt: message_id, number, incarnation, has_pending_write, stop_requested, dead);
+
+/// Sets the job on every attempt of this message that does not have one yet.
+pub(super) async fn link_attempts_to_job(
+    connection: &mut PgConnection,
+    message_id: &str,
+    job: Uuid,
+    series: i32,
+) -> Result<(), sqlx::Error> {
+    sqlx::query(
+        "update attempts set job_id = $2, series = $3 where message_id = $1 and job_id is null",
+    )
+    .bind(message_id)
+    .bind(job)
+    .bind(series)
+    .execute(connection)
+    .await
+    .map(|_| ())
+}
+
+/// The result of checking a job's open attempts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Sweep {
+    /// Whether a live worker still has an open attempt.
+    pub(super) has_live_owner: bool,
+    /// Whether this check counted a crash against the job.
+    pub(super) crash_counted: bool,
+}
+
+/// Closes the job's open attempts that belong to dead workers, skipping `except`.
+pub(super) async fn close_dead_attempts(
+    connection: &mut PgConnection,
+    except: Option<&AttemptKey>,
+    job: Uuid,
+    observer: Uuid,
+) -> Result<Sweep, sqlx::Error> {
+    let open: Vec<OpenAttempt> = sqlx::query_as(
+        "select a.message_id, a.number, a.incarnation, i.stop_requested_at is not null as stop_requested,
+                exists (select 1 from external_writes w where w.job_id = a.job_id and w.state = 'intended'
+                        and w.message_id = a.message_id and w.number = a.number) as has_pending_write,
+                is_dead(a.incarnation, $4) as dead
+         from attempts a join incarnations i on i.id = a.incarnation
+         where a.job_id = $3 and a.state in ('received', 'started')
+           and (a.message_id, a.number) is distinct from ($1, $2)
+         order by a.received_at for update of a",
+    )
+    .bind(except.map(|attempt| &attempt.message_id))
+    .bind(except.map(|attempt| attempt.number))
+    .bind(job)
+    .bind(observer)
+    .fetch_all(&mut *connection)
+    .await?;
+    let mut sweep = Sweep::default();
+    for other in open {
+        if !other.dead {
+            sweep.has_live_owner = true;
+            continue;
+        }
+        let in_flight = declare_dead(connection, other.incarnation).await?;
+        let crash = Crash {
+            has_pending_write: other.has_pending_write
+                && mark_write_unknown(connection, job).await?,
+            stop_requested: other.stop_requested,
+            in_flight,
+        };
+        let outcome = crash.outcome();
+        sweep.crash_counted |= outcome.0 == "died";
+        close_attempt(connection, &other.message_id, other.number, outcome).await?;
+    }
+    Ok(sweep)
+}
+
+/// Closes an attempt whose owner died before linking it to a job. Returns whether the crash counts
+/// against the message.
+pub(super) async fn close_undecoded_attempt(
+    connection: &mut PgConnection,
+    message_id: &str,
+    number: i32,
+) -> Result<bool, sqlx::Error> {
+    let open: Option<(Uuid, bool)> = sqlx::query_as(
+        "select a.incarnation, i.stop_requested_at is not null
+         from attempts a join incarnations i on i.id = a.incarnation
+         where a.message_id = $1 and a.number = $2 and a.job_id is null
+           and a.state in ('received', 'started') for update of a",
+    )
+    .bind(message_id)
+    .bind(number)
+    .fetch_optional(&mut *connection)
+    .await?;
+    let Some((owner, stop_requested)) = open else {
+        return Ok(false);
+    };
+    let in_flight = declare_dead(connection, owner).await?;
+    let crash = Crash {
+        has_pending_write: false,
+        stop_requested,
+        in_flight,
+    };
+    let (state, counted, reason) = crash.outcome();
+    close_attempt(connection, message_id, number, (state, counted, reason)).await?;
+    Ok(state == "died")
+}
+
+async fn close_attempt(
+    connection: &mut PgConnection,
+    message_id: &str,
+    number: i32,
+    (state, counted, reason): (&str, bool, &str),
+) -> Result<(), sqlx::Error> {
+    sqlx::query(
+        "update attempts set state = $3, counted = $4, reason = $5, ended_at = clock_timestamp()
+         where message_id = $1 and number = $2",
+    )
+    .bind(message_id)
+    .bind(number)
+    .bind(state)
+    .bind(counted)
+    .bind(reason)
+    .execute(connection)
+    .await
+    .map(|_| ())
+}
+
+/// Marks a pending external write as `unknown`. Returns `false` if its response has just been
+/// recorded.
+async fn mark_write_unknown(connection: &mut PgConnection, job: Uuid) -> Result<bool, sqlx::Error> {
+    let updated = sqlx::query(
+        "update external_writes set state = 'unknown', answer = 'none: the worker crashed'
+         where job_id = $1 and state = 'intended'",
+    )
+    .bind(job)
+    .execute(connection)
+    .await?;
+    Ok(updated.rows_affected() > 0)
+}
+
+/// Declares `owner` dead and returns how many attempts it had open.
+///
+/// The count is stored on the first call, because the attempts are then closed one at a time and
+/// must all see the same value. A crash with several open attempts starts a trial, and any crash
+/// restarts a running trial.
+pub(super) async fn declare_dead(
+    connection: &mut PgConnection,
+    owner: Uuid,
+) -> Result<i32, sqlx::Error> {
+    let recorded: Option<i32> =
+        sqlx::query_scalar("select in_flight_at_crash from incarnations where id = $1 for update")
+            .bind(owner)
+            .fetch_one(&mut *connection)
+            .await?;
+    if let Some(in_flight) = recorded {
+        return Ok(in_flight);
+    }
+    let (in_flight, crashed, trial_length): (i32, bool, i32) = sqlx::query_as(
+        "update incarnations i set declared_dead_at = clock_timestamp(),
+             in_flight_at_crash = (select count(*) from attempts
+                 where incarnation = i.id and state in ('received', 'started'))
+         where id = $1
+         returning in_flight_at_crash, stop_requested_at is null and ended_at is null, trial_length",
+    )
+    .bind(owner)
+    .fetch_one(&mut *connection)
+    .await?;
+    if crashed && in_flight > 0 {
+        sqlx::query(
+            "update fleet set trial_left = $2, trial_at = coalesce(trial_at, clock_timestamp())
+             where $1 > 1 or trial_left is not null",
+        )
+        .bind(in_flight)
+        .bind(trial_length)
+        .execute(connection)
+        .await?;
+    }
+    Ok(in_flight)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn crash_counts_only_with_one_message_in_flight() {
+        let crash = Crash {
+            has_pending_write: false,
+            stop_requested: false,
+            in_flight: 1,
+        };
+        assert_eq!(crash.outcome().0, "died");
+        assert!(crash.outcome().1);
+        let several = Crash {
+            in_flight: 2,
+            ..crash
+        };
+        assert_eq!(several.outcome().0, "unattributed");
+        assert!(!several.outcome().1);
+    }
+
+    #[test]
+    fn crash_after_stop_request_does_not_count() {
+        let stopped = Crash {
+            has_pending_write: false,
+            stop_requested: true,
+            in_flight: 1,
+        };
+        assert_eq!(
+            (stopped.outcome().0, stopped.outcome().1),
+            ("stopped", false)
+        );
+    }
+
+    #[test]
+    fn pending_write_always_has_unknown_outcome() {
+        for stop_requested in [false, true] {
+            for in_flight in [1, 5] {
+                let crash = Crash {
+                    has_pending_write: true,
+                    stop_requested,
+                    in_flight,
+                };
+                assert_eq!(crash.outcome().0, "outcome_unknown");
+            }
+        }
+    }
+}

@@ -1,0 +1,299 @@
+//! Runs a started attempt: reads the document, extracts its text, notifies the external service and
+//! commits.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::Worker;
+use super::handler::Disposition;
+use crate::documents::DocumentError;
+use crate::external::WriteOutcome;
+use crate::extract::extract;
+use crate::store::StoreError;
+use crate::store::attempts::{AttemptKey, AttemptOutcome, StepOutcome};
+use crate::store::dependencies::{Blame, Dependency};
+use crate::store::external::KnownOutcome;
+
+/// The inputs of a started attempt.
+pub(super) struct Work<'a> {
+    pub(super) job: Uuid,
+    pub(super) attempt: &'a AttemptKey,
+    pub(super) document: &'a str,
+    /// Whether an earlier attempt already performed the external write.
+    pub(super) performed: bool,
+    /// The deadline for reading the document and extracting its text.
+    pub(super) deadline: Instant,
+}
+
+/// The reason why an attempt ends without committing.
+enum Abort {
+    /// The attempt failed or was stopped.
+    Ended(AttemptOutcome),
+    /// A call to a dependency failed, possibly because of an outage.
+    Dependency(Dependency, AttemptOutcome),
+    /// The outcome of the external write is unknown.
+    Unknown {
+        reason: String,
+        /// Whether the request got no response at all, which may indicate an outage.
+        no_response: bool,
+    },
+    /// Another process closed the attempt, so it must not continue.
+    Superseded,
+}
+
+/// The result of a step. The outer error is fatal to the worker, while the inner one ends only the
+/// attempt.
+type StepResult<T> = Result<Result<T, Abort>, StoreError>;
+
+macro_rules! advance {
+    ($result:expr) => {
+        match $result? {
+            Ok(value) => value,
+            Err(abort) => return Ok(Err(abort)),
+        }
+    };
+}
+
+impl Worker {
+    /// Runs the attempt, records its outcome and returns the disposition of its message.
+    pub(super) async fn work(&self, work: &Work<'_>) -> Result<Disposition, StoreError> {
+        let abort = match self.run(work).await? {
+            Ok(()) => return Ok(Disposition::Delete),
+            Err(abort) => abort,
+        };
+        let attempt = work.attempt;
+        match abort {
+            Abort::Ended(outcome) => {
+                tracing::warn!(job = %work.job, "{}: {}", outcome.reason, outcome.diagnostics);
+                self.store
+                    .retry(|| self.store.end_attempt(attempt, &outcome))
+                    .await?;
+                let after = if outcome.state == "stopped" {
+                    Duration::ZERO
+                } else {
+                    self.backoff(attempt)
+                };
+                Ok(Disposition::Release(after))
+            }
+            Abort::Dependency(dependency, outcome) => {
+                tracing::warn!(job = %work.job, "{}: {}", outcome.reason, outcome.diagnostics);
+                let blame = self
+                    .record_failure(attempt, dependency, Some(&outcome))
+                    .await?;
+                let after = if blame == Blame::Outage {
+                    Duration::ZERO
+                } else {
+                    self.backoff(attempt)
+                };
+                Ok(Disposition::Release(after))
+            }
+            Abort::Unknown {
+                reason,
+                no_response,
+            } => {
+                tracing::warn!(job = %work.job, "outcome unknown: {reason}");
+                self.store
+                    .retry(|| {
+                        self.store
+                            .record_unknown_outcome(attempt, work.job, &reason)
+                    })
+                    .await?;
+                if no_response {
+                    self.record_failure(attempt, Dependency::ExternalService, None)
+                        .await?;
+                }
+                Ok(Disposition::Release(Duration::ZERO))
+            }
+            Abort::Superseded => {
+                tracing::warn!(job = %work.job, "superseded");
+                let outcome = outcome("superseded", false, "superseded by another attempt", "");
+                self.store
+                    .retry(|| self.store.end_attempt(attempt, &outcome))
+                    .await?;
+                Ok(Disposition::Leave)
+            }
+        }
+    }
+
+    /// Probes a dependency that failed, then records the failure or an outage.
+    async fn record_failure(
+        &self,
+        attempt: &AttemptKey,
+        dependency: Dependency,
+        outcome: Option<&AttemptOutcome>,
+    ) -> Result<Blame, StoreError> {
+        let is_down = !self.probes.is_healthy(dependency).await;
+        let threshold = self.settings.outage_after;
+        let store = &self.store;
+        let blame = store
+            .retry(|| {
+                store.record_dependency_failure(attempt, dependency, outcome, is_down, threshold)
+            })
+            .await?;
+        if blame == Blame::Outage {
+            tracing::warn!("outage of the {}: the fleet is paused", dependency.name());
+        }
+        Ok(blame)
+    }
+
+    async fn run(&self, work: &Work<'_>) -> StepResult<()> {
+        let text = advance!(self.extract_with_deadline(work).await);
+        if !work.performed {
+            advance!(self.write_external(work, &text).await);
+        }
+        self.commit(work, &text).await
+    }
+
+    /// Extracts the text, unless the deadline passes or the grace period ends first. This step is
+    /// safe to cancel because it has no external effects.
+    async fn extract_with_deadline(&self, work: &Work<'_>) -> StepResult<String> {
+        tokio::select! {
+            biased;
+            () = self.grace_expired.cancelled() => {
+                Ok(Err(Abort::Ended(outcome("stopped", false, "the worker was asked to stop", ""))))
+            }
+            () = tokio::time::sleep_until(work.deadline) => {
+                Ok(Err(failed("timed out", "")))
+            }
+            text = self.read_and_extract(work) => text,
+        }
+    }
+
+    async fn read_and_extract(&self, work: &Work<'_>) -> StepResult<String> {
+        let document = match self.documents.read(work.document).await {
+            Ok(document) => document,
+            Err(error) => {
+                let detail = error.to_string();
+                let abort = match error {
+                    DocumentError::Unavailable(_) => Abort::Dependency(
+                        Dependency::DocumentStore,
+                        outcome("failed", true, "dependency: document store", &detail),
+                    ),
+                    DocumentError::Throttled => Abort::Ended(outcome(
+                        "failed",
+                        false,
+                        "throttled: document store",
+                        &detail,
+                    )),
+                    DocumentError::Rejected(_) => failed("document read rejected", &detail),
+                };
+                return Ok(Err(abort));
+            }
+        };
+        advance!(
+            self.step(|| self.store.enter_processing(work.attempt))
+                .await
+        );
+        self.checkpoint
+            .reached("processing", Some(work.job), &work.attempt.message_id)
+            .await;
+        let parsed =
+            tokio::task::spawn_blocking(move || extract(&document.media_type, &document.content));
+        Ok(match parsed.await {
+            Ok(Ok(text)) => Ok(text),
+            Ok(Err(error)) => Err(failed("malformed document", &error.to_string())),
+            Err(panic) => Err(failed("parser panicked", &panic.to_string())),
+        })
+    }
+
+    /// Performs the external write at most once.
+    ///
+    /// The intent is committed before the request is sent. After that, neither the deadline nor a
+    /// shutdown cancels the attempt.
+    async fn write_external(&self, work: &Work<'_>, text: &str) -> StepResult<()> {
+        let (attempt, job) = (work.attempt, work.job);
+        let characters = text.chars().count();
+        advance!(
+            self.step(|| self.store.record_intent(attempt, job, text))
+                .await
+        );
+        let response = self.external.notify(job, work.document, characters).await;
+        let (known, detail) = match &response {
+            WriteOutcome::Performed(detail) => (KnownOutcome::Performed, detail),
+            WriteOutcome::NotPerformed(detail)
+            | WriteOutcome::Throttled(detail)
+            | WriteOutcome::Rejected(detail) => (KnownOutcome::NotPerformed, detail),
+            WriteOutcome::Unknown {
+                reason,
+                no_response,
+            } => {
+                let (reason, no_response) = (reason.clone(), *no_response);
+                return Ok(Err(Abort::Unknown {
+                    reason,
+                    no_response,
+                }));
+            }
+        };
+        let recorded = self
+            .step(|| self.store.record_response(attempt, job, known, detail))
+            .await?;
+        if let Err(abort) = recorded {
+            let late = format!("late response ({known:?}): {detail}");
+            self.store
+                .retry(|| self.store.record_evidence(attempt, job, &late))
+                .await?;
+            return Ok(Err(abort));
+        }
+        Ok(match response {
+            WriteOutcome::Performed(_) => Ok(()),
+            WriteOutcome::Throttled(detail) => Err(Abort::Ended(outcome(
+                "failed",
+                false,
+                "throttled: external service",
+                &detail,
+            ))),
+            WriteOutcome::NotPerformed(detail) => Err(Abort::Dependency(
+                Dependency::ExternalService,
+                outcome("failed", true, "dependency: external service", &detail),
+            )),
+            WriteOutcome::Rejected(detail) | WriteOutcome::Unknown { reason: detail, .. } => {
+                Err(failed("rejected by the external service", &detail))
+            }
+        })
+    }
+
+    async fn commit(&self, work: &Work<'_>, text: &str) -> StepResult<()> {
+        let mut has_tried = false;
+        self.step(|| {
+            let is_retry = std::mem::replace(&mut has_tried, true);
+            self.store
+                .commit_result(work.attempt, work.job, text, is_retry)
+        })
+        .await
+    }
+
+    /// Runs a database step that requires a live owner. If the lock or lease was lost, renews it
+    /// and tries again.
+    async fn step<F>(&self, mut run: impl FnMut() -> F) -> StepResult<()>
+    where
+        F: Future<Output = Result<StepOutcome, StoreError>>,
+    {
+        loop {
+            match self.store.retry(&mut run).await? {
+                StepOutcome::Applied => return Ok(Ok(())),
+                StepOutcome::Superseded => return Ok(Err(Abort::Superseded)),
+                StepOutcome::LeaseLost => self.heartbeat.renew_now().await,
+            }
+        }
+    }
+}
+
+fn failed(reason: &'static str, diagnostics: &str) -> Abort {
+    Abort::Ended(outcome("failed", true, reason, diagnostics))
+}
+
+fn outcome(
+    state: &'static str,
+    counted: bool,
+    reason: &'static str,
+    diagnostics: &str,
+) -> AttemptOutcome {
+    AttemptOutcome {
+        state,
+        counted,
+        reason,
+        diagnostics: diagnostics.to_owned(),
+    }
+}
