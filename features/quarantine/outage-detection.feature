@@ -109,9 +109,9 @@ Feature: Detecting an outage
     And paused was reached with "<reason>"
 
     Examples:
-      | dependency     | call                     | reason          |
+      | dependency     | call                     | reason           |
       | partner        | POST /notifications      | external service |
-      | document-store | GET /documents/{message} | document store  |
+      | document-store | GET /documents/{message} | document store   |
 
   Scenario Outline: 404 responses from the <dependency> are not an outage
     Given the messages M1 to M3

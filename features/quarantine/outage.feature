@@ -21,9 +21,9 @@ Feature: Outages of a shared dependency
     And paused was reached with "<reason>"
 
     Examples:
-      | dependency     | reason          |
+      | dependency     | reason           |
       | partner        | external service |
-      | document-store | document store  |
+      | document-store | document store   |
 
   Scenario Outline: all 200 jobs complete after an outage with 20 in flight
     Given the messages M1 to M200
@@ -114,8 +114,8 @@ Feature: Outages of a shared dependency
     And paused was reached with "<reason>"
 
     Examples:
-      | dependency     | code | call                     | reason          |
-      | document-store | 500  | GET /documents/{message} | document store  |
+      | dependency     | code | call                     | reason           |
+      | document-store | 500  | GET /documents/{message} | document store   |
       | partner        | 503  | POST /notifications      | external service |
 
   Scenario: messages stay in the queue until a long outage ends
