@@ -448,11 +448,12 @@ totals:
           and (j.state <> 'pending' or j.id is null and exists (select 1 from quarantine q where q.message_id = a.message_id))
     always: 0
 
-# Each job must finish in exactly one of these states.
+# Each job must finish in exactly one of these states. The observation confirms that the database
+# has a row for that job, which the totals alone do not show.
 terminal:
-  failed: { stage: failure-recorded }
-  completed: { stage: committed, requires_write: true }
-  quarantined: { stage: quarantined }
+  failed: { stage: failure-recorded, observation: failure row }
+  completed: { stage: committed, requires_write: true, observation: result row }
+  quarantined: { stage: quarantined, observation: quarantine row }
 
 # After this stage, a job may reach a terminal state again.
 replay: replayed
@@ -507,6 +508,10 @@ operator:
 # Values that a scenario can read, as in `Then the client state of M1 is "succeeded"`.
 observations:
   state: { dependency: database, query: "select state from jobs where id = $1::uuid" }
+  result row: { dependency: database, query: "select job_id::text from results where job_id = $1::uuid" }
+  failure row: { dependency: database, query: "select job_id::text from failures where job_id = $1::uuid limit 1" }
+  # A message without a known job is recorded under its queue message ID.
+  quarantine row: { dependency: database, query: "select label from quarantine where coalesce(job_id::text, message_id) = $1 limit 1" }
   client state: { process: api, request: "/jobs/${message.job}", json: $.state }
   client text: { process: api, request: "/jobs/${message.job}", json: $.text }
   client sender: { process: api, request: "/jobs/${message.job}", json: $.metadata.sender }

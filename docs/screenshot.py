@@ -34,7 +34,8 @@ for index, part in enumerate(re.split(r"\x1b\[([\d;]*)m", f"$ {shlex.join(comman
 
 width, height = round(COLUMNS * CELL_WIDTH) + 2 * MARGIN, row * LINE_HEIGHT + 2 * MARGIN
 print(
-    f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" viewBox="0 0 {width} {height}" '
+    f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" '
+    f'viewBox="0 0 {width} {height}" '
     'font-family="Menlo, Consolas, DejaVu Sans Mono, monospace" font-size="14">',
     '<rect width="100%" height="100%" rx="8" fill="#161b22"/>', *spans, "</svg>", sep="\n",
 )

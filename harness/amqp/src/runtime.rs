@@ -1,4 +1,4 @@
-//! Connects the AMQP protocol definition to its proxy and its provider.
+//! Opens proxies and provides servers for `protocol: amqp`.
 
 use std::io;
 

@@ -1,4 +1,5 @@
-//! The accepted-results file, which a release gate compares new results with.
+//! The accepted-results file: `--accept` saves results to it, and `--check` compares new results
+//! with it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,15 +11,15 @@ use rehearsal_gherkin::Exit;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The kind of thing that a command tests, such as a kind of crash point or mutant.
+/// The category of an entry in an accepted-results file, such as a kind of fault or mutant.
 pub trait Subject: Clone + fmt::Debug + Serialize + DeserializeOwned {
-    /// The result of testing a subject.
+    /// The result of one test, such as `survived` or `caught`.
     type Mark: Copy + Eq + fmt::Debug + fmt::Display + Serialize + DeserializeOwned;
 
     /// The default file, relative to the manifest's directory.
     const DEFAULT_FILE: &'static str;
 
-    /// Returns the exit status if `mark` is a regression from `accepted`, or else `None`.
+    /// Returns the exit status for `mark` if it is worse than `accepted`.
     fn regression(mark: Self::Mark, accepted: Option<Self::Mark>) -> Option<Exit>;
 }
 
@@ -26,7 +27,7 @@ pub trait Subject: Clone + fmt::Debug + Serialize + DeserializeOwned {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound = "", deny_unknown_fields)]
 pub struct Accepted<S: Subject> {
-    /// A digest of the manifest that the fingerprints are valid for.
+    /// A digest of the manifest at the time the results were saved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest: Option<String>,
     /// The results by name.
@@ -50,7 +51,7 @@ pub struct Entry<S: Subject> {
     pub fingerprint: Option<String>,
 }
 
-/// The time needed to test all subjects of these kinds.
+/// The duration of a run that tested everything of these kinds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timing<S> {
     pub kinds: Vec<S>,
@@ -67,7 +68,7 @@ pub struct Regression {
 }
 
 impl<S: Subject> Accepted<S> {
-    /// Reads a file.
+    /// Reads an accepted-results file.
     ///
     /// # Errors
     /// If it cannot be read or holds something else, such as the results of another command.
@@ -75,10 +76,10 @@ impl<S: Subject> Accepted<S> {
         read_json(path)
     }
 
-    /// Writes a file.
+    /// Writes the results to `path`.
     ///
     /// # Errors
-    /// If it cannot be written.
+    /// If the file cannot be written.
     pub fn write(&self, path: &Path) -> Result<(), FileError> {
         write_json(path, self)
     }
@@ -102,7 +103,7 @@ impl<S: Subject> Accepted<S> {
         worse.chain(gone).collect()
     }
 
-    /// Describes a regression of `name` to the state `now`.
+    /// Creates a regression for the entry `name`, whose current result is `now`.
     pub fn regression(&self, exit: Exit, name: &str, now: impl fmt::Display) -> Regression {
         Regression {
             exit,
@@ -181,7 +182,7 @@ pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), File
     write_file(path, &(text + "\n"))
 }
 
-/// Like [`write_json`], for values that may contain secrets of the system under test.
+/// Like [`write_json`], but redacts the secrets of the system under test.
 pub(crate) fn write_redacted_json(path: &Path, value: &impl Serialize) -> Result<(), FileError> {
     let text = serde_json::to_string_pretty(value);
     let text = text.map_err(|error| FileError::new("write", path, error))?;

@@ -6,7 +6,8 @@ use std::process::ExitCode;
 use rehearsal_cli::cli::{Console, DefaultApplication};
 use rehearsal_gherkin::Exit;
 
-/// Proxying and checking allocate heavily, and mimalloc returns a deleted queue's memory to the OS.
+/// The proxies and the checker allocate heavily. mimalloc is fast, and it returns memory to the OS
+/// when a queue is deleted.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

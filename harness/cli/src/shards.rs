@@ -106,7 +106,7 @@ impl Shards {
     /// Reads the shards in these run directories.
     ///
     /// # Errors
-    /// If one is unreadable, belongs to another run, or is a duplicate.
+    /// If a shard is unreadable, belongs to another run, or is a duplicate.
     pub fn read(runs: &[PathBuf]) -> Result<Self, MergeError> {
         let none = MergeError::Missing { number: 1, of: 1 };
         let first: ShardFile = read_json(&runs.first().ok_or(none)?.join(FILE))?;

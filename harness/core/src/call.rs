@@ -3,8 +3,8 @@
 /// The dependency name under which checkpoints are recorded as calls.
 pub const CHECKPOINT: &str = "checkpoint";
 
-/// The capture name for a job ID. It lets the harness learn the ID before a client receives it, or
-/// even if none does.
+/// The capture name for a job ID. A stage with this capture reveals the ID without waiting for the
+/// reply to the client.
 pub const JOB: &str = "job";
 
 /// The side of a call on which a fault or a stage applies.
@@ -24,8 +24,8 @@ pub enum Side {
 #[serde(rename_all = "kebab-case")]
 pub enum Extent {
     Full,
-    /// Some bytes or possibly all. The write was in progress when the gate closed or the connection
-    /// broke.
+    /// An unknown number of bytes, possibly all. The write was in progress when the proxy's gate
+    /// closed or the connection broke.
     Partial,
     Nothing,
 }
@@ -33,15 +33,16 @@ pub enum Extent {
 /// The payload of a call.
 #[derive(Debug, Default)]
 pub struct Payload {
-    /// The SQL statements, one per line. If possible, they are stored once with the call's kind.
+    /// The SQL statements, one per line. If possible, the history stores them only once for all
+    /// calls of the same kind.
     pub statements: Option<String>,
     /// The body, or the bind values of each statement on one line each.
     pub content: Vec<u8>,
 }
 
 impl Payload {
-    /// Returns the statements and their bind values together, for when the statements are not
-    /// stored with the kind.
+    /// Returns the statements and their bind values together. Used when the history cannot share
+    /// the statements with an earlier call.
     pub fn into_bytes(self) -> Vec<u8> {
         let Some(statements) = self.statements else {
             return self.content;

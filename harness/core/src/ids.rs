@@ -137,7 +137,7 @@ impl Serialize for Incarnation {
     }
 }
 
-/// A string is not a valid incarnation.
+/// The error for a string that is not a valid incarnation.
 #[derive(Debug, thiserror::Error)]
 #[error("invalid incarnation `{0}`: expected a name such as `worker-1#2`")]
 pub struct ParseIncarnationError(String);

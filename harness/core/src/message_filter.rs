@@ -4,8 +4,8 @@ use std::fmt;
 
 use crate::ids::MessageName;
 
-/// Longer runs of consecutive messages are shown as a range, because the text appears in every line
-/// about the fault.
+/// The maximum number of consecutive messages to list. More are shown as a range, because the list
+/// appears in every line about the fault.
 const MAX_LISTED: usize = 20;
 
 /// The messages that a fault applies to.

@@ -24,7 +24,7 @@ const MAX_LINKS: usize = 40;
 #[derive(Clone, Debug)]
 pub struct PrivateDir(PathBuf);
 
-/// A directory cannot be trusted or created.
+/// The reason why a directory cannot be trusted or created.
 #[derive(Debug, thiserror::Error)]
 pub enum PrivateDirError {
     #[error(

@@ -31,7 +31,7 @@ const DIGEST_PREFIX: &str = "digest:";
 const ELLIPSIS: &[u8] = "…".as_bytes();
 /// The marker that PostgreSQL appends when it truncates a value in an error message.
 const DOTS: &[u8] = b"...";
-/// The number of bytes that the filter hashes. No pattern may be shorter.
+/// The number of leading bytes that `State::filter` hashes. No pattern may be shorter.
 const MIN_PATTERN_LEN: usize = 3;
 /// The minimum length at which a value, or a truncated part of one, is masked without any context.
 const MIN_BARE_LEN: usize = 6;
@@ -46,7 +46,7 @@ const URL_RESERVED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'_')
     .remove(b'~');
 
-/// Returns the global redactor. Secrets are process-wide, because the terminal is too.
+/// Returns the global redactor. It is global because all rehearsals share one terminal.
 pub fn redactor() -> &'static Redactor {
     static GLOBAL: LazyLock<Redactor> = LazyLock::new(Redactor::default);
     &GLOBAL
@@ -240,7 +240,8 @@ impl Redactor {
     }
 
     /// Like [`json`](Self::json), but values of the top-level members in `identifiers` do not
-    /// become digests. Digests are learned over time, and an ID must be the same throughout a file.
+    /// become digests. Sensitive values are discovered during the run, so an ID could otherwise
+    /// change partway through a file.
     pub fn json_except<'j>(&self, json: &'j str, identifiers: &[&str]) -> Cow<'j, str> {
         let bytes = json.as_bytes();
         if !self.read().may_match(bytes) {
@@ -287,7 +288,8 @@ impl Redactor {
         redacted
     }
 
-    /// A secret such as `postgres` would match ordinary text, so it is masked only after its name.
+    /// Registers a secret. A common word such as `postgres` would match ordinary text, so it is
+    /// masked only when it follows `name`.
     fn add_secret(&self, name: &str, value: &str) {
         if value.is_empty() {
             return;
@@ -425,7 +427,7 @@ impl State {
         windows.any(|window| self.passes_filter(window))
     }
 
-    /// Matches the start of `rest`.
+    /// Finds the pattern that matches at the start of `rest`.
     fn find(&self, rest: &[u8], end: End, digests: bool) -> Match<'_> {
         let applies = |rule: &Rule| digests || matches!(rule, Rule::Secret(_) | Rule::Url);
         let after = self.patterns.range::<[u8], _>((Included(rest), Unbounded));

@@ -112,7 +112,7 @@ pub fn stages_in_do_blocks(manifest: &Manifest, call: &Call, reply: &Reply) -> V
         .collect()
 }
 
-/// Explains why [`announced`] found no stage for a checkpoint.
+/// Explains why [`checkpoint_stage`] found no stage for a checkpoint.
 pub fn explain_unknown_checkpoint(
     manifest: &Manifest,
     role: &RoleName,

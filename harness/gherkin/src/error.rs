@@ -1,7 +1,7 @@
-//! Errors returned by steps and by world setup.
+//! Errors returned by steps and by scenario setup.
 //!
-//! Violations by the system under test, invalid input and harness errors are separate variants
-//! because they map to different exit codes.
+//! Each variant of [`StepError`] maps to its own exit code. This keeps failures of the system under
+//! test apart from invalid input and from failures of the harness.
 
 use std::error::Error;
 use std::fmt;
@@ -49,7 +49,7 @@ pub enum StepError {
         /// Whether a timeout is the only evidence of the failure.
         timed_out: bool,
     },
-    /// A fault was not confirmed, or no calls from the system were observed.
+    /// The harness could not confirm that a fault took effect, or saw no calls from the system.
     #[error("{0}")]
     Inconclusive(String),
     /// The feature file or the manifest is invalid.

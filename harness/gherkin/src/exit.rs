@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 
 /// The verdict of a scenario or a run, in ascending order of precedence.
 ///
-/// The verdict of a run is the maximum over its scenarios.
+/// A run gets the highest-precedence verdict of any of its scenarios.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Exit {
     /// All selected scenarios passed.
     Passed,
-    /// A fault was not confirmed, or no calls from the system were observed.
+    /// The harness could not confirm that a fault took effect, or saw no calls from the system.
     Inconclusive,
     /// The harness or its environment failed.
     #[serde(rename = "error")]

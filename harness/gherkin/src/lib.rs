@@ -6,6 +6,8 @@
 //!                 features  step library  └─ one thread and one world per scenario
 //! ```
 //!
+//! As in Cucumber, a *world* is the state that the steps of one scenario act on.
+//!
 //! All errors in the selected features are reported before any scenario starts.
 //!
 //! This crate uses the parser of `cucumber` but not its runner, for two reasons:

@@ -102,7 +102,7 @@ pub struct Scenario {
     pub name: String,
     /// The line of the scenario or example row.
     pub line: usize,
-    /// Its own and inherited tags, deduplicated and without `@`.
+    /// The scenario's own and inherited tags, deduplicated and without `@`.
     pub tags: Vec<String>,
     /// The steps, starting with those of the background.
     pub steps: Vec<StepText>,
@@ -112,7 +112,7 @@ pub struct Scenario {
 /// The line ranges that select a scenario, from innermost to outermost.
 #[derive(Clone, Debug)]
 pub(crate) struct Extent {
-    /// The `Examples` block that contains its row.
+    /// The `Examples` block that contains the scenario's row.
     pub(crate) examples: Option<Range<usize>>,
     /// The scenario or outline, including its tags.
     pub(crate) scenario: Range<usize>,
@@ -120,8 +120,8 @@ pub(crate) struct Extent {
 }
 
 impl Scenario {
-    /// Returns a copy with a name prefix, a filtered list of steps and extra `Given` steps at the
-    /// start.
+    /// Returns a modified copy of the scenario. Its name starts with `prefix`, and its steps are
+    /// `given` followed by the original steps that `keep_step` accepts.
     #[must_use]
     pub fn altered(
         &self,

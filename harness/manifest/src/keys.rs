@@ -29,9 +29,9 @@ pub(crate) struct Key {
     pub(crate) name: &'static str,
     pub(crate) shape: ValueType,
     pub(crate) default: DefaultValue,
-    /// Markdown on one line.
+    /// The description, as one line of Markdown.
     pub(crate) description: &'static str,
-    /// A YAML value, or empty.
+    /// An example value in YAML, or an empty string.
     pub(crate) example: &'static str,
 }
 
@@ -67,7 +67,8 @@ pub(crate) enum DefaultValue {
     Required,
     /// The key has this YAML value.
     Literal(&'static str),
-    /// The reader decides. The Markdown text describes the result.
+    /// The section reader computes the default. The text describes it for the reference page, in
+    /// Markdown.
     Described(&'static str),
     /// There is no default, usually because the key is one of several alternatives.
     Unset,
@@ -89,7 +90,7 @@ impl Keys {
 }
 
 impl Key {
-    /// Returns the default value. Panics if it is not a [`Fallback::Literal`].
+    /// Returns the default value. Panics if it is not a [`DefaultValue::Literal`].
     pub(crate) fn default_literal(&self) -> &'static str {
         match self.default {
             DefaultValue::Literal(value) => value,
@@ -104,7 +105,7 @@ impl Key {
 }
 
 impl ValueType {
-    /// Returns the fixed strings that the shape accepts.
+    /// Returns the fixed strings that this type accepts, such as `always` and `never`.
     pub(crate) fn words(&self) -> Vec<&'static str> {
         match self {
             Self::Word(word) => vec![word],
@@ -126,9 +127,9 @@ impl ValueType {
 /// }
 /// ```
 ///
-/// This defines `LimitsKeys::ALL`, a [`Keys`], and `LimitsKeys::STEP`, the name of the key.
-/// If several tables share a reader, one of them spells the name and the others refer to it,
-/// as in `QUERY(QueryKeys::QUERY)`.
+/// This defines `LimitsKeys::ALL`, which is a [`Keys`], and `LimitsKeys::STEP`, which is the name
+/// of the key. If several tables share a key and its reader, declare the name as a string in one
+/// table and refer to it in the others, as in `QUERY(QueryKeys::QUERY)`.
 macro_rules! keys {
     (
         $owner:ident: $table:literal, $title:literal;

@@ -1,6 +1,7 @@
 //! Accepts the old spellings in [`MANIFEST_KEYS`].
 //!
-//! Old keys are replaced in the YAML tree before it is read, so no reader needs to know them.
+//! Old keys are replaced in the YAML tree before it is read, so the section readers only see
+//! current names.
 
 use std::path::Path;
 
@@ -9,7 +10,7 @@ use rehearsal_core::renamed::{self, MANIFEST_KEYS, Rename};
 use crate::yaml::node::{Node, Value};
 use crate::yaml::source::{Source, SourceLocation, Span};
 
-/// The scope of a manifest file.
+/// The `scope` argument of [`upgrade`] for a manifest file.
 pub(crate) const MANIFEST: &[&str] = &[];
 /// The scope of a mutants file, which has the same format as `mutants.named`.
 pub(crate) const MUTANTS_FILE: &[&str] = &["mutants", "named"];

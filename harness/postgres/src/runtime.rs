@@ -1,4 +1,4 @@
-//! Connects the description of PostgreSQL to its proxy and its servers.
+//! Opens proxies and provides servers for `protocol: postgres`.
 
 use std::io;
 

@@ -74,7 +74,7 @@ pub(crate) struct LogPipe {
 }
 
 impl LogPipe {
-    /// Returns the pipe and the end that the process writes to.
+    /// Creates the pipe and starts draining it. Also returns the write end, for the process.
     pub(crate) fn open(path: &Path, writer: LogWriter) -> io::Result<(Arc<Self>, File)> {
         let (reader, input) = io::pipe()?;
         fcntl(&reader, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;

@@ -37,7 +37,7 @@ pub struct ProcessSpec {
     /// `PATH`.
     pub program: PathBuf,
     pub arguments: Vec<OsString>,
-    /// Variables to set in addition to the inherited allow list.
+    /// Variables to set in addition to the few that are inherited from the harness.
     pub environment: Variables,
     /// The working directory.
     pub directory: PathBuf,
@@ -251,10 +251,10 @@ impl Child {
 
     async fn wait_for_state(&self, expected: ProcessState) -> bool {
         let mut state = self.shared.state.subscribe();
-        let wait_for_state = state
+        let result = state
             .wait_for(|state| *state == expected || matches!(state, ProcessState::Exited(_)))
             .await;
-        wait_for_state.is_ok_and(|state| *state == expected)
+        result.is_ok_and(|state| *state == expected)
     }
 
     /// Kills the process group and waits for the process to exit.
@@ -446,7 +446,7 @@ impl Shared {
     /// The group leader has not been reaped yet, so its PID cannot have been reused.
     fn kill_descendants(&self, marker: Option<Marker>) {
         let is_descendant = |pid| {
-            // A descendant cannot be older than the process.
+            // A process that started before this one cannot be its descendant.
             let escaped =
                 |marker: Marker| marker.matches(pid) && procfs::started_since(pid, self.started);
             getpgid(Some(pid)) == Ok(self.pid) || marker.is_some_and(escaped)
@@ -477,7 +477,7 @@ impl Control for OwnChild {
 
 type Pipes = Vec<Arc<LogPipe>>;
 
-/// Returns the pipes to the logs, and the standard output and error for the process.
+/// Opens the log pipes. Also returns the files to use as the process's stdout and stderr.
 fn open_pipes(logs: &Logs) -> Result<(Pipes, File, File), (PathBuf, io::Error)> {
     let failed = |error| (logs.stdout.clone(), error);
     let (out_writer, err_writer) = logs.open()?;

@@ -46,7 +46,7 @@ pub enum DescendantError {
 }
 
 impl Descendant {
-    /// Finds the descendant of `parent` that holds a connection. Blocks.
+    /// Finds the descendant of `parent` that holds a connection. This call is blocking.
     ///
     /// # Errors
     /// Fails unless exactly one descendant holds the connection and the parent does not.

@@ -32,7 +32,8 @@ pub trait Driver: Send + Sync + 'static {
     }
 }
 
-/// The environment of one instance. Its address stays the same across incarnations.
+/// The place where one instance of a process runs: the host, or its own network namespace. The
+/// address stays the same when the process restarts.
 pub trait Placement: Debug + Send + Sync + 'static {
     /// Starts a process. A placement runs only one process at a time.
     fn start<'a>(

@@ -15,7 +15,7 @@ use crate::registry::Registry;
 pub struct DriverKind {
     /// The name used in manifests, on the command line and in scenario tags.
     pub name: &'static str,
-    /// Whether [`Opening::engine`] is required.
+    /// Whether [`DriverContext::engine`] is required.
     pub needs_engine: bool,
     /// Creates the driver for a run.
     pub open: fn(DriverContext<'_>) -> OpenFuture<'_>,

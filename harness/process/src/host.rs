@@ -32,10 +32,10 @@ impl Driver for Host {
 impl Placement for Host {
     fn start<'a>(
         &'a self,
-        start: ProcessSpec,
+        spec: ProcessSpec,
         _: &'a ContainerSettings,
     ) -> BoxFuture<'a, Result<Child, StartError>> {
-        Box::pin(Child::start(start, &self.0))
+        Box::pin(Child::start(spec, &self.0))
     }
 
     fn port(&self) -> io::Result<Port> {

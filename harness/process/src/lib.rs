@@ -1,5 +1,9 @@
 //! Starts and signals the processes of the system under test, and cleans up after them.
 //!
+//! Each start of a process is called an *incarnation*. For example, `worker-1#2` is the second
+//! start of the first `worker` instance. Each run also has a *record*: a directory that lists the
+//! resources to clean up.
+//!
 //! ```text
 //! RunGuard ── Registry: an on-disk list of resources to clean up
 //!    │           ▲ records

@@ -1,8 +1,8 @@
 //! Limits the size of a log by keeping its start and end and dropping the middle.
 //!
 //! The process keeps appending and must not be blocked, so the middle is freed by punching a hole
-//! in the file, which preserves offsets. The file is compacted after the run, when it has no more
-//! writers.
+//! in the file, which preserves offsets. The file is compacted after the run, once nothing writes
+//! to it.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};

@@ -1,8 +1,8 @@
 //! Allocates ports for processes to listen on.
 //!
-//! The kernel can assign an ephemeral port to another socket before the process binds it. These
-//! ports are below the ephemeral range, so only a program that asks for that exact port can take
-//! one.
+//! The kernel can assign an ephemeral port to another socket before the process binds it. This
+//! module therefore picks ports below the ephemeral range, which another program can only take by
+//! asking for that exact number.
 
 use std::fs;
 use std::io;

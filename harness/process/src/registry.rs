@@ -109,7 +109,7 @@ impl Registry {
         &self.0.run
     }
 
-    /// Returns the directory of the record, which is removed when the run ends.
+    /// Returns the directory that holds the run's record, which is removed when the run ends.
     pub fn directory(&self) -> &Path {
         &self.0.directory
     }
@@ -121,8 +121,9 @@ impl Registry {
         certificates.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Creates the directory for [`certificates`](Self::certificates) once. It is next to the
-    /// private state directory, so that a process that drops privileges can reach it.
+    /// Creates the directory for [`certificates`](Self::certificates) if it does not exist yet. It
+    /// is outside the private state directory, so that a process can still reach it after dropping
+    /// privileges.
     pub fn create_certificates(&self) -> io::Result<PathBuf> {
         let certificates = self.0.certificates.lock();
         let mut certificates = certificates.unwrap_or_else(PoisonError::into_inner);

@@ -62,7 +62,8 @@ pub enum RunError {
     },
 }
 
-/// Cleans up a run's resources in [`RunGuard::finish`], or on drop without reporting errors.
+/// A guard that cleans up a run's resources. Call [`RunGuard::finish`] to get the result. Dropping
+/// the guard also cleans up, but ignores errors.
 ///
 /// If the harness is killed, the watchdog cleans up. If that is also killed, the next sweep does.
 #[must_use = "dropping it ends the run"]
@@ -77,7 +78,7 @@ pub struct RunGuard {
 struct RunState {
     directory: PathBuf,
     watchdog: Watchdog,
-    /// The locked file that shows sweeps that the run is alive.
+    /// The `harness` file. A sweep skips the run while this file is locked.
     harness: File,
 }
 
@@ -114,7 +115,8 @@ impl RunGuard {
             },
         };
         PrivateDir::create(&state_root)?;
-        // Hold the root lock so that a sweep cannot see the directory before its own lock is taken.
+        // Hold the root lock until the `harness` file is locked. Otherwise a sweep could mistake
+        // the new directory for a dead run.
         let root_lock = sweep::lock_root(&state_root).map_err(failed)?;
         let created = fs::DirBuilder::new().mode(0o700).create(&directory);
         created.map_err(failed)?;

@@ -50,7 +50,7 @@ pub(crate) fn connections(pid: Pid) -> BTreeMap<Endpoints, u64> {
 }
 
 /// Returns whether a client belongs to the current user, to a descendant of this process, or to a
-/// container. Blocks.
+/// container. This call is blocking.
 pub fn is_trusted(client: Endpoints) -> bool {
     // An address that cannot be bound here is in the network namespace of a container.
     let bound = UdpSocket::bind((client.0.ip(), 0));

@@ -52,7 +52,7 @@ impl SweptRun {
     }
 }
 
-/// Cleans up every run in `state_root` whose harness has exited. Blocks.
+/// Cleans up every run in `state_root` whose harness has exited. This call is blocking.
 ///
 /// # Errors
 /// Fails if the state root is not private or cannot be read. A missing root is not an error.
@@ -88,8 +88,8 @@ pub fn sweep(state_root: &Path) -> io::Result<SweepReport> {
 
 enum Claim {
     Alive,
-    /// Holds the lock to exclude other sweeps. `None` if the harness exited before creating the
-    /// file.
+    /// The harness has exited. The locked file keeps other sweeps out, and is `None` if the harness
+    /// never created it.
     Dead(Option<File>),
 }
 
@@ -178,7 +178,7 @@ fn remove_containers(leftovers: &[Leftover], directory: &Path, swept: &mut Swept
 }
 
 /// Lists container resources whose run no longer has a record in `state_root`, each with the
-/// command that removes it. Returns nothing if there is no engine. Blocks.
+/// command that removes it. Returns nothing if there is no engine. This call is blocking.
 pub fn unrecorded(state_root: &Path, environment: &Variables) -> Vec<String> {
     let host = container::host(environment);
     let socket = host.strip_prefix("unix://");
@@ -292,8 +292,8 @@ fn find(leftovers: &[Leftover], same_boot: bool, run: Option<&RunId>) -> Vec<(Pi
     found
 }
 
-/// Kills all processes of a server (see [`Leftover::Server`]) and removes its shared memory.
-/// Blocks.
+/// Kills all processes of a server (see [`Leftover::Server`]) and removes its shared memory. This
+/// call is blocking.
 pub fn kill_server(program: &Path, directory: &Path) {
     let (program, directory) = (program.to_owned(), directory.to_owned());
     let server = Leftover::Server {
@@ -309,8 +309,8 @@ pub fn kill_server(program: &Path, directory: &Path) {
 /// Removes the System V segment that PostgreSQL leaks if it is killed outside its own IPC
 /// namespace.
 ///
-/// The segment's key and ID are in the server's lock file. It is only removed if no process is
-/// attached.
+/// The segment's key and ID are in the server's lock file. The segment is only removed if no
+/// process is attached to it.
 fn remove_shared_memory(data: &Path) {
     let lock = fs::read_to_string(data.join("postmaster.pid")).unwrap_or_default();
     let listed = fs::read_to_string("/proc/sysvipc/shm").unwrap_or_default();
@@ -343,7 +343,8 @@ fn remove_shared_memory(data: &Path) {
 /// directories.
 fn is_removable(path: &Path, record: &Path) -> bool {
     let temporary = std::env::temp_dir();
-    // The watchdog has no TMPDIR, but the state root is in the temporary directory.
+    // The watchdog runs without TMPDIR, so also derive the temporary directory from the record's
+    // path.
     let bases = [
         Some(record),
         record.ancestors().nth(2),

@@ -1,5 +1,5 @@
-//! A helper process that cleans up if the harness is killed. It reads from a pipe, which closes
-//! however the harness exits.
+//! A helper process that cleans up if the harness is killed. It waits on a pipe, which closes no
+//! matter how the harness exits.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -15,7 +15,7 @@ use crate::sweep::{self, SweptRun};
 use crate::variables::Variables;
 
 /// The command that starts the watchdog: the harness's own binary with a hidden subcommand that
-/// calls [`guard`].
+/// calls [`run_watchdog`].
 #[derive(Clone, Debug)]
 pub struct WatchdogCommand {
     pub program: PathBuf,
@@ -54,7 +54,7 @@ impl Watchdog {
         let mut arguments = command.arguments.clone();
         arguments.push(run_directory.into());
         let (stdin, pipe) = io::pipe()?;
-        // Omit the run ID from its environment so that it does not kill itself.
+        // The watchdog gets no run ID or marker, because cleanup kills every process that has one.
         let launch = Launch {
             program: command.program.clone(),
             arguments,

@@ -5,9 +5,9 @@
 //! 204 response is delayed while the interceptor holds the call, so the process waits at the stage
 //! until it is released or killed.
 //!
-//! The interceptor sees a call to a dependency named `checkpoint`. It gets `before`, and then
-//! `on_forwarded` once the stage counts as reached. It gets no `after`, because an announcement has
-//! no further effect.
+//! The interceptor sees an announcement as a call to a dependency named `checkpoint`. The proxy
+//! calls `before`, and then `on_forwarded` once the stage counts as reached. It never calls
+//! `after`, because an announcement has no further effect.
 //!
 //! The token in the URL stops other programs on the machine from announcing stages. It is left out
 //! of the recorded path, and a wrong token gets a 403. Every invalid announcement is reported to

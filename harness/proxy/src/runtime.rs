@@ -1,4 +1,4 @@
-//! Connects the description of HTTP to its proxy.
+//! Opens proxies for `protocol: http`.
 
 use std::io;
 

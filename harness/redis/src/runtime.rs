@@ -1,4 +1,4 @@
-//! Connects the Redis protocol definition to its proxy and its provider.
+//! Opens proxies and provides servers for `protocol: redis`.
 
 use std::io;
 

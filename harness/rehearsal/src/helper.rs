@@ -1,8 +1,9 @@
-//! Turns the current program into the watchdog or the embedded queue server of a run.
+//! Runs the current program as a helper process (the watchdog or the embedded queue server) if its
+//! arguments ask for that.
 //!
-//! The harness starts both by re-executing its own program. That program may be a libtest binary,
-//! whose `main` belongs to libtest, so the check runs before `main` in every program that links
-//! this crate.
+//! The harness starts both helpers by re-executing its own binary. That may be a test binary whose
+//! `main` belongs to libtest, so the arguments are checked before `main`, in every program that
+//! links this crate.
 
 use std::error::Error;
 use std::ffi::{OsStr, OsString};
@@ -19,7 +20,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::serve_queue::{self, ServeQueue};
 
-/// The first argument of the watchdog.
+/// The command-line argument that makes the program run as the watchdog.
 pub(crate) const WATCHDOG: &str = "__watchdog";
 
 #[expect(unsafe_code, reason = "the only way to run before libtest's `main`")]
@@ -63,7 +64,8 @@ fn serve(arguments: impl Iterator<Item = OsString>) -> Result<(), Box<dyn Error>
     let interrupt = Interrupt::new();
     interrupt.listen()?;
     tokio::runtime::Runtime::new()?.block_on(async {
-        // Rust ignores SIGPIPE only from `main` on. A client that is killed must not kill the server.
+        // The Rust runtime has not disabled SIGPIPE yet, because this runs before `main`. Without a
+        // handler, writing to a client that was killed would kill the server.
         let _ignored = signal(SignalKind::pipe())?;
         let announce = |line: &str| drop(writeln!(io::stdout(), "{line}"));
         Ok(serve_queue::run(options, announce, interrupt.raised()).await?)

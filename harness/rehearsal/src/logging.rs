@@ -29,7 +29,8 @@ pub fn init() -> Result<(), InvalidFilter> {
     Ok(())
 }
 
-/// The subscriber writes each event in one call, so a secret is never split.
+/// Writes to stderr with secrets redacted. The subscriber writes each event in one call, so a
+/// secret is never split across writes.
 struct MaskedStderr;
 
 impl Write for MaskedStderr {

@@ -21,7 +21,7 @@ const DRIVER_VARIABLE: &str = "REHEARSE_DRIVER";
 /// The environment variable that skips the build, for machines without a compiler.
 const NO_BUILD_VARIABLE: &str = "REHEARSE_NO_BUILD";
 
-/// The properties of the host that a suite needs.
+/// The host-specific settings that a suite needs.
 #[derive(Clone, Debug)]
 pub struct Machine {
     /// The harness's environment variables. Processes inherit only those on the allow-list.
@@ -213,7 +213,8 @@ impl Project for Suite {
         gherkin::Limits {
             step: limits.step,
             scenario: limits.scenario,
-            // Closing a passed scenario waits for the system to become idle again.
+            // Allow extra time, because closing a passing scenario waits for the system to become
+            // idle again.
             close: 2 * limits.idle + gherkin::Limits::default().close,
             ..gherkin::Limits::default()
         }

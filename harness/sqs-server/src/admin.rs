@@ -3,9 +3,9 @@
 //! | request | effect | body | response |
 //! |---|---|---|---|
 //! | `GET callers?queue=NAME` | lists the client ports that called a queue | | [`Ports`] |
-//! | `POST due` | ends the delay of a message | [`MessageRequest`] | [`Done`] |
+//! | `POST due` | ends the delay of a message | [`MessageRequest`] | [`MessageResponse`] |
 //! | `POST release` | ends the long polls on a queue | [`Release`] | [`Released`] |
-//! | `POST forget` | ends the deduplication of a message | [`MessageRequest`] | [`Done`] |
+//! | `POST forget` | ends a message's deduplication window | [`MessageRequest`] | [`MessageResponse`] |
 //!
 //! Responses to SQS deletions also carry the [`DELETIONS`] header.
 //!

@@ -20,7 +20,7 @@ use super::time::{Clock, Timestamp};
 pub(crate) struct Broker {
     inner: Mutex<BrokerState>,
     clock: Clock,
-    /// Wakes the timer task when something becomes due before its next deadline.
+    /// Wakes the timer task when an event is scheduled before the task's current deadline.
     timer_wakeup: Notify,
 }
 
@@ -34,7 +34,7 @@ struct BrokerState {
     next_deadline: Option<Timestamp>,
 }
 
-/// The long polls that are waiting on one queue. The entry is removed with the last of them.
+/// The long polls that are waiting on one queue. The list is removed when the last poll ends.
 #[derive(Debug)]
 struct WaitList {
     queue: String,
@@ -237,8 +237,8 @@ impl Broker {
         }
     }
 
-    /// Wakes one long poll per message that became visible, and the timer task if its deadline
-    /// moved forward.
+    /// Wakes one long poll per message that became visible. Also wakes the timer task if its next
+    /// deadline is now earlier.
     ///
     /// This runs after every operation, so it only inspects the queues that the operation touched.
     fn wake_waiters(&self, inner: &mut BrokerState) {

@@ -178,7 +178,7 @@ fn check_attribute(name: &str, attribute: &Attribute) -> Result<(), ApiError> {
             invalid("must contain a non-empty value of its type")
         }
         ("Binary", Payload::Binary(_)) => Ok(()),
-        ("String" | "Number" | "Binary", _) => invalid("must carry the value that its type names"),
+        ("String" | "Number" | "Binary", _) => invalid("must have a value that matches its type"),
         _ => invalid("has an invalid message attribute type; use String, Number or Binary"),
     }
 }

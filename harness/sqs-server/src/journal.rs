@@ -1,8 +1,8 @@
 //! The on-disk journal. Every call that changes the state is appended before it gets a response, so
 //! replaying the journal restores the state.
 //!
-//! The first line is a snapshot, and each further line is a call. When the calls outgrow the
-//! snapshot, a new file replaces the old one.
+//! The first line is a snapshot, and each further line is a call. Once the calls take much more
+//! space than the snapshot, the file is replaced with a new snapshot.
 //!
 //! The file is never synced. The page cache survives a process crash, which is all that rehearsals
 //! need, but not a machine crash.

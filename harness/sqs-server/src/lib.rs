@@ -11,7 +11,7 @@
 //! The server follows the AWS specification and rejects any feature that it does not implement. It
 //! does not check credentials and only listens on loopback. Do not use it in production.
 //!
-//! Where AWS leaves the behavior open, this server works as follows:
+//! Where AWS leaves the behavior unspecified, this server works as follows:
 //! - A message that becomes visible again moves to the back of the queue, so that a poison message
 //!   does not block the others. In a FIFO queue, it keeps its position.
 //! - An old receipt handle does not delete a message that has been redelivered. See

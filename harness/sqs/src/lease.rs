@@ -41,7 +41,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of messages per receive.
 const MAX_BATCH: i32 = 10;
 
-/// The SQS default, in seconds.
+/// The default visibility timeout in SQS, in seconds.
 const DEFAULT_VISIBILITY_TIMEOUT: u64 = 30;
 
 /// The queues of one rehearsal on an SQS server.

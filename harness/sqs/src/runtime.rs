@@ -1,4 +1,4 @@
-//! Connects the SQS protocol definition to its proxy and its provider.
+//! Opens proxies and provides servers for `protocol: sqs`.
 
 use std::io;
 use std::sync::Arc;

@@ -219,7 +219,8 @@ impl Setup {
             self.port
         );
         fs::write(self.home.join("rabbitmq.config"), config)?;
-        // The cookie allows code execution, and the one that Erlang generates is guessable.
+        // Write a random cookie. It grants code execution on the node, and the cookie that Erlang
+        // generates is guessable.
         let cookie = self.home.join(".erlang.cookie");
         fs::write(&cookie, uuid::Uuid::new_v4().simple().to_string())?;
         fs::set_permissions(&cookie, fs::Permissions::from_mode(0o400))?;

@@ -12,7 +12,7 @@ use super::method::{self, CONSUME, PUBLISH};
 /// The maximum number of payload bytes kept for display.
 const MAX_PAYLOAD_LEN: usize = 16 * 1024;
 
-/// One method, or a whole transaction at its `tx.commit`.
+/// One method, or a whole transaction. A transaction becomes a call at its `tx.commit`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AmqpRequest {
     /// The method name, such as `basic.publish`.
@@ -39,7 +39,8 @@ pub struct Operation {
 pub struct AmqpReply {
     /// The error text, which starts with the error name.
     pub error: Option<String>,
-    /// Whether no message moved, as with `basic.get-empty` or a returned publish.
+    /// Whether no message was enqueued or delivered, as with `basic.get-empty` or a returned
+    /// publish.
     pub empty: bool,
     /// The queue effects that this reply confirms. For a method without a reply, effects are
     /// recorded when it is forwarded.

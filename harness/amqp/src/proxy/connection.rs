@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use rehearsal_core::call::{Extent, Side as Boundary};
+use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::ids::CallId;
 use rehearsal_proxy::call::{ProtocolResponse, QueueEffect};
 use rehearsal_proxy::intercept::socket::{self, BufferedSocket, Interrupted, close_reason};
@@ -46,7 +46,7 @@ pub(super) enum Decision {
 /// A call that is waiting for the `Interceptor`'s decision.
 pub(super) struct HeldCall {
     pub(super) call: Arc<Call>,
-    pub(super) side: Boundary,
+    pub(super) side: Side,
     pub(super) decision: BoxFuture<'static, Decision>,
 }
 
@@ -102,8 +102,8 @@ impl Peer {
 
     /// Returns `true` and resets the timer if the proxy should send this peer a heartbeat.
     ///
-    /// The other peer sends no heartbeats while it sends frames. Those frames may never arrive
-    /// here, because they are held or are replies to barriers.
+    /// The other peer sends no heartbeats while it is sending frames. Those frames may never reach
+    /// this peer, because the proxy holds them or consumes them as barrier replies.
     fn take_heartbeat_due(&mut self) -> bool {
         let is_due = self.last_write.elapsed() >= HEARTBEAT_INTERVAL;
         if is_due {
@@ -320,7 +320,7 @@ impl AmqpConnection {
         Ok(())
     }
 
-    /// Forwards bytes that are not a call.
+    /// Forwards bytes that are not part of a call.
     ///
     /// The future is boxed because it is large. It would otherwise be copied with the futures of
     /// all its callers on every loop iteration.
@@ -352,7 +352,7 @@ impl AmqpConnection {
         let decision = self.interceptor().before(Arc::clone(&call));
         HeldCall {
             call,
-            side: Boundary::Before,
+            side: Side::Before,
             decision: decision.map(Decision::Before).boxed(),
         }
     }
@@ -363,7 +363,7 @@ impl AmqpConnection {
             .after(Arc::clone(call), Arc::new(reply), deliverable);
         HeldCall {
             call: Arc::clone(call),
-            side: Boundary::After,
+            side: Side::After,
             decision: decision.map(Decision::After).boxed(),
         }
     }
@@ -400,7 +400,8 @@ impl AmqpConnection {
         Ok(())
     }
 
-    /// Starts a call and asks the `Interceptor` about it. Returns the command if it is not a call.
+    /// Starts a call and submits it to the `Interceptor`. Hands the command back if it is not a
+    /// call.
     fn begin_call(&mut self, mut command: AmqpCommand) -> Option<AmqpCommand> {
         // The broker ignores commands on a channel that it has closed.
         let channel = self.channels.get_mut(&command.channel);
@@ -1005,7 +1006,7 @@ impl AmqpConnection {
             .flatten()
         {
             // Poll the decision once, because a reply's stage hits are recorded on the first poll.
-            if held.side == Boundary::Before || held.decision.now_or_never().is_none() {
+            if held.side == Side::Before || held.decision.now_or_never().is_none() {
                 self.interceptor().on_abandoned(&held.call, held.side);
             }
         }
@@ -1049,7 +1050,7 @@ impl AmqpConnection {
             return;
         };
         self.interceptor()
-            .on_abandoned(&current.call, Boundary::After);
+            .on_abandoned(&current.call, Side::After);
         while self.read_broker().await.is_ok() && self.is_awaiting_broker() {
             self.broker.socket.close_reason = close_reason(self.broker.socket.fill().await);
         }
@@ -1082,7 +1083,8 @@ impl AmqpConnection {
     }
 }
 
-/// The tag of the nonexistent consumer that a barrier cancels.
+/// The consumer tag that a barrier cancels. No such consumer exists. See the `proxy` module for an
+/// explanation of barriers.
 pub(super) const BARRIER_TAG: &str = "rehearsal.barrier";
 
 /// The client call that is in progress.
@@ -1092,7 +1094,8 @@ pub(super) struct CurrentCall {
     /// The sequence number that the client expects in the confirm. After a fault, the broker's
     /// number can differ.
     confirm: Option<u64>,
-    /// Whether this is the first send of a duplicated request. Its reply is hidden from the client.
+    /// Whether this is the first of the two sends of a duplicated request. The client never sees
+    /// its reply.
     is_first_of_duplicate: bool,
     /// The pending queue effects. Set only while the broker's reply is awaited.
     awaited: Option<ForwardedEffects>,

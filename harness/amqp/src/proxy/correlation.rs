@@ -53,7 +53,8 @@ impl Correlate for AmqpRequest {
 
     fn matches(&self, _: CallContext<'_>, pattern: &Pattern) -> bool {
         match pattern {
-            // Every protocol uses the SQS action name to match a consumer's first receive.
+            // Patterns use the SQS name `ReceiveMessage` for a consumer's first receive in every
+            // protocol.
             Pattern::Action { action, queue } if action == "ReceiveMessage" => self
                 .receive_queue()
                 .is_some_and(|name| queue.as_ref().is_none_or(|it| it == name)),

@@ -87,8 +87,8 @@ pub(super) enum Method {
 }
 
 impl Method {
-    /// Parses a method. Malformed arguments yield `OtherJob`, which leaves it to the broker to close
-    /// the connection.
+    /// Parses a method. Malformed arguments yield [`Self::Other`], so that the broker decides
+    /// whether to close the connection.
     pub(super) fn parse(id: Id, mut fields: FieldReader) -> Self {
         arguments(id, &mut fields).unwrap_or(Self::Other { no_wait: false })
     }

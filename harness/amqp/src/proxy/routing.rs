@@ -200,7 +200,7 @@ fn topic_matches(pattern: &str, key: &str) -> bool {
         text.split('.').filter(move |_| !text.is_empty())
     }
     let key: Vec<&str> = words(key).collect();
-    // The possible numbers of key words that the pattern has matched so far.
+    // Each entry is a number of words in `key` that the pattern so far can match.
     let mut matched = vec![0];
     for word in words(pattern) {
         let is_match = |at: &&usize| {

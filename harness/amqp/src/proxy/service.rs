@@ -19,8 +19,8 @@ use super::view::BrokerView;
 
 /// How long to wait for a message that is in transit between queues or to a consumer.
 ///
-/// The broker does not count such messages. One that is missing for this long while nothing else
-/// changes is considered lost.
+/// The broker does not count such messages. If a message is missing for this long and nothing else
+/// changes, it is considered lost.
 const TRANSIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause between two attempts to count.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -132,7 +132,8 @@ impl Broker {
         client.map_err(|error| BrokerError::Login(self.address, error.to_string()))
     }
 
-    /// Returns the placeholder values, except host and port, for a client that connects to `at`.
+    /// Returns the placeholder values, except host and port, for a client that connects to
+    /// `address`.
     pub(crate) fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
         let AmqpCredentials { user, password } = &self.credentials;
         let url = format!(
@@ -232,7 +233,8 @@ impl Broker {
             .all(|other| other.dead_letter.as_deref() != Some(queue))
     }
 
-    /// Returns the number of messages that the broker will move by itself, as of the last count.
+    /// Returns the number of messages that the broker will move without any client action, as of
+    /// the last count.
     pub(crate) fn in_transit(&self) -> usize {
         self.state().in_transit + Arc::strong_count(&self.view.in_transit) - 1
     }

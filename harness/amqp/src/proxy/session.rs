@@ -47,7 +47,7 @@ impl Channel {
         }
     }
 
-    /// Returns the delivery tags that an acknowledgement covers, or none if `tag` is unknown,
+    /// Returns the delivery tags that an acknowledgement covers. An unknown `tag` covers nothing,
     /// because the broker rejects it.
     ///
     /// With `multiple`, earlier tags below `from` are skipped.

@@ -30,7 +30,8 @@ pub(crate) struct BrokerView {
     /// The read lock is held from forwarding a method until its effects are recorded. The write
     /// lock is held while processing broker frames other than confirms and heartbeats.
     pub(super) order: tokio::sync::RwLock<()>,
-    /// A counter of calls that move messages. Each holds a clone until its outcome is recorded.
+    /// Its reference count tracks the calls that are moving messages. Each such call holds a clone
+    /// until its outcome is recorded.
     pub(super) in_transit: Arc<()>,
     queues: Mutex<QueueTracker>,
 }
@@ -144,8 +145,8 @@ impl QueueTracker {
         queues.map(|queue| self.add(queue, message)).collect()
     }
 
-    /// Marks whether a message awaits its confirm. The confirm is recorded with the body and can
-    /// arrive after the message was consumed, so the body is kept until then.
+    /// Marks whether a message is waiting for its publisher confirm. The body is kept until then,
+    /// because recording the confirm needs it and the message may be consumed first.
     pub(super) fn set_unconfirmed(&mut self, index: usize, unconfirmed: bool) {
         self.messages
             .update(index, |index| index.unconfirmed = unconfirmed);

@@ -14,7 +14,7 @@ pub struct Account {
     pub(crate) job: Option<Text>,
     /// The entry at which the client learned that the message was accepted.
     pub(crate) accepted: Option<u64>,
-    /// The start of each generation.
+    /// The entry at which each generation started.
     pub(crate) generations: Vec<u64>,
     /// Each hit of a terminal stage, with the name of the terminal state.
     pub terminals: Vec<(u64, String)>,
@@ -116,7 +116,8 @@ impl Account {
             .collect()
     }
 
-    /// Records a queue event. It keeps the lists sorted, because an event can be attributed late.
+    /// Records a queue event. Inserts it in sequence order, because an event can be attributed
+    /// late.
     pub(super) fn record(&mut self, message_id: Option<&Text>, event: QueueEvent) {
         match event {
             QueueEvent::Sent(seq) => {

@@ -12,7 +12,8 @@ use super::{Evidence, read_counter};
 use crate::history::{Captured, Entry, Event};
 
 /// Returns the messages that exhausted their attempts in their current generation, each with the
-/// sequence number of its terminal stage hit. A hit with a different label does not count.
+/// sequence number of its terminal stage hit. If `attempts.exhausted` specifies a label, only hits
+/// with that label count.
 pub fn exhausted(evidence: Evidence<'_>) -> BTreeMap<MessageName, u64> {
     let mut attempts = Attempts::new(evidence.manifest);
     for entry in evidence.entries {

@@ -1,5 +1,5 @@
-//! Combines the checker's result with the result of the scenario's steps, for when only the history
-//! file is available.
+//! Combines the checker's result with the result of the scenario's steps. Used when only the
+//! history file is available.
 
 use super::totals::last_snapshot;
 use super::{

@@ -1,4 +1,5 @@
-//! Tracks whether a fault, an exit or the harness itself could explain an event.
+//! Tracks disturbances: faults, exits and harness actions that can explain otherwise suspicious
+//! behavior.
 
 use std::collections::BTreeSet;
 

@@ -4,8 +4,8 @@ use std::fmt;
 
 macro_rules! kinds {
     ($($kind:ident $id:literal)*) => {
-        /// The reason why a history can neither pass nor fail. `docs/rules/` has a page for each
-        /// ID.
+        /// The reason why a history can neither pass nor fail. `docs/rules/diagnostics.md`
+        /// describes each ID.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum FindingKind {
             $(#[doc = concat!("`", $id, "`")] $kind,)*
@@ -55,7 +55,8 @@ pub struct Finding {
     pub kind: FindingKind,
     /// The description for the user.
     pub text: String,
-    /// The sequence numbers of the entries that show the problem. Empty if an entry is missing.
+    /// The sequence numbers of the entries that show the problem. Empty if the problem is a missing
+    /// entry.
     pub evidence: Vec<u64>,
 }
 

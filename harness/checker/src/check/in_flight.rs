@@ -111,8 +111,8 @@ mod tests {
             .exited(crate::history::ExitCause::Requested, &["M1", "M2"])
             .delivered("M2", "two")
             .delivered("M1", "one");
-        // Of the last two deliveries, the first goes to the exited process and the second to a live
-        // one.
+        // Reassign the last delivery to a live process. The one before it goes to the exited
+        // process.
         let mut events = story.events().to_vec();
         if let Some(Event::Delivered { caller, .. }) = events.last_mut() {
             *caller = Caller::Process(packer(2));

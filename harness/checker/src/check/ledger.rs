@@ -31,9 +31,10 @@ pub struct Ledger {
     id_map: IdMap,
     /// Every queue message that was sent or delivered, including those of unknown jobs.
     queue_messages: ById<QueueMessage>,
-    /// Queue messages by the IDs in their body that no client has received yet.
+    /// Unattributed queue messages, keyed by each candidate job ID in their body. They are
+    /// attributed when a client receives that ID.
     pending_sends: FxHashMap<Text, Vec<Text>>,
-    /// Writes by the job ID that no client has received yet.
+    /// Unattributed writes, keyed by job ID. They are attributed when a client receives that ID.
     pending_writes: FxHashMap<Text, Vec<(u64, WriteOutcome)>>,
     deliveries: Deliveries,
     calls: QueueCalls,
@@ -47,7 +48,8 @@ struct QueueMessage {
     /// Whether `deleted` is uncertain because the delete used a stale receipt. A queue reports
     /// success for such a delete whether or not it removes the message.
     uncertain: bool,
-    /// The events from before the job was known. For a message with several jobs, all events.
+    /// The events that wait for the job to become known. A queue message with several jobs keeps
+    /// all its events, so that they can be replayed for each job.
     pending_events: Vec<QueueEvent>,
     /// The known jobs of a queue message that carries several.
     jobs: Option<BTreeSet<MessageName>>,
@@ -442,8 +444,8 @@ impl Ledger {
         deliveries
     }
 
-    /// Returns the messages that reached this terminal state in their current generation, as a
-    /// whole or for a subscriber.
+    /// Returns the messages that reached this terminal state in their current generation, including
+    /// those that reached it for only one subscriber.
     pub fn finished_as(&self, terminal_name: &str) -> BTreeSet<&MessageName> {
         self.subscriber_accounts()
             .filter(|SubscriberAccount { account, .. }| {
@@ -500,7 +502,7 @@ struct QueueCalls {
     support_by_dependency: FxHashMap<DependencyName, QueueSupport>,
 }
 
-/// The role of a dependency in correlating queue messages.
+/// Whether a dependency has queues, and whether selectors identify the jobs in their messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum QueueSupport {
     NoQueues,

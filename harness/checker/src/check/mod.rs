@@ -17,9 +17,8 @@ mod ledger;
 mod property_tests;
 mod rules;
 mod subscriber_account;
-// Unit tests in other crates use this too. Behind a feature, it would make `cargo test` rebuild
-// them.
 mod read_counter;
+// Tests in other crates use this module too. A feature flag would make `cargo test` rebuild them.
 #[doc(hidden)]
 pub mod story;
 mod totals;
@@ -41,10 +40,10 @@ use rehearsal_manifest::Manifest;
 
 use crate::history::{Entry, Event};
 
-/// The built-in total that counts the messages in all queues.
+/// The name of the built-in total that counts the messages in all queues.
 pub const QUEUE_MESSAGES: &str = "queue messages";
 
-/// The built-in total that counts open attempts without a live owner.
+/// The name of the built-in total that counts open attempts without a live owner.
 pub const ORPHANED_ATTEMPTS: &str = "orphaned attempts";
 
 /// The input of the checker: a history and its manifest.

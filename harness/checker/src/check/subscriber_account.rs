@@ -1,5 +1,5 @@
-//! Subscriber accounts: the units that each need one terminal state. A job without subscribers has
-//! one. A job that is fanned out has an additional one for each subscriber.
+//! Subscriber accounts: the parts of a job that must each reach one terminal state. Every job has
+//! one account without a subscriber. A job that is fanned out also has one account per subscriber.
 
 use std::fmt;
 

@@ -26,8 +26,8 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// Returns the most severe outcome. An ambiguous observation overrides only violations that
-    /// rest on a missing event.
+    /// Returns the most severe outcome. If an observation was ambiguous, violations that depend on
+    /// a missing event are ignored.
     pub(super) fn from_result(result: &CheckResult) -> Self {
         let CheckResult {
             violations,
@@ -47,7 +47,7 @@ impl Verdict {
     }
 }
 
-/// The history of one fault.
+/// A summary of what happened to one fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fault {
     /// The description of the fault.
@@ -101,7 +101,7 @@ impl CheckResult {
 /// Checks a complete history.
 ///
 /// A violation takes precedence over an error, and an error over an inconclusive result. The
-/// exception is a violation that rests on a missing event: if any observation was ambiguous, the
+/// exception is a violation that depends on a missing event: if any observation was ambiguous, the
 /// verdict is an error.
 pub fn check_history(evidence: Evidence<'_>) -> CheckResult {
     check_with_ledger(evidence, &Ledger::new(evidence))

@@ -1,14 +1,16 @@
 //! Compacts the in-memory copy of a long history. The file always keeps every entry.
 //!
 //! Compaction drops only routine calls: those whose successful reply reached the caller, and
-//! checkpoints whose stage was recorded. The [`Tally`](super::Tally) still counts them. It keeps:
+//! checkpoints whose stage was recorded. The [`Tally`](super::Tally) still counts them. These calls
+//! are always kept:
 //!
 //! - calls that another entry refers to;
 //! - the first call of each normalized form by each caller;
 //! - a call that is the only evidence that the system used a message's ID;
 //! - calls for a message that is in flight or was redelivered.
 //!
-//! It also drops closed connections, except the first one from each caller to each dependency.
+//! Compaction also drops closed connections, except the first one from each caller to each
+//! dependency.
 
 use rehearsal_core::call::CHECKPOINT;
 use rehearsal_core::ids::{CallId, Caller, ConnectionId, DependencyName, MessageName};
@@ -25,8 +27,8 @@ use super::{Attribution, Entry, Event, List, Shared};
 pub(crate) struct Compactor {
     /// The sequence number of the last entry that was read.
     last_read: u64,
-    /// The sequence number of the latest `Exhausted` entry. Its rule needs the calls that were open
-    /// at that point.
+    /// The sequence number of the latest `Exhausted` entry. The `wrong-exhaustion-record` rule
+    /// needs the calls that were open at that point.
     last_exhausted: u64,
     calls: FxHashMap<CallId, RoutineCall>,
     seen_calls: FxHashSet<(Caller, Option<Shared<NormalizedCall>>)>,
@@ -38,7 +40,7 @@ pub(crate) struct Compactor {
     seen_routes: FxHashSet<(Caller, DependencyName)>,
 }
 
-/// A call that is routine so far.
+/// A call that can be dropped, unless a later entry shows that it is needed.
 struct RoutineCall {
     at: u64,
     /// The sequence number of its reply.

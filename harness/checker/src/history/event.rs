@@ -101,7 +101,7 @@ pub enum Event {
         connection: ConnectionId,
         reason: String,
     },
-    /// The fields that all calls of one kind share. It precedes the first of these calls.
+    /// The fields that all calls of one kind share. This entry precedes the first such call.
     Kind {
         kind: NonZeroU32,
         summary: Text,
@@ -283,8 +283,8 @@ pub enum Event {
         others: List<OtherJob>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         group: Option<String>,
-        /// Whether the request has no room for an ID: no body, no query, no custom header and no
-        /// variable path segment.
+        /// Whether the request cannot contain an ID, because it has no body, query, custom header
+        /// or variable path segment.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         bare: bool,
         status: u16,
@@ -298,8 +298,8 @@ pub enum Event {
         message: Option<MessageName>,
         #[serde(default, skip_serializing_if = "Captured::is_empty")]
         captured: Captured,
-        /// Whether the call only repeated an idempotent terminal write. It then does not count as a
-        /// second terminal state.
+        /// Whether the call only repeated an idempotent terminal write. Such a hit does not count
+        /// as a second terminal state.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         repeats: bool,
     },
@@ -313,7 +313,7 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Captured::is_empty")]
         captured: Captured,
     },
-    /// An earlier entry turned out to belong to `message`. Readers must apply this to that entry.
+    /// An earlier entry turned out to belong to `message`. Readers must update the earlier entry.
     Attributed { entry: u64, message: MessageName },
 
     /// The scenario declared a message.

@@ -9,7 +9,7 @@ use rustc_hash::FxHashMap;
 use super::late_attribution::index_of;
 use super::{Entry, Event, Text};
 
-/// The number of deliveries to compare per message. A message that reaches it counts as
+/// The number of deliveries to compare per message. A message that reaches this limit counts as
 /// redelivered.
 const MAX_DELIVERIES: usize = 16;
 

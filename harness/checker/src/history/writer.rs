@@ -267,8 +267,9 @@ impl History {
     pub fn blob(&self, content: &[u8]) -> Blob {
         let redacted = redactor().content(content);
         let mut blob = Blob::new(&redacted);
-        // The checker compares length and hash, so they must describe the real content. A plain
-        // hash would let a reader guess a short secret inside it.
+        // The checker compares the length and the hash, so both must describe the unredacted
+        // content. If values are stored as digests, use a keyed hash, because a plain one would let
+        // a reader guess a short secret.
         blob.len = content.len() as u64;
         if redactor().has_digests() {
             blob.sha256 = redactor().keyed_hash(content);
@@ -328,8 +329,8 @@ impl History {
         self.inner().entries.clone()
     }
 
-    /// Calls the closure with the entries in memory. They have no call payloads, and a long history
-    /// lacks the entries that compaction dropped. Appending from the closure deadlocks.
+    /// Calls the closure with the entries in memory. The entries have no call payloads, and
+    /// compaction may have dropped some. Appending from the closure deadlocks.
     pub fn read<T>(&self, f: impl FnOnce(&[Entry]) -> T) -> T {
         f(&self.inner().entries)
     }
@@ -349,8 +350,8 @@ impl History {
             .or_else(|| self.probe_disk())
     }
 
-    /// Tests for a full disk, which also makes the processes under test fail. A history line may
-    /// still fit when their output does not, so this writes a larger file.
+    /// Detects a full disk, which can also make the processes under test fail. A short history line
+    /// may still fit when their logs do not, so the probe writes a larger file.
     fn probe_disk(&self) -> Option<String> {
         let probe = self.path.with_extension("probe");
         let written = fs::write(&probe, vec![0; 64 * 1024]);

@@ -1,15 +1,18 @@
 //! The delivery table: which process holds which queue message, and when and why each delivery
-//! ended. The engine keeps one up to date during a run. Rules and the timeline read the ledger's.
+//! ended. The engine maintains one table during a run. The rules and the timeline use the table in
+//! the ledger.
 //!
 //! Every delivery has a permanent [`DeliveryRecord`], and every receipt has a list of [`End`]s.
-//! Not every kind of end matters to every reader, so each definition has its own named query.
+//! Callers differ in which causes they count as ending a delivery, so each has its own query
+//! method.
 //!
 //! A delivery is **unsettled** until it is deleted, released (visibility 0), orphaned or followed
 //! by another delivery of the same queue message, or until its owner is drained or suspended
 //! permanently. The engine uses this to find the messages that it must make visible again.
 //!
-//! An unsettled delivery is **in flight** until its owner exits or the harness expires it. A
-//! changed or revoked visibility timeout does not end this, because the owner may still be working.
+//! An unsettled delivery is **in flight** until its owner exits or the harness expires it. It stays
+//! in flight if its visibility timeout is changed or revoked, because the owner may still be
+//! working.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,7 +86,7 @@ pub enum DeliveryState {
     VisibilityChanged,
 }
 
-/// One delivery to any receiver. The table keeps it after the delivery has ended.
+/// One delivery to any receiver. The record is kept after the delivery has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DeliveryRecord {
     /// The sequence number of its entry.
@@ -117,7 +120,7 @@ enum EndCause {
     Orphaned,
 }
 
-/// The history of one receipt. A receipt has ends but no record if its delivery was not observed.
+/// The history of one receipt. If its delivery was not observed, `records` is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ReceiptLog {
     /// Positions in `Deliveries::records`. There are several only if a queue reuses the receipt.
@@ -271,7 +274,7 @@ impl Deliveries {
             EndCause::Redelivered => {}
         }
         let ends = &mut self.receipts.entry(receipt.clone()).or_default().ends;
-        // Most receipts end once.
+        // Most receipts have only one `End`.
         if ends.is_empty() {
             ends.reserve_exact(1);
         }
@@ -514,7 +517,8 @@ impl Deliveries {
     }
 
     /// Returns the deliveries that a process received and did not delete itself before the entry
-    /// `seq`. Other ends do not count, because the message may still affect the process.
+    /// `seq`. Deliveries that ended in another way are included, because the message may still
+    /// affect the process.
     pub(crate) fn undeleted_by(
         &self,
         owner: &Incarnation,

@@ -1,4 +1,4 @@
-//! The state that results from a history.
+//! The state of a rehearsal, as derived from its history.
 //!
 //! Only history entries change a [`Model`]. Replaying a history file therefore reproduces the state
 //! on which the rehearsal based its decisions.
@@ -33,8 +33,8 @@ pub struct Model {
     identified: BTreeSet<MessageName>,
     /// Messages whose submission ended without an ID.
     unanswered: BTreeSet<MessageName>,
-    /// The union of `submitting` and `unanswered`. It is shared because every stage hit reads it,
-    /// and it can have thousands of elements.
+    /// The union of `submitting` and `unanswered`. It is in an `Arc` because every stage hit takes
+    /// a copy, and it can have thousands of elements.
     awaiting_id: Arc<BTreeSet<MessageName>>,
     /// The role that each message is expected to crash.
     kills: BTreeMap<MessageName, String>,

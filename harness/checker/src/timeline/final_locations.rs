@@ -207,7 +207,7 @@ fn queue_location(
 }
 
 /// Moves queue messages to their dead-letter queue. SQS does this without a call, so the harness
-/// sees only the count. It assumes that the messages with the most receives were moved.
+/// sees only the count. This function assumes that the messages with the most receives were moved.
 fn move_dead_letters<'e>(
     evidence: Evidence<'e>,
     queue_messages: &mut BTreeMap<&'e str, QueueMessage<'e>>,

@@ -265,7 +265,8 @@ fn line(entry: &Entry, context: &Context<'_>) -> Line {
     }
 }
 
-/// Keeps only the first line. A reason can include process output, which the entry has in full.
+/// Keeps only the first line. The text can include process output, which is still available in the
+/// history.
 fn first_line(text: String) -> String {
     match text.split_once('\n') {
         Some((first, _)) => format!("{first} …"),
@@ -453,7 +454,7 @@ fn describe_call(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
         let (caller, messages) = context.call_info(call);
         builder.by_caller(caller).about(messages)
     };
-    // Every open poll is interrupted when its process exits, so that is noise.
+    // An interrupted poll is noise, because it happens whenever a polling process exits.
     let interrupted = |text: &str, call: CallId| {
         let is_poll = context.call_info(call).1.is_empty();
         let importance = if is_poll { Noise } else { Normal };

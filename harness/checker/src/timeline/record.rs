@@ -1,5 +1,5 @@
-//! The timeline data for the HTML report: lanes, spans and point events. It is small enough to keep
-//! for every scenario.
+//! The timeline data for the HTML report: lanes, spans and point events. The data is small enough
+//! to keep for every scenario.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io::{self, Read as _, Write as _};

@@ -36,8 +36,8 @@ pub(crate) enum SpanKind {
 /// An event with a duration. It is serialized as an array to save space.
 ///
 /// The fields are the lane, the start and end in microseconds, the kind, the description, the
-/// indexes of the messages, and the sequence numbers of the start and end. An end of 0 means that
-/// the span lasts until the end of the rehearsal.
+/// indexes of the messages, and the sequence numbers of the start and end. An end sequence number
+/// of 0 means that the span lasts until the end of the rehearsal.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Span(
     pub usize,
@@ -312,11 +312,11 @@ impl SpanBuilder<'_, '_> {
         match &entry.event {
             Event::Called {
                 call,
-                caller: author,
+                caller,
                 ..
             } => {
-                if let Some(caller) = self.callers.get_mut(call) {
-                    *caller = author.incarnation().cloned();
+                if let Some(slot) = self.callers.get_mut(call) {
+                    *slot = caller.incarnation().cloned();
                 }
             }
             Event::Armed {

@@ -11,6 +11,7 @@ use rehearsal_checker::history::{Entry, Event};
 use rehearsal_checker::model::Model;
 use rehearsal_core::redact::printable;
 use rehearsal_gherkin::Exit;
+use rehearsal_gherkin::report::explain_hints;
 use rehearsal_manifest::Manifest;
 
 use super::{CommandError, Console, ManifestArgument};
@@ -112,6 +113,11 @@ fn describe_result(entries: &[Entry], check_result: &CheckResult, unfinished: &[
             warning.text,
             seqs.join(", ")
         );
+    }
+    let rules = check_result.violations.iter().map(|it| it.rule.id());
+    let findings = check_result.errors.iter().chain(&check_result.inconclusive);
+    for hint in explain_hints(rules.chain(findings.map(|it| it.kind.id()))) {
+        let _ = writeln!(text, "  {hint}");
     }
     let verdict = match check_result.verdict {
         Verdict::Passed => "passed: no rule was violated",

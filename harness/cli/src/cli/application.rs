@@ -42,8 +42,8 @@ impl DefaultApplication {
         Ok(Self::with_program(env::current_exe()?))
     }
 
-    /// Calls [`main`](super::main). Prefer this method: the generic function is compiled again in
-    /// the caller's crate, which takes half a minute.
+    /// Runs the command line. Prefer this to calling the generic [`main`](super::main), which would
+    /// be instantiated in your crate and add about 30 seconds to its build.
     pub fn main(&self, arguments: Vec<OsString>, console: &mut Console) -> Exit {
         super::main(self, arguments, console)
     }
@@ -149,7 +149,8 @@ impl Application for DefaultApplication {
         for leftover in deployment::unrecorded(state_root, &self.machine.variables) {
             print(&leftover);
         }
-        // Keep the cached databases while a run is active, because it would have to recreate them.
+        // Keep the cached databases while another run is active, or that run would have to recreate
+        // them.
         if report.alive.is_empty() {
             for base in postgres::default_bases() {
                 match postgres::remove_templates(&base) {

@@ -81,12 +81,13 @@ impl Console {
         self.color.unwrap_or(self.err_is_terminal)
     }
 
-    /// Writes results, masked and escaped. Write errors are ignored.
+    /// Writes to `out` after redacting secrets and escaping control characters. Write errors are
+    /// ignored.
     pub(super) fn print(&mut self, text: &str) {
         self.print_styled(&printable(text));
     }
 
-    /// Writes the harness's own text, which may contain colors.
+    /// Writes to `out` without escaping, for trusted text that may contain color codes.
     pub(super) fn print_styled(&mut self, text: &str) {
         let _ = self
             .out

@@ -57,6 +57,11 @@ Examples:
   rehearse show reports/latest                        Show the failures of the last run
   rehearse show reports/latest/SCENARIO --message M3  Follow one message through a scenario";
 
+pub(super) const EXPLAIN: &str = "\
+Examples:
+  rehearse explain               List all rules and diagnostics
+  rehearse explain message-lost  Explain one rule";
+
 pub(super) const REPORT: &str = "\
 Example:
   rehearse report reports/latest --report junit=junit.xml";

@@ -85,7 +85,7 @@ fn find<'c>(command: &'c Command, name: &str) -> Result<&'c Command, CommandErro
     })
 }
 
-fn write(console: &mut Console, text: &[u8]) -> Result<Exit, CommandError> {
+pub(super) fn write(console: &mut Console, text: &[u8]) -> Result<Exit, CommandError> {
     let written = console.out.write_all(text);
     written
         .and_then(|()| console.out.flush())

@@ -93,8 +93,8 @@ pub(super) fn init<A: Application>(
 }
 
 fn draft(arguments: &InitArguments) -> Result<Draft, CommandError> {
-    let to_command_error = |to_command_error: InitError| {
-        let InitError { message, help } = to_command_error;
+    let to_command_error = |error: InitError| {
+        let InitError { message, help } = error;
         CommandError::invalid(if help.is_empty() {
             miette::miette!("{message}")
         } else {

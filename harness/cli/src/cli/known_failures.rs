@@ -22,15 +22,16 @@ impl Subject for RunSubject {
 
     const DEFAULT_FILE: &'static str = "rehearsal-accepted.json";
 
-    /// Only a failure can be accepted. The other verdicts say nothing about the system.
+    /// Only a failure can be accepted. A harness error or an inconclusive result is always a
+    /// regression.
     fn regression(verdict: Exit, accepted: Option<Exit>) -> Option<Exit> {
         let is_known = verdict == Exit::Failed && accepted == Some(Exit::Failed);
         (verdict != Exit::Passed && !is_known).then_some(verdict)
     }
 }
 
-/// The files that `--check` and `--accept` name. They have one entry for each cause of a failure,
-/// so a scenario that starts to fail in another way is a new failure.
+/// The accepted-results files given to `--check` and `--accept`. Each entry is one cause of one
+/// scenario's failure, so a known failure with a new cause is still a regression.
 pub(super) struct KnownFailures {
     accepted: Option<Accepted<RunSubject>>,
     /// The file to update, and its current entries.
@@ -38,7 +39,8 @@ pub(super) struct KnownFailures {
 }
 
 impl KnownFailures {
-    /// Reads both files, so that `--accept` cannot overwrite a file of another kind.
+    /// Reads both files up front, so that `--accept` cannot overwrite the results of another
+    /// command.
     pub(super) fn open(
         gate: &GateArguments,
         manifest: &ManifestArgument,
@@ -57,7 +59,7 @@ impl KnownFailures {
         })
     }
 
-    /// Applies both options to a finished run, and returns its exit status.
+    /// Applies `--check` and `--accept` to a finished run, and returns the exit status.
     pub(super) fn apply(
         self,
         result: &RunResult,
@@ -113,7 +115,8 @@ fn causes(result: &RunResult) -> Accepted<RunSubject> {
             let name = format!("{}{SEPARATOR}{cause}", key(info));
             causes.insert(name, Entry::new(RunSubject::Scenario, verdict));
         };
-        // A failure outranks a harness error in a scenario's verdict, but must not hide it here.
+        // A scenario with both a failure and a harness error has the verdict `failed`. List both,
+        // so that accepting the failure does not hide the error.
         for evidence in &outcome.evidence {
             match evidence.verdict {
                 Exit::Failed => add(failure_cause(evidence), Exit::Failed),

@@ -40,7 +40,7 @@ pub(super) fn merge(
     let shards = Shards::read(&runs.collect::<Vec<_>>()).map_err(CommandError::invalid)?;
     match (shards.check_complete(), shards.command()) {
         (Ok(()), _) => {}
-        // `explore` knows which tests have not run, and cannot pass until they have.
+        // Only warn: `explore` reports the missing tests itself, and does not pass without them.
         (Err(missing), Command::Explore) => console.print(&format!("{missing}\n")),
         (Err(missing), _) => return Err(CommandError::invalid(missing)),
     }
@@ -85,7 +85,7 @@ fn merge_runs(
         for (info, outcome) in &shard.result.scenarios {
             let mut info = Arc::clone(info);
             Arc::make_mut(&mut info).id = ScenarioId(result.scenarios.len());
-            // The reports look for a scenario's timeline in the directory of their own run.
+            // Reports expect each scenario's files in the run directory, so link them there.
             if let Some(dir) = shard.scenario_directory(outcome)
                 && let (Some(name), Ok(target)) = (dir.file_name(), dir.canonicalize())
                 && !run.directory.join(name).exists()

@@ -10,6 +10,7 @@ mod clean;
 mod console;
 mod environment;
 mod examples;
+mod explain;
 mod explore;
 mod glue;
 mod help;
@@ -54,7 +55,7 @@ use rehearsal_process::{RunError, RunGuard};
 pub enum QueryCheck {
     /// The manifest has no queries.
     NoQueries,
-    /// All queries are valid. Holds their number.
+    /// All queries are valid. The value is the number of queries.
     Valid(usize),
     /// The queries were not validated, for this reason.
     Skipped(String),
@@ -120,7 +121,7 @@ pub trait Application {
     /// If something cannot be removed.
     fn clean(&self, print: &mut dyn FnMut(&str)) -> Result<(), StepError>;
 
-    /// Registers a run for `rehearse serve`. Also returns the places to search for PostgreSQL.
+    /// Registers a run for `rehearse serve`. Also returns the search paths for PostgreSQL.
     ///
     /// # Errors
     /// If the run cannot be registered.
@@ -178,6 +179,9 @@ enum Command {
     /// Show the timeline of a scenario
     #[command(after_long_help = examples::SHOW)]
     Show(show::ShowArguments),
+    /// Explain a rule or diagnostic ID and how to fix the problem
+    #[command(after_long_help = examples::EXPLAIN)]
+    Explain(explain::ExplainArguments),
     /// Regenerate the reports of an earlier run
     #[command(after_long_help = examples::REPORT)]
     Report(report::ReportArguments),
@@ -398,6 +402,7 @@ pub fn main<A: Application>(
         Command::Check(arguments) => check::check(application, &arguments, console),
         Command::Analyze(arguments) => analyze::analyze(&arguments, console),
         Command::Show(arguments) => show::show(&arguments, console),
+        Command::Explain(arguments) => explain::explain(&arguments, console),
         Command::Report(arguments) => report::report(&arguments, console),
         Command::Clean => clean::clean(application, console),
         Command::Serve(arguments) => serve::serve(application, arguments, console),
@@ -415,7 +420,7 @@ pub fn main<A: Application>(
 }
 
 /// Builds the full command definition, with environment variables, examples and exit codes.
-fn root_command() -> clap::Command {
+pub fn root_command() -> clap::Command {
     environment::with_env_fallbacks(Arguments::command())
         .after_help(exit_codes())
         .after_long_help(format!("{}\n\n{}", examples::REHEARSE, exit_codes()))

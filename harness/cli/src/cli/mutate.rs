@@ -126,16 +126,17 @@ struct ResultsGate<'a> {
     results_page: Option<&'a Path>,
 }
 
-/// The part of the mutants that a run covers.
+/// Describes which mutants a run covered, so that removed mutants can be distinguished from untested ones.
 struct Coverage {
     /// The kinds for which every mutant was tested.
     complete_kinds: Vec<MutantKind>,
-    /// The kinds for which every mutant is known, and the names of those mutants.
+    /// The kinds for which the run listed every mutant, tested or not, and the names of those
+    /// mutants.
     known: Option<(Vec<MutantKind>, BTreeSet<String>)>,
 }
 
 impl<'a> ResultsGate<'a> {
-    /// Rejects unusable files now, so that a long run is not wasted.
+    /// Validates the files up front, so that a long run is not wasted.
     fn new(
         gate: &GateArguments,
         manifest: &'a ManifestArgument,
@@ -498,14 +499,14 @@ fn check_current(
     let results_page = page.map(|page| format!(" --results-page {}", page.display()));
     console.print(&format!(
         "to update, run: rehearse mutate --only {} --stale --accept {name}{}\n",
-        only(&list),
+        only_flag_value(&list),
         results_page.unwrap_or_default(),
     ));
     Ok(Exit::Failed)
 }
 
 /// Returns the `--only` value that selects the kinds in `list`.
-fn only(list: &AcceptedMutants) -> String {
+fn only_flag_value(list: &AcceptedMutants) -> String {
     let listed = Category::value_variants().iter();
     let listed = listed.filter(|category| {
         category

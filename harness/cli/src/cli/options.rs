@@ -42,7 +42,7 @@ impl SystemArguments {
         }
     }
 
-    /// Describes a new run with its own directory.
+    /// Creates the ID and directory path of a new run.
     pub(super) fn new_run(&self, system: &str, seed: u64) -> RunInfo {
         let id = new_run_id();
         RunInfo {
@@ -66,7 +66,7 @@ impl SystemArguments {
     }
 }
 
-/// The release gate: compares results with an accepted-results file, or updates that file.
+/// Options that compare results with an accepted-results file, or update that file.
 #[derive(Clone, Debug, Args)]
 pub(super) struct GateArguments {
     /// Fail only if a result is worse than in this accepted-results file
@@ -81,7 +81,7 @@ pub(super) struct GateArguments {
 }
 
 impl GateArguments {
-    /// Resolves the files, and reads the one that `--check` names.
+    /// Resolves both paths, and reads the `--check` file.
     pub(super) fn open<S: Subject>(
         &self,
         manifest: &ManifestArgument,

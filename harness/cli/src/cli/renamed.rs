@@ -75,8 +75,8 @@ impl Rewritten {
         output
     }
 
-    /// Turns environment variables with an old name or value into flags. The command line takes
-    /// precedence over both variables, and the new variable over the old one.
+    /// Turns environment variables with an old name or value into flags. The order of precedence is
+    /// the command line, the new variable, then the old variable.
     fn push_variables(
         &mut self,
         command: &Command,

@@ -247,7 +247,7 @@ fn reports(
     console: &mut Console,
 ) -> Reports {
     let rerun = RerunCommand::Rehearse {
-        arguments: repeat(arguments),
+        arguments: rerun_args(arguments),
     };
     let options = TerminalOptions {
         color: console.use_color_on_out(),
@@ -287,7 +287,7 @@ fn reports(
 }
 
 /// Returns the arguments needed to rerun one scenario with the same options.
-fn repeat(arguments: &RunArguments) -> Vec<String> {
+fn rerun_args(arguments: &RunArguments) -> Vec<String> {
     let mut args = arguments.system.manifest.to_args();
     if let Some(reports) = &arguments.system.reports
         && *reports != arguments.system.manifest.sibling(REPORTS)

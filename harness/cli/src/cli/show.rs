@@ -259,8 +259,8 @@ fn check_known(kind: &str, name: &str, known: BTreeSet<&str>) -> Result<(), Comm
     )))
 }
 
-/// Returns the entries that show why the scenario did not pass. Uses the run's results if they
-/// exist, or else checks the history again.
+/// Returns the sequence numbers of the entries that explain why the scenario did not pass. Uses the
+/// run's saved results if they exist, and otherwise checks the history again.
 fn cited(path: &Path, entries: &[Entry], manifest: &Path) -> BTreeSet<u64> {
     if let Some(cited) = cited_by_run(path) {
         return cited;

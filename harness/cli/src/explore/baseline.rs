@@ -1,8 +1,8 @@
 //! The baseline: the durable state that a system produces without faults.
 //!
 //! Two rehearsals without faults are compared to find out which state is deterministic. If a column
-//! differs between them, tests only check that it is set. If a table, service or queue differs in
-//! size, it is excluded.
+//! differs between them, tests only check that it has a value. If a table, service or queue differs
+//! in size, it is not compared at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -32,8 +32,8 @@ pub(super) struct Baseline {
     pub(super) mixed_tables: BTreeSet<String>,
     /// Whether the durable state changed after the system first appeared idle.
     pub(super) has_late_writes: bool,
-    /// How long a worker that deleted a message must only poll before it counts as idle. `None`
-    /// uses the default.
+    /// After deleting a message, a worker counts as idle once it has done nothing but poll for this
+    /// long. `None` uses the default.
     pub(super) idle_after: Option<Duration>,
 }
 
@@ -63,7 +63,8 @@ impl Baseline {
                 baseline.excluded.insert(Store::Table(table.clone()));
                 continue;
             }
-            // Rows without a message ID may need to be compared once a fault is injected.
+            // If no row contains a message ID, use all rows: a test may have to compare the whole
+            // table (see `for_trial`).
             let row_values = |durable| values(&rows(durable, table, whole || one.is_empty()));
             let wanted = |column: &str| !baseline.ignored.contains(&format!("{table}.{column}"));
             let mask = Mask::common(&row_values(&first), &row_values(second), &wanted);
@@ -106,8 +107,8 @@ impl Baseline {
         baseline
     }
 
-    /// Finds work that was done more often than in the baseline. No allowed terminal state excuses
-    /// this.
+    /// Finds work that was done more often than in the baseline. This is a failure even if the
+    /// message reached a state in `explore.allowed`.
     pub(super) fn repetitions(
         &self,
         actual: &DurableState,
@@ -125,7 +126,7 @@ impl Baseline {
         differences
     }
 
-    /// Returns whether the compared state is the same as if no message had been processed.
+    /// Returns whether processing a message leaves no trace in the compared state.
     pub(super) fn is_empty(&self) -> bool {
         let empty = DurableState {
             queues: self

@@ -41,7 +41,7 @@ impl QueueCalls {
     }
 }
 
-/// Counts of the calls made for messages, and of those that were committed.
+/// Counts the calls that belong to a message, and tracks which of them were committed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct WriteCounts {
     counts: BTreeMap<NormalizedCall, usize>,
@@ -81,8 +81,9 @@ impl WriteCounts {
             .any(|normalized| normalized.writes_to(table))
     }
 
-    /// Returns whether a baseline write to the table was committed again, and was not just rolled
-    /// back or compensated by another statement.
+    /// Returns whether a write to the table was repeated: the table has more commits than in the
+    /// baseline, and one of the baseline's writes ran more often. Rollbacks and compensating
+    /// statements do not count.
     pub(super) fn repeats(&self, baseline: &Self, table: &str) -> bool {
         let is_repeated = |(normalized, times): (&NormalizedCall, _)| {
             normalized.writes_to(table) && self.counts.get(normalized) > Some(times)
@@ -91,7 +92,7 @@ impl WriteCounts {
     }
 }
 
-/// The phase of a process in which it writes.
+/// The phase that a process is in when it writes.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
     Starting,
@@ -122,8 +123,9 @@ fn phases(table: &str, trial: &Trial) -> BTreeSet<Phase> {
 /// Finds the tables that are written for messages but whose rows contain no message ID, such as
 /// balances and counters.
 ///
-/// Returns the comparable tables first, and then those that also hold bookkeeping, which every
-/// restart changes. Seed rows that are identical on each start are not bookkeeping.
+/// Returns two sets: the tables that can be compared, and those that cannot because they also hold
+/// bookkeeping that changes on every restart. Seed rows that are identical on each start do not
+/// count as bookkeeping.
 pub(super) fn aggregate_tables(trials: [&Trial; 2]) -> (BTreeSet<String>, BTreeSet<String>) {
     let tables = trials[0].durable.tables.iter().filter(|table| {
         trials.iter().all(|trial| {

@@ -43,7 +43,8 @@ impl Expected {
                     _ => baseline.expected(store),
                 },
             })
-            // A masked secret in a path could never match, because paths have no wildcards.
+            // Drop expectations that contain a secret. Request paths do not support wildcards, so a
+            // redacted path could never match.
             .filter(|it| it.lines.iter().all(|line| redactor().text(line) == *line))
             .collect()
     }

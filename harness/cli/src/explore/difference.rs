@@ -56,8 +56,8 @@ impl Difference {
         })
     }
 
-    /// Returns whether an event explains the difference: it wrote to this store, or dropped a
-    /// message whose work is missing.
+    /// Returns whether an event may have caused the difference, by writing to this store or by
+    /// dropping a message whose work is missing.
     pub(super) fn is_explained_by(&self, event: &Event) -> bool {
         match (&self.store, event) {
             (

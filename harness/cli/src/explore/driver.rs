@@ -92,7 +92,7 @@ pub enum Progress<'a> {
         plan: &'a Plan,
         /// The number of tests in this shard.
         in_shard: usize,
-        /// The number of those that a resumed run has already finished.
+        /// The number of results reused from the run that is being resumed.
         done: usize,
         /// The duration of the baseline.
         duration: Duration,
@@ -206,7 +206,8 @@ pub fn explore(
 /// Values with the index of their point in the plan.
 type Indexed<T> = Vec<(usize, T)>;
 
-/// Splits off the pairs in which one fault already fails alone, and returns their outcomes.
+/// Removes the pairs in which one fault already fails on its own. Returns a skipped outcome for
+/// each of them, and the remaining points.
 fn without_failed_parts<'a>(
     mut points: Indexed<&'a Point>,
     outcomes: &BTreeMap<usize, Outcome>,

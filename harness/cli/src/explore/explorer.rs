@@ -164,7 +164,8 @@ impl Explorer {
         Ok((Arc::new(baseline), plan))
     }
 
-    /// Simplifies each failure that can be reproduced with only the target message.
+    /// Reruns each failure with only the target message, and keeps that simpler result if it fails
+    /// in the same way.
     pub(super) fn minimize_failures(&self, outcomes: &mut [Outcome]) -> Result<(), ExploreError> {
         if self.request.messages == 1 || !outcomes.iter().any(|outcome| outcome.mark.is_failure()) {
             return Ok(());
@@ -298,8 +299,8 @@ impl Explorer {
         }
     }
 
-    /// Returns the messages to exclude from the comparison. In addition to [`allowed`], a message
-    /// that gets a fault every time may be dead-lettered.
+    /// Returns the messages to exclude from the comparison: those from [`allowed`], and the target
+    /// message if a permanent fault may have dead-lettered it.
     fn excused(&self, trial: &Trial) -> Vec<MessageName> {
         let manifest = self.environment.manifest();
         let mut excused = allowed(manifest, &trial.terminal_states);

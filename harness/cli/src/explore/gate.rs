@@ -17,7 +17,8 @@ use crate::accepted::{Accepted, Entry, Regression, Subject};
 pub struct PointKind {
     fault: FaultKind,
     process: RoleName,
-    /// Whether a second fault follows. Pairs are sampled, so a run need not repeat one.
+    /// Whether the test injects two faults. Pairs are sampled at random, so a later run may not
+    /// include this one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pair: bool,
 }

@@ -46,7 +46,7 @@ impl Mark {
         }
     }
 
-    /// Describes this result for a baseline run, as the predicate of "the system ...".
+    /// Completes the sentence "even without faults, the system ...".
     pub(crate) fn describe_baseline(self) -> &'static str {
         match self {
             Self::Survived | Self::Unreached => "behaves correctly",
@@ -92,7 +92,7 @@ impl Mark {
         }
     }
 
-    /// Classifies a rehearsal, and returns the reasons too.
+    /// Returns the mark for a rehearsal, and the reasons for it.
     pub(crate) fn classify(trial: &Trial, differences: &[Difference]) -> (Self, Vec<String>) {
         let check_result = &trial.check_result;
         // After a fault, a process may exit and be restarted. Only the effect on messages matters.
@@ -106,7 +106,7 @@ impl Mark {
         if !check_result.errors.is_empty() {
             return (Self::Error, texts(&check_result.errors));
         }
-        // A test whose fault was not confirmed cannot fail.
+        // If the fault was not confirmed, the test is inconclusive rather than failed.
         if !check_result.inconclusive.is_empty() {
             return (Self::Inconclusive, texts(&check_result.inconclusive));
         }
@@ -114,7 +114,7 @@ impl Mark {
         reasons.extend(differences.iter().map(ToString::to_string));
         if let Some(not_idle) = &trial.not_idle {
             reasons.push(not_idle.text.clone());
-            // If a fault is injected every time, a system that never gives up retries forever.
+            // With a permanent fault, a system that retries forever counts as stuck.
             let mark = match not_idle.blame {
                 Blame::Harness => Self::Error,
                 Blame::Scenario if !trial.has_permanent_fault => Self::Inconclusive,

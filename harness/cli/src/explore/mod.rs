@@ -1,6 +1,7 @@
-//! Tests a system without stages or scenarios. A rehearsal without faults reveals the crash points
-//! and defines the correct result. Each fault is then injected at each crash point in a separate
-//! rehearsal, called a test.
+//! Crash-tests a system without needing stages or scenarios. A rehearsal without faults, the
+//! baseline, reveals the crash points and defines the correct result. Each fault is then injected
+//! at each crash point in a separate rehearsal, called a test. The result of a test is its mark,
+//! such as `survived` or `lost`.
 //!
 //! ```text
 //! two baseline runs ─▶ crash points, merged ─▶ one test per crash point and fault

@@ -44,7 +44,7 @@ pub struct CrashPointGroup {
     pub crash_point: CrashPoint,
     /// The other crash points in the group.
     pub merged: Vec<CrashPoint>,
-    /// Whether the group is the two sides of a poll, a timer or a startup call.
+    /// Whether the call is a poll, a timer or a startup call, rather than work on a message.
     #[serde(default)]
     pub is_idle: bool,
 }
@@ -253,7 +253,8 @@ impl Plan {
         plan
     }
 
-    /// Returns the position of a crash point in call order. Later polls sort with the first one.
+    /// Returns the position of a crash point in call order. Repeated polls get the position of the
+    /// first poll.
     pub(super) fn position(&self, wanted: &CrashPoint) -> Option<usize> {
         let find = |wanted: &CrashPoint| self.order.iter().position(|one| one == wanted);
         find(wanted).or_else(|| {

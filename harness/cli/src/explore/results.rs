@@ -6,6 +6,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use rehearsal_checker::check::{FindingKind, Rule};
 use rehearsal_core::ids::MessageName;
 use rehearsal_core::redact::{printable, redactor};
 use rehearsal_gherkin::Shard;
@@ -49,6 +50,17 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// Returns the IDs of the rules and diagnostics among the reasons, which are saved as
+    /// `ID: text`.
+    pub(super) fn ids(&self) -> impl Iterator<Item = &str> {
+        self.reasons.iter().filter_map(|reason| {
+            let (prefix, _) = reason.split_once(": ")?;
+            let is_id = Rule::ALL.iter().any(|rule| rule.id() == prefix)
+                || FindingKind::ALL.iter().any(|kind| kind.id() == prefix);
+            is_id.then_some(prefix)
+        })
+    }
+
     /// Creates the outcome of a pair that is skipped because `part` already fails alone.
     pub(super) fn skipped(point: &Point, part: &Point) -> Self {
         Self {
@@ -149,7 +161,7 @@ pub struct Merged {
 /// Combines the results in these run directories.
 ///
 /// # Errors
-/// If one cannot be read.
+/// If a results file cannot be read.
 pub fn merge(runs: &[&Path]) -> Result<Merged, FileError> {
     let mut merged = Merged::default();
     let mut found: BTreeMap<String, Outcome> = BTreeMap::new();

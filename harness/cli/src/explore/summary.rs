@@ -8,7 +8,7 @@ use comfy_table::Table;
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use rehearsal_core::excerpt::LEGEND;
 use rehearsal_core::ids::RoleName;
-use rehearsal_gherkin::report::command_line;
+use rehearsal_gherkin::report::{command_line, explain_hints};
 use rehearsal_gherkin::{Exit, Shard};
 
 use super::counterexample::{Rerun, RerunResult};
@@ -155,6 +155,9 @@ impl Summary<'_> {
             }
             if let Some(rule) = first.mark.hint() {
                 let _ = writeln!(text, "    hint: {rule}");
+            }
+            for hint in explain_hints(first.ids()) {
+                let _ = writeln!(text, "    {hint}");
             }
             if !first.excerpt.is_empty() {
                 let _ = writeln!(

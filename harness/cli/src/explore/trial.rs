@@ -33,8 +33,8 @@ pub(crate) struct TrialConfig {
     pub(crate) instances: Vec<(RoleName, u32)>,
     /// Whether to keep the full contents of each call.
     pub(crate) recorded: bool,
-    /// How long a worker that deleted a message must only poll before it counts as idle. `None`
-    /// uses the default.
+    /// After deleting a message, a worker counts as idle once it has done nothing but poll for this
+    /// long. `None` uses the default.
     pub(crate) idle_after: Option<Duration>,
     /// The kinds of specific messages. Other messages use the first kind in the manifest.
     pub(crate) kinds: BTreeMap<MessageName, String>,
@@ -60,9 +60,9 @@ pub(crate) struct FirstIdle {
 pub(crate) struct Trial {
     pub(crate) check_result: CheckResult,
     pub(crate) durable: DurableState,
-    /// All calls.
+    /// Every call that the processes made, in order.
     pub(crate) sites: Vec<SurveyedCall>,
-    /// Empty unless there was an observation period.
+    /// The state before the observation period. Empty if that period was skipped.
     pub(crate) first_idle: FirstIdle,
     pub(crate) terminal_states: TerminalStates,
     /// The history, excluding the shutdown of the processes.

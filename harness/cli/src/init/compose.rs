@@ -206,8 +206,8 @@ impl Compose {
                 .and_then(|count| u32::try_from(count).ok()),
         };
         self.services.insert(name.to_owned(), read);
-        // A service runs to completion if another one waits for that, or if it is a setup job that
-        // is never restarted.
+        // A service is one-shot if another service waits for it to complete, or if it has `restart:
+        // no` and a name that suggests a setup job.
         if let Some(Value::Object(services)) = service.get("depends_on") {
             for (other, condition) in services {
                 let waits = condition.get("condition").and_then(Value::as_str);

@@ -104,8 +104,9 @@ pub fn from_flags(flags: &Flags) -> Result<Draft, InitError> {
     Ok(draft)
 }
 
-/// Assigns the Redis and AMQP queues to the only process, or asks the user if there are several. A
-/// recording cannot reliably find these consumers.
+/// Makes the only process the consumer of the Redis and AMQP queues. If there are several
+/// processes, adds a note for the user instead, because `record` cannot reliably detect these
+/// consumers.
 fn assign_consumers(draft: &mut Draft) {
     let named = |one: &Dependency| match &one.kind {
         DependencyKind::Amqp(queues) => queues
@@ -295,7 +296,8 @@ fn read_process(
     Ok(process)
 }
 
-/// Guesses the value of a variable from its name. With `may_add`, an unknown address adds a stub.
+/// Guesses the value of a variable from its name. If `may_add` is set and the name suggests an
+/// unknown URL, adds a stub for that service.
 fn guess_value(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
     let upper = variable.to_uppercase();
     let words: Vec<&str> = upper.split('_').collect();

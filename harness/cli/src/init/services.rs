@@ -211,8 +211,8 @@ impl<'c> Converter<'c> {
         }
     }
 
-    /// Returns the command of a service and its image. The image is `None` if the program is
-    /// mounted from the host.
+    /// Returns the command and image of a service. The image is `None` if the program is mounted
+    /// from the host.
     fn program(
         &mut self,
         name: &str,

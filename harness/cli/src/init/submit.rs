@@ -10,7 +10,7 @@ const SUBMIT_HELP: &str = "use --submit 'POST /orders {\"item\": \"${message.nam
     or --submit 'orders {\"id\": \"${message.key}\"}' for a queue";
 
 /// Returns the YAML value of `messages.submit`, and the process that receives the request, if any.
-/// Without `--submit`, uses the only queue, provided that no process listens.
+/// `--submit` can be omitted if there is exactly one queue and no process listens on a port.
 pub(super) fn parse(
     draft: &Draft,
     spec: Option<&str>,

@@ -10,8 +10,8 @@ use super::mutant::{Mutant, MutantKind};
 /// The tag for scenarios that are expected to pass both with and without their faults.
 const ALWAYS_TAG: &str = "always";
 
-/// Returns the controls for each scenario that has faults: one without any of them, and, if there
-/// are several, one without each.
+/// Returns the controls for each scenario that has faults. One control removes all fault steps. If
+/// there are several, each step also gets a control that removes only that step.
 pub(super) fn controls<W>(
     scenarios: &[Arc<Scenario>],
     library: &CompiledLibrary<W>,
@@ -75,8 +75,8 @@ impl FaultSteps {
         Self { faults, categories }
     }
 
-    /// Returns the steps to remove with these faults, including steps that make no sense without
-    /// them. Returns `None` if `faults` is empty.
+    /// Returns the indexes of these fault steps and of their follow-up steps, such as `the worker
+    /// resumes`. Returns `None` if `faults` is empty.
     fn without(&self, faults: &[usize]) -> Option<Vec<usize>> {
         if faults.is_empty() {
             return None;

@@ -80,7 +80,7 @@ impl RunOutcome {
         }
     }
 
-    /// Classifies the run for a mutant.
+    /// Returns the mark that this run gives a mutant.
     pub fn mark(&self) -> Mark {
         match (&self.detection, self.verdict) {
             (Some(Detection::Rule { .. }), _) => Mark::CaughtByRule,
@@ -91,7 +91,7 @@ impl RunOutcome {
         }
     }
 
-    /// Classifies the run for a control.
+    /// Returns the mark that this run gives a control.
     pub fn control_mark(&self) -> Mark {
         match self.verdict {
             Exit::Passed => Mark::Vacuous,

@@ -30,8 +30,8 @@ pub struct Request {
     pub names: Vec<String>,
     /// The number of scenarios to run in parallel.
     pub jobs: NonZeroUsize,
-    /// How long a mutated scenario waits for the system. Must be positive. Slow scenarios get
-    /// longer, and explicit timeouts in steps still apply.
+    /// How long a mutated scenario waits for the system to become idle. Must be positive. It is
+    /// increased for slow scenarios, and does not override explicit timeouts in steps.
     pub idle_timeout: Duration,
     pub shard: Option<Shard>,
     /// Whether to run other scenarios if the targeted ones miss a mutant.

@@ -41,8 +41,8 @@ pub fn found(results: &Results) -> AcceptedMutants {
     mutants.map(|it| (it.key(), entry(it))).collect()
 }
 
-/// Adds new results. Old results are kept, except for the kinds in `complete_kinds`, which were
-/// tested in full.
+/// Adds new results to `list`. The kinds in `complete_kinds` were tested in full, so their old
+/// results are dropped. All other old results are kept.
 pub fn update(
     list: &mut AcceptedMutants,
     found: AcceptedMutants,
@@ -66,7 +66,8 @@ pub fn update(
     }
 }
 
-/// Records the manifest's digest. Returns whether it changed, which invalidates all fingerprints.
+/// Records the manifest's digest, and returns whether it changed. A change invalidates all scenario
+/// fingerprints.
 pub fn set_manifest(list: &mut AcceptedMutants, digest: &str) -> bool {
     let before = list.manifest.replace(digest.to_owned());
     let changed = before.is_some_and(|before| before != digest);
@@ -97,7 +98,8 @@ pub fn has_kind(list: &AcceptedMutants, kind: MutantKind) -> bool {
 }
 
 /// Lists the mutants that are new, were removed, or were tested with a scenario that has changed.
-/// Only kinds in the list are checked. Removed protocol mutants cannot be detected without a run.
+/// Only the kinds that appear in `list` are checked. Removed protocol mutants cannot be detected
+/// without a run.
 pub fn stale(list: &AcceptedMutants, known: &[Mutant], scenarios: &[Arc<Scenario>]) -> Vec<String> {
     let mut current: BTreeSet<String> = scenarios.iter().map(|it| fingerprint(it)).collect();
     current.insert(fingerprint(&protocol::discovery_scenario()));

@@ -1,8 +1,8 @@
 //! Mutation testing: finds the bugs that a suite of scenarios would miss.
 //!
-//! Each run is a scenario from the suite with one change, and uses the same warm servers as a
-//! normal run. A control removes the scenario's fault steps. A mutant breaks the system: it enables
-//! a deliberate bug, alters a call, or changes a setting or a reported total by 1.
+//! Each run takes a scenario from the suite and changes one thing. A control removes the scenario's
+//! fault steps, to check that they matter. A mutant breaks the system: it enables a deliberate bug,
+//! alters a call, or changes a setting or a reported total by 1.
 //!
 //! ```text
 //! original suite ─▶ passing scenarios ─▶ controls: remove the faults ─▶ effective or vacuous

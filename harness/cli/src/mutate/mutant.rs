@@ -62,7 +62,8 @@ pub struct Mutant {
     pub description: String,
     /// The steps to insert before a scenario's own steps.
     pub given: Vec<String>,
-    /// The variables, settings or call sites that those steps change.
+    /// The variables, settings or call sites that the `given` steps change. Mutants that change the
+    /// same thing cannot share a run.
     pub changes: Vec<String>,
     /// The indexes of the steps to remove.
     pub removed_steps: Vec<usize>,
@@ -76,7 +77,7 @@ pub struct Mutant {
     pub needs_text: bool,
 }
 
-/// A change that requires its own environment.
+/// A change to the build or manifest. Only mutants with the same change can share an environment.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BuildChange {
     /// Builds the system with a code mutant.

@@ -24,15 +24,15 @@ Feature: Protocol mutants
     Then the system is idle
 ";
 
-/// Returns the scenario in [`PLAIN`].
+/// Returns the scenario in [`DISCOVERY_FEATURE`].
 pub(super) fn discovery_scenario() -> Arc<Scenario> {
     let feature = read(&FeatureText::new("protocol.feature", DISCOVERY_FEATURE));
     let scenario = feature.ok().and_then(|it| it.scenarios.into_iter().next());
     scenario.expect("the built-in feature has a scenario")
 }
 
-/// Returns all scenario indexes, with those most likely to catch a mutant first: scenarios that
-/// mention one of `words`, and then shorter ones.
+/// Returns all scenario indexes, ordered by how likely they are to catch a mutant. Scenarios that
+/// mention one of `keywords` come first, and shorter ones come before longer ones.
 fn likeliest_first(scenarios: &[Arc<Scenario>], words: &[&str]) -> Vec<usize> {
     let has_one = |step: &StepText| step.text.split(' ').any(|word| words.contains(&word));
     let mut indexes: Vec<usize> = (0..scenarios.len()).collect();
@@ -43,7 +43,7 @@ fn likeliest_first(scenarios: &[Arc<Scenario>], words: &[&str]) -> Vec<usize> {
     indexes
 }
 
-/// The wording of a protocol mutation.
+/// The text that describes a protocol mutation in steps and in mutant names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Wording {
     /// The step text between the process and the call.
@@ -94,8 +94,8 @@ struct Site {
     commits_state: bool,
 }
 
-/// Returns one mutant per call site and mutation. The scenario in [`PLAIN`] has the index
-/// `scenarios.len()`.
+/// Returns one mutant per call site and mutation. The mutants refer to the discovery scenario by
+/// the index `scenarios.len()`, so the caller must append it to `scenarios`.
 pub(super) fn protocol_mutants(
     manifest: &Manifest,
     entries: &[Entry],
@@ -107,7 +107,8 @@ pub(super) fn protocol_mutants(
             let Wording { step, name_part } = mutation;
             let given =
                 format!("the {role} {step} \"{normalized}\" of any message every time, if reached");
-            // The scenario without faults never stops or pauses a process.
+            // The discovery scenario never stops or pauses a process, so it cannot catch
+            // `KEEP_POLLING`.
             let applies_without_faults = mutation != KEEP_POLLING;
             let words = match mutation {
                 KEEP_POLLING => vec!["stop", "pause"],
@@ -192,8 +193,8 @@ fn mutations(manifest: &Manifest, normalized: &NormalizedCall, site: &Site) -> V
     wordings.collect()
 }
 
-/// Returns whether each fault in a run was confirmed, in the order of arming. Mutations come before
-/// the scenario's own faults.
+/// Returns whether each fault in a run was confirmed, in the order in which they were armed.
+/// Mutations are armed before the scenario's own faults.
 pub(super) fn confirmed_faults(history: Option<&Path>) -> Vec<bool> {
     let entries = history.and_then(entries).unwrap_or_default();
     let events = || entries.iter().map(|entry| &entry.event);

@@ -82,10 +82,10 @@ impl Results {
         Ok(path)
     }
 
-    /// Combines the results in these run directories. The time is that of the slowest shard.
+    /// Combines the results in these run directories. The duration is that of the slowest shard.
     ///
     /// # Errors
-    /// If one cannot be read.
+    /// If a results file cannot be read.
     pub fn merge(runs: &[&Path]) -> Result<Self, FileError> {
         let mut merged = Self::default();
         for run in runs {

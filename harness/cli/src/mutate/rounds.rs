@@ -18,8 +18,8 @@ use super::schedule::{Batch, Schedule};
 /// The factor by which the timeout grows when a timed-out run is retried.
 const RETRY_TIMEOUT_FACTOR: u32 = 3;
 
-/// Tests each mutant with its targeted scenarios. If `others` is set, mutants that survive are then
-/// tested with the remaining scenarios.
+/// Tests each mutant with its targeted scenarios. If `try_other_scenarios` is set, mutants that
+/// survive are then tested with the remaining scenarios.
 pub(super) fn test_all(
     runner: &mut Runner<'_>,
     mutants: &[Mutant],
@@ -142,15 +142,15 @@ impl Rounds<'_, '_> {
                     mark: run.mark,
                     done: *done,
                 });
-                // At the timeout, a system that is still working gives a harness error, and a stuck
-                // one fails.
+                // A timeout shows up as a failure if the system was stuck, or as a harness error if
+                // it was still making progress. Retry both once with a longer timeout.
                 let timed_out = run.mark == Mark::TimedOut || outcome.verdict == Exit::HarnessError;
                 if timed_out && self.retried.insert((mutant, batch.scenario)) {
                     self.schedule.split(batch);
                     continue;
                 }
-                // This scenario makes the call, so if the mutation did not apply here, it never
-                // will.
+                // The discovery scenario is known to make this call. If the mutation was not
+                // applied there, it cannot be applied in any scenario.
                 let Mutant { kind, targeted, .. } = &mutants[mutant];
                 let is_plain = *kind == MutantKind::Protocol && targeted.contains(&batch.scenario);
                 if is_plain && run.mark == Mark::Untested {

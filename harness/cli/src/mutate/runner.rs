@@ -171,8 +171,8 @@ impl Runner<'_> {
             fail_fast: None,
             jobs: self.jobs,
             spare: 0,
-            // Keep the original hard limit, so that a step with an explicit timeout is not cut
-            // short.
+            // Keep the original `limits.step` as the hard limit, so that a step with an explicit
+            // timeout is not cut short.
             limits: Limits {
                 step: self.suite.limits().step,
                 ..suite.limits()

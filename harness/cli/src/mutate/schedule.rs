@@ -1,7 +1,8 @@
 //! Decides which mutants run with which scenarios in each round.
 //!
-//! Most mutants are caught by their first scenario, so rounds start small and grow. Surviving
-//! mutants share one run of a scenario, and the batch is split only if that run does not pass.
+//! Most mutants are caught by the first scenario that they run with, so rounds start small and
+//! grow. After the first round, compatible mutants share one run of a scenario. The batch is split
+//! only if that run does not pass.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -54,7 +55,8 @@ impl<'a> Schedule<'a> {
         }));
     }
 
-    /// Returns the next round for the unsettled mutants. It is empty when no work is left.
+    /// Returns the next round for the mutants that still need runs. It is empty when no work is
+    /// left.
     pub(super) fn round(&mut self, is_open: impl Fn(usize) -> bool) -> Vec<Batch> {
         let mut round = std::mem::take(&mut self.halves);
         for half in &mut round {
@@ -70,7 +72,8 @@ impl<'a> Schedule<'a> {
             let mutant = &self.mutants[index];
             let is_first = waiting.last == 0;
             waiting.last = match (is_first, mutant.kind) {
-                // Run all scenarios that a code mutant lists, because its author wants each result.
+                // Run all scenarios listed for a code mutant in the manifest, so that each gets a
+                // result.
                 (true, MutantKind::Code) => mutant.targeted.len().max(1),
                 (true, _) => 1,
                 (false, _) => waiting.last.saturating_mul(GROWTH),

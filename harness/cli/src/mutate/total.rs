@@ -1,4 +1,4 @@
-//! Total mutants, which add 1 to a total that the system reports.
+//! Mutants that add 1 to a total that the system reports, such as a count of finished jobs.
 
 use std::sync::Arc;
 
@@ -25,8 +25,8 @@ pub(super) fn total_mutants(manifest: &Manifest, scenarios: &[Arc<Scenario>]) ->
         .collect()
 }
 
-/// Creates a mutant that targets the shortest scenario that mentions the total. Other scenarios can
-/// only catch it through a rule.
+/// Creates a mutant that targets the shortest scenario that mentions the total. Scenarios that do
+/// not mention it are tried only if a checker rule verifies the total.
 fn mutant(name: &str, is_checked_by_rule: bool, scenarios: &[Arc<Scenario>]) -> Mutant {
     let mentions_total =
         |index: &usize| scenarios[*index].steps.iter().any(|it| mentions(it, name));
@@ -34,7 +34,8 @@ fn mutant(name: &str, is_checked_by_rule: bool, scenarios: &[Arc<Scenario>]) -> 
         .filter(|index| is_checked_by_rule || mentions_total(index))
         .collect();
     if others.is_empty() {
-        // No scenario can catch it, and one passing run is enough to show that.
+        // No scenario can catch this mutant. Run one anyway, so that it is reported as missed
+        // rather than untested.
         others.extend((0..scenarios.len()).next());
     }
     others.sort_by_key(|index| (!mentions_total(index), scenarios[*index].steps.len()));

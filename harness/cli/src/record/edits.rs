@@ -266,7 +266,7 @@ fn put_names(editor: &mut Editor, proposed: &stages::Stages, added: &mut Vec<Str
     true
 }
 
-/// Like [`put_stages`], but adds the terminal state as a comment for the user to review.
+/// Like [`add_stages`], but adds the terminal state as a comment for the user to review.
 pub(super) fn put_candidates(
     editor: &mut Editor,
     manifest: &Manifest,

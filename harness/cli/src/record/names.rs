@@ -30,7 +30,7 @@ pub(super) fn statement(own: &Statement, others: &[&Statement]) -> Option<String
     })
 }
 
-/// Returns the statements that differ from `own` after normalization.
+/// Returns the statements in `all` that differ from `target` after normalization.
 pub(super) fn others<'s>(
     own: &Statement,
     all: impl IntoIterator<Item = &'s Statement>,

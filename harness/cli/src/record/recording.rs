@@ -27,7 +27,7 @@ pub struct Recording {
     /// Descriptions of the entries added so far.
     added: Vec<String>,
     rounds: u32,
-    /// Whether all IDs can be correlated, so that stages can be named.
+    /// Whether all ID selectors have been added. Stages can only be proposed after that.
     is_correlated: bool,
     /// The manifest to restore if the proposed terminal state fails its trial run.
     without_terminal: Option<Editor>,
@@ -55,7 +55,8 @@ impl Recording {
         }
     }
 
-    /// Returns one extra message for each other message kind, except kinds that crash a process.
+    /// Returns one message for each kind other than the default, skipping kinds that crash a
+    /// process.
     fn extra_messages(manifest: &Manifest) -> BTreeMap<MessageName, String> {
         let others = manifest.messages.kinds.iter().skip(1);
         let others = others.filter(|(_, kind)| kind.kills.is_none());
@@ -107,8 +108,8 @@ impl Recording {
         }
         let last_round = self.rounds >= MAX_ROUNDS;
         if !last_round {
-            // Repeat this in each round, because a slow machine may have shown nothing in the
-            // first.
+            // Check in every round: on a slow machine, the first round may time out before some
+            // calls are made.
             let added = edits::put_correlation(&mut self.editor, manifest, runs);
             if !added.is_empty() {
                 self.added.extend(added);

@@ -116,8 +116,8 @@ fn covering_selectors(mut payloads: Vec<Vec<IdMatch>>) -> Option<Proposal> {
     })
 }
 
-/// Returns the selector that identifies the most messages. Prefers IDs to message names, and other
-/// locations to headers.
+/// Returns the selector that identifies the most messages. Ties go to selectors that find an ID
+/// rather than a message name, and then to selectors that do not read a header.
 fn best<'f>(finds: impl Iterator<Item = &'f IdMatch>) -> Option<IdMatch> {
     let mut selectors: BTreeMap<&str, (BTreeSet<&MessageName>, &IdMatch)> = BTreeMap::new();
     for find in finds.filter(|find| find.exact) {
@@ -193,7 +193,7 @@ fn list_binds(
 ) -> Option<String> {
     let all = all_statements(runs, dependency);
     let mut binds: BTreeMap<(String, usize), BTreeSet<&MessageName>> = BTreeMap::new();
-    // A value that equals the message's name is its content, not its ID.
+    // A value equal to the message's name, such as `M1`, is payload content rather than an ID.
     let is_id = |id: &str, message: &MessageName| id != message.as_str();
     let any_id = statements
         .iter()

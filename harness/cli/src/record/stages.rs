@@ -325,8 +325,9 @@ fn unique_names(found: &[Candidate]) -> Vec<String> {
         .collect()
 }
 
-/// Returns the last durable call for a message, if it is the same for all messages and runs. If a
-/// queue is involved, only the process that deleted the last queue message counts.
+/// Returns the index of the candidate that is the last durable call for every message in every run,
+/// if there is one. If a queue is involved, only calls by the process that deleted the last queue
+/// message are considered.
 fn last_effect(
     found: &[Candidate],
     runs: &[ObservedRun],

@@ -1,5 +1,8 @@
-//! Makes the order desk write its invoices with many forms of SQL, some of which the proxy cannot
-//! fully observe. A form that writes an invoice must not fail, and one that does not must not pass.
+//! Tests write detection with many forms of SQL, some of which the proxy cannot fully observe.
+//!
+//! Each test patches the order desk, the example system in `tests/python_system/`, to write its
+//! invoices in a different way. A scenario must never fail if the invoice was written, and must
+//! never pass if it was not.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -59,7 +62,7 @@ enum Confirmation {
     TrafficOnly,
     /// A query reports the total number of invoices.
     ReportedTotal,
-    /// An observation looks up the invoice of each order.
+    /// A query under `observations` in the manifest looks up the invoice of each order.
     Observation,
 }
 
@@ -148,7 +151,7 @@ fn run(forms: &[&str], confirmation: Confirmation) -> Option<(Value, String)> {
     Some((summary, printed))
 }
 
-/// Asserts the verdict of each form and returns the summary, unless the test is skipped.
+/// Asserts the verdict of each form. Returns the summary, or `None` if the test is skipped.
 fn assert_verdicts(forms: &[&str], confirmation: Confirmation, expected: &str) -> Option<Value> {
     let (summary, printed) = run(forms, confirmation)?;
     for form in forms {
@@ -182,8 +185,8 @@ fn opaque_write_requires_reported_total() {
     assert_verdicts(&["deleted-later"], Confirmation::ReportedTotal, "failed");
 }
 
-/// The total can be correct even if the invoices belong to the wrong orders. Only an observation
-/// detects that.
+/// The total can be correct even if the invoices belong to the wrong orders. Only a per-order query
+/// under `observations` detects that.
 #[test]
 fn observation_confirms_each_terminal_state() {
     let Some(summary) =

@@ -53,13 +53,13 @@ impl Fixture {
         with_timeout(placement.start(start, room)).await.unwrap()
     }
 
-    /// Starts this test executable in a container, where it runs [`role_process`].
+    /// Starts this test executable in a container, where it runs [`helper_process`].
     async fn start_helper(&self, placement: &Arc<dyn Placement>, command: &str) -> Child {
         let start = ProcessSpec {
             program: std::env::current_exe().unwrap(),
             arguments: [
                 "--exact",
-                "driver_containers::role_process",
+                "driver_containers::helper_process",
                 "--ignored",
                 "--nocapture",
             ]
@@ -82,7 +82,7 @@ impl Fixture {
 /// `try ADDRESS...` prints whether each address accepts a connection.
 #[test]
 #[ignore = "helper process for other tests"]
-fn role_process() {
+fn helper_process() {
     let command = std::env::var("HELPER_COMMAND").unwrap_or_default();
     let mut words = command.split(' ');
     match words.next() {
@@ -320,7 +320,7 @@ async fn sweeps_leftovers_by_label() {
 /// standard input closes.
 #[test]
 #[ignore = "helper process for another test"]
-fn role_harness() {
+fn fake_harness() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
         let Some(fixture) = fixture("mid-run").await else {
@@ -360,7 +360,7 @@ async fn crashed_harness_leaks_no_resources() {
     probe.finish().await;
     for signal in [None, Some(Signal::SIGTERM), Some(Signal::SIGKILL)] {
         let mut harness = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "driver_containers::role_harness"])
+            .args(["--exact", "driver_containers::fake_harness"])
             .args(["--ignored", "--nocapture"])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -1,5 +1,5 @@
-//! Runs `rehearse explore` on small systems whose manifests have no stages. It must find and
-//! reproduce each bug, and each fixed system must survive every crash point.
+//! Runs `rehearse explore` on small systems whose manifests have no stages. The command must find
+//! and reproduce the bug in each broken variant. Each fixed variant must survive every crash point.
 
 use std::fs;
 use std::path::PathBuf;
@@ -124,16 +124,6 @@ fn assert_survives(fixture: &str) {
         "{printed}"
     );
     assert!(has_full_coverage(&printed), "{printed}");
-}
-
-#[test]
-fn finds_early_ack() {
-    assert_finds_bug("acknowledges-first", "lost", "after DeleteMessage");
-}
-
-#[test]
-fn late_ack_survives() {
-    assert_survives("acknowledges-first");
 }
 
 #[test]

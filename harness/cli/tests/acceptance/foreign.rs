@@ -31,11 +31,11 @@ struct Expected {
 
 macro_rules! cases {
     ($($test:ident $folder:literal)*) => {
-        $(#[test] fn $test() { judged_as_expected(&FOREIGN, $folder); })*
+        $(#[test] fn $test() { assert_expected_verdicts(&FOREIGN, $folder); })*
 
         #[test]
         fn every_fixture_is_tested() {
-            every_folder_is_tested(&FOREIGN, &[$($folder),*]);
+            assert_all_fixtures_listed(&FOREIGN, &[$($folder),*]);
         }
     };
 }
@@ -96,8 +96,8 @@ fn infers_consumers_and_ids() {
     }
 }
 
-/// A configurable finding is a warning by default. It fails the scenario only with `fail`, and
-/// `off` silences it.
+/// A rule that can be configured under `findings` only warns by default. Setting it to `fail` fails
+/// the scenario, and `off` silences it.
 #[test]
 fn finding_severity_is_configurable() {
     let fails = "findings: { finished_dead_letter: fail }";

@@ -33,12 +33,12 @@ fn documented_manifests() -> Vec<(String, String)> {
 
 macro_rules! how_tos {
     ($($test:ident $subject:literal)*) => {
-        $(#[test] fn $test() { passes_as_printed($subject); })*
+        $(#[test] fn $test() { assert_passes($subject); })*
 
         #[test]
-        fn every_how_to_is_run() {
+        fn every_pattern_is_tested() {
             let run = BTreeSet::from([$($subject.to_owned()),*]);
-            assert_eq!(run, printed().into_iter().map(|(subject, _)| subject).collect());
+            assert_eq!(run, documented_manifests().into_iter().map(|(subject, _)| subject).collect());
         }
     };
 }

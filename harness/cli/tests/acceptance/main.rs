@@ -1,5 +1,5 @@
-//! The slow tier: end-to-end tests that need Python packages, Docker or a browser.
-//! `cargo test` skips this target, and `harness/test-slow` runs it.
+//! Slow end-to-end tests that need Python packages, Docker or a browser. `cargo test` skips this
+//! target, and `harness/test-slow` runs it.
 
 #![allow(unreachable_pub)]
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
@@ -23,6 +23,7 @@ mod compose;
 mod container_dependencies;
 mod crowd;
 mod desk_forms;
+mod docs;
 mod driver_containers;
 mod explore;
 mod foreign;

@@ -1,7 +1,7 @@
 //! Helpers for Python fixtures. Their packages are installed once under `target/`, and each test
 //! runs in a copy of its fixture.
 //!
-//! If Python or the packages are unavailable, the `packages` requirement is missing (see `needs`).
+//! Tests are skipped if Python or the packages are unavailable (see the `needs` module).
 
 use std::env;
 use std::ffi::OsString;

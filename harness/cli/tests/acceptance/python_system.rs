@@ -1,5 +1,6 @@
-//! Tests the harness on the order desk, a Python system with its own names, routes and IDs. The
-//! system must pass with only a manifest, and bugs added to it must be caught.
+//! Tests the harness on the order desk, an example system in Python that shares no names, routes or
+//! ID formats with the reference system. The system must pass with only a manifest, and bugs added
+//! to it must be caught.
 //!
 //! Skipped without Python and its packages (see `python`).
 
@@ -277,7 +278,7 @@ fn unreached_stage_suggests_observed_calls() {
     );
 }
 
-/// A misspelled call is never made, so an assertion of zero calls would otherwise pass.
+/// Without this check, a step that expects 0 calls would always pass if the call is misspelled.
 #[test]
 fn rejects_misspelled_call_in_zero_count() {
     let Some(desk) = Desk::new() else { return };

@@ -40,9 +40,10 @@ fn summary_keys_are_documented() {
     let sandbox = sandbox();
     sandbox.run(&["DIR/features"]);
     let summary: Value = serde_json::from_str(&sandbox.report("summary.json")).unwrap();
-    let documented =
-        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../reports/README.md"))
-            .unwrap();
+    let documented = fs::read_to_string(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/json.md"),
+    )
+    .unwrap();
     let table = documented.split("## `summary.json`").nth(1).unwrap();
     let table = table.split("\n## ").next().unwrap();
     let mut keys: Vec<String> = Vec::new();
@@ -52,10 +53,10 @@ fn summary_keys_are_documented() {
     for key in &keys {
         assert!(
             table.contains(&format!("`{key}`")),
-            "reports/README.md does not describe `{key}`"
+            "docs/reference/json.md does not describe `{key}`"
         );
     }
-    assert_eq!(summary["version"], 1);
+    assert_eq!(summary["version"], 2);
     let verdicts: Vec<&str> = summary["scenarios"]
         .as_array()
         .unwrap()

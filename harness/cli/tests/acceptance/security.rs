@@ -1,4 +1,5 @@
-//! Checks the guarantees of `docs/SECURITY.md` end to end. The fixtures are in `tests/security/`.
+//! Checks the guarantees of `docs/concepts/security.md` end to end. The fixtures are in
+//! `tests/security/`.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -92,7 +93,8 @@ impl Project {
     /// Asserts that neither `output` nor any report contains a secret, and that `output` has no
     /// terminal escapes or CI commands.
     ///
-    /// Returns the number of generated passwords that the fixture disclosed as `reversed:...`.
+    /// The fixture prints each generated password backward, as `reversed:...`, so that this test
+    /// can learn it despite the masking. Returns the number of such passwords.
     fn assert_clean(&self, output: &Output) -> usize {
         let text = output_text(output);
         for forbidden in ["\x1b", "\x07", "\u{9b}", "\u{202e}", "##["] {
@@ -107,7 +109,8 @@ impl Project {
             .flat_map(|content| content.split("reversed:").skip(1))
             .filter_map(|rest| rest.split(|c: char| !c.is_ascii_alphanumeric()).next())
             .filter(|reversed| reversed.len() >= 32)
-            // A prefix also finds a secret that was truncated before it was masked.
+            // Search for a prefix, to also catch a secret that escaped masking because it was
+            // truncated.
             .map(|reversed| reversed.chars().rev().take(10).collect())
             .collect();
         let canary_in_hex = "43414e415259";

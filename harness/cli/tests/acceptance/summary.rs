@@ -50,7 +50,8 @@ pub(crate) fn has_full_coverage(output: &str) -> bool {
     output.replace(' ', "").contains("100%")
 }
 
-/// Conditions that a single item of a scenario's `evidence` or `warnings` must all meet.
+/// A pattern for one item in a scenario's `evidence` or `warnings`. Every field that is set must
+/// match.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Pattern {
@@ -60,7 +61,7 @@ struct Pattern {
     finding: Option<String>,
     /// Whether the item is a timeout.
     timed_out: Option<bool>,
-    /// The position of the step, from 0.
+    /// The 0-based index of the step.
     step: Option<usize>,
     /// The number of history entries that the item cites.
     entries: Option<usize>,

@@ -36,7 +36,7 @@ services:
       - QUEUE_ENDPOINT=http://queue:4566
       - QUEUE_URL=http://queue:4566/000000000000/jobs
       - DOCUMENT_STORE_URL=http://outside
-      - OUTSIDE_URL=http://outside
+      - EXTERNAL_URL=http://outside
     depends_on: [migrate, queue, outside, publisher]
 
   publisher:

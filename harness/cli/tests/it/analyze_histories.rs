@@ -1,5 +1,5 @@
-//! Stored histories keep their verdicts, and `rehearse analyze` rejects a file that is not a
-//! history.
+//! Tests `rehearse analyze` on stored histories, whose verdicts must not change, and on invalid
+//! files.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -129,7 +129,7 @@ fn rejects_file_that_is_not_a_history() {
     let (output, _) = run_analyze("rehearsal.yaml");
     assert_eq!(output.status.code(), Some(2));
     let text = String::from_utf8(output.stderr).unwrap();
-    // The error names the line, so the file was found. Long paths are wrapped.
+    // Undo the wrapping of long paths. The line number shows that the file was found and parsed.
     let text = text.replace([' ', '\n', '│'], "");
     assert!(text.contains("rehearsal.yaml:1"), "{text}");
     let (output, _) = run_analyze("missing.jsonl");

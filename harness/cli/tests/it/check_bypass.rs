@@ -116,7 +116,7 @@ fn inspect_container(run: &str, dependency: &str, variable: &str) -> (String, St
         "inspect",
         "--format",
         "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}",
-        &format!("{prefix}-seat-1"),
+        &format!("{prefix}-pause-1"),
     ]);
     let variables = docker(&[
         "inspect",

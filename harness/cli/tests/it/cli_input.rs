@@ -1,5 +1,5 @@
-//! Invalid input, which must give one clear error and exit code 2, and commands that run no
-//! scenarios.
+//! Tests invalid input, which must produce one clear error and exit code 2. Also tests the commands
+//! that run no scenarios.
 
 use std::fmt::Write as _;
 
@@ -160,7 +160,7 @@ fn prints_help_completions_man_pages_and_schema() {
     }
     assert!(out(&["man"]).contains(".TH rehearse 1"));
     assert!(out(&["man", "check"]).contains("rehearse\\-check"));
-    assert!(out(&["help", "manifest"]).starts_with("# `rehearsal.yaml`"));
+    assert!(out(&["help", "manifest"]).starts_with("# Manifest\n"));
     assert!(out(&["help", "steps"]).contains("--glue"));
     assert_mentions(&out(&["help"]), &["explore", "130"]);
     let schema: serde_json::Value = serde_json::from_str(&out(&["schema"])).unwrap();

@@ -1,5 +1,5 @@
-//! Ctrl-C on a real process. It must cancel steps, close worlds, finish the reports and exit with
-//! code 130.
+//! Sends Ctrl-C to a real process. The runner must cancel its steps, tear down its scenarios,
+//! finish the reports and exit with code 130.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! A run leaves no processes or directories behind, however the harness exits.
+//! Checks that a run leaves no processes or directories behind, no matter how the harness exits.
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
@@ -16,8 +16,8 @@ use crate::driver_support::{
 /// A script that daemonizes by starting a new session and clearing its environment.
 const DAEMON_SCRIPT: &str = "setsid env -i sh -c 'echo pid $$; exec sleep 100'";
 
-/// Acts as a running harness with a process, escaped descendants and a directory, and waits to be
-/// killed.
+/// Simulates a running harness and waits to be killed. It owns a directory and a process whose
+/// descendants have left their process group.
 #[tokio::test]
 #[ignore = "helper process started by other tests"]
 async fn fake_harness() {

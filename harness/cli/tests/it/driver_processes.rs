@@ -203,7 +203,7 @@ async fn daemonized_grandchild_is_dead_when_exit_is_reported() {
     assert_eq!(swept.problems, [""; 0]);
 }
 
-/// Returns whether the error means that namespaces are unavailable, at least to this user.
+/// Returns whether the error means that this user cannot create namespaces.
 fn is_forbidden(error: &std::io::Error) -> bool {
     let errno = error.raw_os_error().map(Errno::from_raw);
     matches!(

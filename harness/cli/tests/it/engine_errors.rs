@@ -134,7 +134,7 @@ fn harness_error(output: &Output) -> String {
         .join(" ")
 }
 
-/// Asserts that the output matches the snapshot `name` and contains the alternative and each item
+/// Asserts that the output matches the snapshot `name` and contains [`ALTERNATIVE`] and each item
 /// of `data` exactly once.
 fn assert_error(name: &str, text: &str, data: &[&str]) {
     for part in data.iter().chain(&[ALTERNATIVE]) {

@@ -1,4 +1,5 @@
-//! `Environment` as a library: custom drivers, and cleanup of external servers after a failure.
+//! Tests the `Environment` API directly: custom drivers, and cleanup of external servers after a
+//! failure.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -28,7 +29,8 @@ pub(crate) fn idle_manifest() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/judge/idle.yaml")
 }
 
-/// Copies the idle system to a temporary directory and applies replacements to its manifest.
+/// Copies the idle system, a fixture whose process only sleeps, to a temporary directory and
+/// applies replacements to its manifest.
 pub(crate) fn idle_system_with(replacements: &[(&str, &str)]) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let mut text = std::fs::read_to_string(idle_manifest()).unwrap();
@@ -85,8 +87,8 @@ pub(crate) async fn start(
     Rehearsal::start(environment, &Plan::default(), &title, scenario_directory).await
 }
 
-/// A custom driver. Its host processes reach their proxies at a different loopback address, and get
-/// a request path in `TOY`.
+/// A custom driver. It runs processes on the host, puts the proxies on another loopback address,
+/// and sets the environment variable `TOY` to a request path.
 const TOY_DRIVER: DriverKind = DriverKind {
     name: "toy",
     needs_engine: false,

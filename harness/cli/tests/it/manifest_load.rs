@@ -131,7 +131,10 @@ fn repository_manifest_loads() {
 
 #[test]
 fn docs_example_loads() {
-    let reference = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/manifest.md");
+    let reference = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/reference/manifest.md"
+    );
     let reference = std::fs::read_to_string(reference).unwrap();
     let (_, example) = reference.split_once("```yaml\n").unwrap();
     let (example, _) = example.split_once("```").unwrap();

@@ -51,7 +51,7 @@ fn rules_and_steps_do_not_read_summaries() {
         let tests = test_only_modules(&sources);
         for (path, text) in &sources {
             let name = path.file_stem().unwrap().to_str().unwrap();
-            // This module builds histories for the tests of several crates.
+            // Skip test code, including the module that builds histories for other crates' tests.
             if tests.contains(name) || name == "story" {
                 continue;
             }

@@ -53,7 +53,7 @@ fn filters_by_process_or_incarnation() {
 #[test]
 fn around_shows_all_nearby_entries() {
     let text = show(&["--around", "43"]).out;
-    // This reason is stored in the fixture.
+    // This text comes from the fixture, so it does not depend on the harness's current wording.
     assert!(
         text.contains(" 43 ") && text.contains("the gate was closed"),
         "{text}"

@@ -82,7 +82,8 @@ fn first_segments(tree: &str) -> Vec<&str> {
     segments
 }
 
-/// Lists the top-level modules that each one imports, directly or through a re-export.
+/// Maps each top-level module to the other top-level modules that it imports, directly or through a
+/// re-export.
 fn imports(sources: &Sources) -> Imports {
     let mut owners = BTreeMap::new();
     let reexport = Regex::new(r"use (?:self::|crate::)?(\w+)::([^;]*);").unwrap();

@@ -31,8 +31,8 @@ pub fn contains_all(wanted: &[String], actual: &[String]) -> bool {
     })
 }
 
-/// Compares two normalized Redis keys. `{}` matches any part, because an ID may be recognizable on
-/// only one side.
+/// Compares two normalized Redis keys. `{}` matches any part, because an ID may have been detected
+/// in only one of the keys.
 fn keys_match(one: &str, other: &str) -> bool {
     let (one, other): (Vec<&str>, Vec<&str>) =
         (one.split(':').collect(), other.split(':').collect());

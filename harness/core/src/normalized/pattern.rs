@@ -82,8 +82,8 @@ fn contains(statement: &[String], words: &[String]) -> bool {
         .any(|window| window == words)
 }
 
-/// Compares two normalized paths. `{}` matches any segment, because an ID may be recognizable on
-/// only one side.
+/// Compares two normalized paths. `{}` matches any segment, because an ID may have been detected in
+/// only one of the paths.
 fn paths_match(one: &str, other: &str) -> bool {
     let (one, other): (Vec<&str>, Vec<&str>) =
         (one.split('/').collect(), other.split('/').collect());

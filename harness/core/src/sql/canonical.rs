@@ -6,8 +6,8 @@
 //! - Comments are removed, and a literal is a single token, so SQL inside either does not match.
 //! - SQL that a statement only defines or explains is removed.
 //!
-//! If a session has set its `search_path`, unqualified tables belong to the first schema in it. For
-//! an unqualified table in a pattern, the intended schema is then unknown.
+//! If a session has set its `search_path`, unqualified tables belong to the first schema in it. In
+//! such a session, an unqualified table in a pattern is ambiguous: see [`Found::Unqualified`].
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -33,7 +33,7 @@ pub(super) struct Canonical {
 }
 
 /// A Bloom filter of the tokens in a text. Every call is searched for the pattern of every stage,
-/// and this rejects most of them cheaply.
+/// and the filter rules out most patterns cheaply.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct TokenFilter([u64; 4]);
 

@@ -1,5 +1,5 @@
-//! The minimum of SQL parsing that the harness needs. It splits statements into tokens, classifies
-//! them, extracts their rows, and matches them against patterns from the manifest.
+//! Minimal SQL parsing. This module splits statements into tokens, classifies them, extracts their
+//! rows, and matches them against patterns from the manifest.
 
 mod assignments;
 mod canonical;

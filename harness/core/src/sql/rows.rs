@@ -95,7 +95,8 @@ pub(super) fn cells<'a>(tokens: &mut impl Iterator<Item = Token<'a>>) -> Vec<Cel
     cells
 }
 
-/// A partly parsed cell. It takes the value of its parameter or literal only if it has exactly one.
+/// A partly parsed cell. It becomes [`Cell::Other`] unless it contains exactly one parameter or
+/// literal.
 #[derive(Default)]
 struct CellBuilder {
     tokens: usize,

@@ -49,7 +49,8 @@ pub(crate) enum Phase {
     Ended,
 }
 
-/// A trigger that a stage hit has met. For a total, the caller must still check the value.
+/// A trigger that a stage hit has fired. For a [`Trigger::Total`], the caller must still check the
+/// value.
 pub(crate) struct DueTrigger {
     pub(crate) fault: FaultId,
     /// The phase that the trigger ends.
@@ -228,7 +229,7 @@ impl Faults {
                 }
             }
         }
-        // Totals go last, because they still have to be counted.
+        // Sort total triggers last, because the caller still has to compute their values.
         due.sort_by_key(|due| matches!(due.trigger, Trigger::Total { .. }));
         due
     }

@@ -43,7 +43,8 @@ pub enum Effect {
     EarlyReply(Duration),
     /// Changes one character of the data that the request stores.
     Corrupt,
-    /// Repeats the process's last receive after it was asked to stop or while it is paused.
+    /// Repeats the process's last receive, to simulate a consumer that keeps polling after a stop
+    /// request or during a pause.
     KeepPolling,
     /// Raises the visibility timeout that the call sets to twelve hours.
     ExtendVisibility,
@@ -86,7 +87,7 @@ pub struct HoldCondition {
 
 impl Effect {
     /// Returns the side of the call that the effect acts on, or `None` for the side that its stage
-    /// is bound to. The schedule overrides this for a redelivery, which precedes the stage's call.
+    /// is bound to. For a redelivery, the fault schedule always chooses the side before the call.
     pub fn side(&self) -> Option<Side> {
         match self {
             Self::Signal(_)

@@ -8,7 +8,7 @@ use super::Effect;
 /// The SQLSTATE for a write to a read-only server.
 const READ_ONLY: &str = "25006";
 
-/// The visibility timeout that [`Effect::Lengthen`] sets. It is the maximum that SQS allows.
+/// The visibility timeout that [`Effect::ExtendVisibility`] sets. It is the maximum that SQS allows.
 pub(crate) const MAX_VISIBILITY_SECONDS: u64 = 43_200;
 
 /// An instruction for the proxy, and the way to confirm that it took effect.
@@ -46,7 +46,8 @@ impl Injection {
     }
 }
 
-/// Returns whether this effect made the call. Such a call must not trigger it again.
+/// Returns whether the call is a replay that this effect caused. A replay must not trigger the
+/// fault again.
 pub(crate) fn is_replayed_call(effect: &Effect, call: &Call) -> bool {
     matches!(effect, Effect::Replay(_)) && call.request.inner().is_repetition()
 }

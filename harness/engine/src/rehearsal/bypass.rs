@@ -1,7 +1,7 @@
 //! Detects connections that bypassed the proxies, and queues that the manifest does not declare.
 //!
-//! Each provided dependency keeps its own record of its clients. That record is compared with the ports
-//! of the proxies after all processes have exited.
+//! Each dependency keeps its own record of its clients. That record is compared with the ports of
+//! the proxies after all processes have exited.
 
 use std::sync::Arc;
 
@@ -58,8 +58,8 @@ impl Audit {
         }
     }
 
-    /// Reports undeclared queues. Creating or sending to one is a warning. Receiving from one is a
-    /// harness error, because those messages were not checked.
+    /// Reports undeclared queues. Creating or sending to such a queue is a warning. Receiving from
+    /// it is a harness error, because those messages were not checked.
     pub(super) fn record_undeclared_queues(&self) {
         for warning in self.coordinator.pending_work().check_consumers() {
             self.environment.record_inferred(&warning);
@@ -68,11 +68,11 @@ impl Audit {
         for (name, provided) in &self.dependencies.provided {
             let queues = provided.lease.queues().into_iter();
             for UndeclaredQueue {
-                was_consumed: received,
+                was_consumed,
                 message: description,
             } in queues.flat_map(|queues| queues.undeclared_queues(name))
             {
-                self.coordinator.history().append(if received {
+                self.coordinator.history().append(if was_consumed {
                     Event::HarnessError {
                         reason: description,
                     }

@@ -230,8 +230,8 @@ impl Client {
         })
     }
 
-    /// Returns the default reply timeout, which is most of the step timeout. A slow reply is not a
-    /// violation, and every reply is slow on a busy machine.
+    /// Returns the default reply timeout, which is 75% of the step timeout. It is generous because
+    /// a slow reply is not a violation, and replies are slow on a busy machine.
     fn default_timeout(&self) -> Duration {
         self.manifest
             .limits
@@ -240,8 +240,8 @@ impl Client {
             .max(FAULT_REPLY_TIMEOUT)
     }
 
-    /// Completes after [`PATIENCE`] if a fault may be blocking the reply. Otherwise never
-    /// completes.
+    /// Completes after [`FAULT_REPLY_TIMEOUT`] if a fault may be blocking the reply. Otherwise
+    /// never completes.
     async fn fault_timeout(&self, message: &MessageName) {
         tokio::time::sleep(FAULT_REPLY_TIMEOUT).await;
         if self.observer.rejection_cause(message, None) == RejectionCause::System

@@ -48,7 +48,7 @@ impl ConsumptionMode {
             if self.mode().await?.as_deref() == Some(expected) {
                 return Ok(());
             }
-            // The sender lives as long as the history.
+            // This cannot fail, because the history owns the sender.
             let _ = watch.changed().await;
         }
     }

@@ -111,7 +111,7 @@ impl Dependencies {
         queues.expect("the manifest only allows queues on queue protocols")
     }
 
-    /// See [`Queues::seen_waiting`].
+    /// See [`Queues::observed_waiting`].
     pub(super) fn seen_waiting(&self, dependency: &DependencyName, queue: &str) -> i64 {
         self.queues(dependency).observed_waiting(queue)
     }

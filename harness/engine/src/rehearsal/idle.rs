@@ -6,7 +6,8 @@
 //! - Each consumer has begun a receive since its last effect, and its queues are empty.
 //! - Each background timer has ticked since the last effect.
 //!
-//! If an accepted message cannot be found, the wait continues until the time limit.
+//! An *effect* is a queue operation, a stage hit or a write for a message. If an accepted message
+//! is unfinished and in no queue, the wait continues until the time limit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,10 +42,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The minimum pause between two checks. A busy system appends thousands of entries per second.
 const MIN_PAUSE: Duration = Duration::from_millis(4);
 
-/// The pause grows with the elapsed time divided by this number, up to [`TICK`].
+/// The pause between two checks is the elapsed time divided by this number, up to
+/// [`POLL_INTERVAL`].
 const PAUSE_DIVISOR: u32 = 100;
 
-/// Waits until nothing more will happen without a step.
+/// Waits until the system has no work left to do on its own.
 pub(super) struct IdleWaiter {
     manifest: Arc<Manifest>,
     coordinator: Coordinator,
@@ -55,7 +57,8 @@ pub(super) struct IdleWaiter {
     backlog: Arc<BacklogProbe>,
     consumption: Arc<ConsumptionMode>,
     report: Arc<IdleReport>,
-    /// How long a process that deleted a message early must only poll before it counts as idle.
+    /// How long a process must do nothing but poll to count as idle after it deleted a message
+    /// early.
     idle_after: Duration,
 }
 
@@ -132,13 +135,15 @@ impl IdleWaiter {
             }
             let ahead = reasons.is_empty() && self.is_table_ahead_of_history().await;
             let timed_out = Instant::now() >= deadline;
-            // A consumer that polls in a tight loop never stops adding to the history.
+            // A consumer that polls in a tight loop keeps appending entries, so ignore plain calls
+            // once the deadline has passed.
             let is_unchanged = self.coordinator.history().last() == before
                 || (timed_out
                     && self.coordinator.pending_work().last_effect() == latest_effect
                     && self.observer.unchanged_since(before));
             if reasons.is_empty() && is_unchanged {
-                // An API that replies before it enqueues may be about to enqueue.
+                // Keep waiting if a message may be in transit. For example, an API may reply before
+                // it enqueues the job.
                 if timed_out || !(ahead || self.has_message_in_transit()) {
                     tracing::debug!(waited = ?started.elapsed(), "the system is idle");
                     self.record_idle().await?;
@@ -251,8 +256,8 @@ impl IdleWaiter {
         })
     }
 
-    /// Returns whether a row has left a table queue that the history still counts. A table shows a
-    /// commit before the proxy sees the reply.
+    /// Returns whether the table queues hold fewer rows than the history predicts. This happens
+    /// briefly because a commit is visible in the table before the proxy sees its reply.
     async fn is_table_ahead_of_history(&self) -> bool {
         let has_tables = self.manifest.dependencies.values().any(|dependency| {
             dependency.protocol.receive_mode() == Some(ReceiveMode::Claimed)
@@ -294,8 +299,8 @@ impl IdleWaiter {
         Ok(reasons)
     }
 
-    /// Splits out the reasons that belong to idle timers, and returns them with the backlogs of
-    /// timers that have stopped while work is waiting.
+    /// Returns two lists: the reasons that can be ignored because their timer is idle, and the
+    /// backlogs of timers that still have work waiting.
     ///
     /// A timer is idle if its backlog is empty, it has no open work, and it has either ticked since
     /// the last effect or made no call for a while.

@@ -18,8 +18,9 @@ pub(super) struct HistoryIndex<'e> {
     last_polls: FxHashMap<&'e Incarnation, usize>,
     /// The position at which each message last finished, per role if there are subscribers.
     finishes: FxHashMap<(&'e str, Option<&'e RoleName>), usize>,
-    /// The failed calls of each process, latest call first. An entry is dropped once a later call
-    /// fails afterward, so a binary search finds the last failure since any position.
+    /// The failed calls of each process, with the latest request first. A failure is dropped when a
+    /// later request fails after it. The list is therefore sorted, and a binary search finds the
+    /// last failure since any position.
     failed_calls: FxHashMap<&'e Incarnation, Vec<FailedCall<'e>>>,
 }
 

@@ -121,7 +121,8 @@ pub struct Rehearsal {
     audit: Audit,
     /// The latest snapshot and the sequence number at which it was taken.
     snapshot: Option<(u64, Snapshot)>,
-    /// The coordinator holds this weakly, so faults stop acting when the rehearsal is dropped.
+    /// The only strong reference to the injector, so that faults stop acting when the rehearsal is
+    /// dropped.
     _injector: Arc<dyn Injector>,
     /// The stable addresses at which processes reach each other.
     _forwarders: RunningForwarders,
@@ -176,7 +177,7 @@ impl Rehearsal {
         let dependencies = Arc::new(dependencies);
         let queue_names = dependencies.queue_names();
         let coordinator = Coordinator::new(Arc::clone(&manifest), history, queue_names);
-        // Stubs get no calls until a process runs, so the coordinator is set in time.
+        // Stubs get no calls until a process runs, so it is safe to set the coordinator this late.
         coordinator_slot.set(&coordinator);
         coordinator.calls().set_observed_services(observed_services);
         for (name, provided) in &dependencies.provided {
@@ -368,7 +369,7 @@ impl Rehearsal {
         Ok(self.processes.partition(role).await?)
     }
 
-    /// Heals a partition that [`Rehearsal::cut_off`] created.
+    /// Heals a partition that [`Rehearsal::partition`] created.
     ///
     /// # Errors
     /// Fails if the container engine returns an error.
@@ -829,7 +830,7 @@ impl Rehearsal {
         self.observer.ledger(f)
     }
 
-    /// Waits until a message has a delayed queue message, and ends the delay.
+    /// Waits until a message is sent with a delay, and ends that delay.
     ///
     /// # Errors
     /// Fails if the queue does not support this.
@@ -917,7 +918,7 @@ impl Rehearsal {
         self.consumption.wait_for_mode(mode).await
     }
 
-    /// Describes the consumers' stop, if they stopped and the scenario did not expect it.
+    /// Returns a description if consumption stopped and the scenario did not expect it.
     pub fn unexpected_stop(&self) -> Option<String> {
         self.observer.unexpected_stop()
     }

@@ -1,6 +1,6 @@
 //! The reasons why the system is not idle.
 //!
-//! Decisions are based on these values. The text that is rendered from them is never parsed.
+//! Code must match on these types, and never parse their display text.
 
 use std::fmt;
 use std::time::Duration;
@@ -286,7 +286,7 @@ fn format_reasons(reasons: &[ExplainedReason]) -> String {
     let mut items: Vec<String> = reasons
         .iter()
         .take(MAX_LISTED)
-        .map(|items| format!("{}{}", items.reason, items.details))
+        .map(|item| format!("{}{}", item.reason, item.details))
         .collect();
     if reasons.len() > MAX_LISTED {
         items.push(format!("and {} more", reasons.len() - MAX_LISTED));
@@ -307,7 +307,7 @@ pub(super) fn describe_active_faults(active_faults: &[String]) -> String {
     )
 }
 
-/// The party that is responsible when the system does not become idle in time.
+/// The cause that is blamed when the system does not become idle in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Blame {
     /// The system is stuck or looping.
@@ -359,7 +359,7 @@ impl NotIdle {
             && self.reasons.iter().all(is_waiting)
     }
 
-    /// Returns the party that is responsible for the timeout.
+    /// Returns whether the system, the scenario or the harness is to blame for the timeout.
     pub fn blame(&self) -> Blame {
         let all = |predicate: fn(&Reason) -> bool| {
             !self.reasons.is_empty()

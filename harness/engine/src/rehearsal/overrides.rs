@@ -15,7 +15,7 @@ pub struct Overrides {
 }
 
 impl Overrides {
-    /// Sets a setting of the manifest for a role, or for one instance of it.
+    /// Overrides one of the manifest's settings for a role, or for one instance of it.
     pub fn set(&mut self, role: RoleName, instance: Option<u32>, setting: &str, value: &str) {
         let values = self.settings.entry((role, instance)).or_default();
         values.insert(format!("setting.{setting}"), value.to_owned());

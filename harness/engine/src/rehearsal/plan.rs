@@ -42,14 +42,14 @@ pub struct Plan {
     expected_exits: Vec<ExpectedExit>,
     overrides: Overrides,
     survey_offset: Option<i64>,
-    /// See [`Self::rest_after`].
+    /// See [`Self::set_idle_after`].
     idle_after: Option<Duration>,
     /// Whether to store complete calls and replies.
     recorded: bool,
 }
 
 impl Plan {
-    /// Sets a setting of the manifest.
+    /// Overrides one of the manifest's settings.
     pub fn set(&mut self, setting: &str, value: impl Into<String>) {
         self.settings.insert(setting.to_owned(), value.into());
     }
@@ -139,8 +139,8 @@ impl Plan {
         self.survey_offset = Some(offset);
     }
 
-    /// Sets how long a process that deleted a message early must only poll before it counts as
-    /// idle.
+    /// Sets how long a process must do nothing but poll to count as idle after it deleted a message
+    /// early.
     pub fn set_idle_after(&mut self, idle_after: Duration) {
         self.idle_after = Some(idle_after);
     }

@@ -71,10 +71,11 @@ fn redrive_warnings(manifest: &Manifest, plan: &Plan) -> Vec<String> {
         .collect()
 }
 
-/// Returns how many receives of one message a fault uses without a failed attempt.
+/// Returns how many extra receives of one message a fault causes, not counting those that are
+/// failed attempts.
 fn extra_receives_of(manifest: &Manifest, fault: &Fault) -> u64 {
     let uses_receive = match (&fault.effect, &fault.scope.point) {
-        // A graceful stop uses a receive. A crash counts as a failed attempt instead.
+        // A graceful stop causes an extra receive. A crash counts as a failed attempt instead.
         (Effect::Signal(Signal::SIGTERM | Signal::SIGINT) | Effect::Redeliver, _) => true,
         (Effect::LoseReply, Point::Stage { stage, .. }) => matches!(
             &manifest.stages[stage].binding,

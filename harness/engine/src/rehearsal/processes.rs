@@ -387,7 +387,7 @@ impl Processes {
         Ok(())
     }
 
-    /// Heals a partition that [`Processes::cut_off`] created.
+    /// Heals a partition that [`Processes::partition`] created.
     pub(super) async fn heal_partition(&self, role: &RoleName) -> Result<(), ProcessError> {
         for slot in self.slots_of(role) {
             let placement = locked(&slot.placement).clone();
@@ -568,8 +568,8 @@ impl Processes {
             }
             Err(mut error) => {
                 error.observed = self.diagnose(process, incarnation, error.observed);
-                // Do not wait for the exit to be recorded. This task records it later, so that
-                // would deadlock.
+                // Waiting here for the exit to be recorded would deadlock, because this task
+                // records it later.
                 locked(cause).get_or_insert(ExitCause::Shutdown);
                 let wrong_listen_address = wrong_listen_address(running);
                 let _ = child.signal(Signal::SIGKILL);
@@ -887,8 +887,8 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// How long an exited process's connections may take to close.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A process is in a crash loop after exiting on its own this many times in a row before it was
-/// ready or had made a call.
+/// The number of consecutive failed starts that counts as a crash loop. A start fails if the
+/// process exits on its own before it is ready or has made a call.
 const MAX_FAILED_STARTS: u32 = 5;
 
 /// The number of output lines that are reported after an unexpected exit.
@@ -903,7 +903,7 @@ fn wrong_listen_address(running: &Running) -> Option<String> {
     }
     let found: Vec<String> = found.iter().map(ToString::to_string).collect();
     Some(format!(
-        "it listening on {} instead of its assigned port; pass it `${{port}}` or `${{listen}}`",
+        "a listener on {} instead of its assigned port; pass it `${{port}}` or `${{listen}}`",
         found.join(" and ")
     ))
 }

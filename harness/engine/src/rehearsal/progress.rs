@@ -14,8 +14,8 @@ use rehearsal_process::readiness::max_timeout;
 
 use super::not_idle::ProgressStatus;
 
-/// The system is never considered stuck within this time of making progress, however short the
-/// limit.
+/// The minimum time without progress before the system counts as stuck, even if `limits.idle` is
+/// shorter.
 const MIN_STUCK_TIME: Duration = Duration::from_secs(2);
 
 /// Tracks progress by reading the history incrementally.

@@ -1,7 +1,7 @@
 //! Operations that a scenario performs on queues directly, bypassing the proxies.
 //!
-//! These put messages on a queue, redrive dead letters, and end delays, deduplication windows and
-//! long polls early.
+//! The operations put messages on a queue, redrive dead letters, and end delays, deduplication
+//! windows and long polls early.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -135,8 +135,8 @@ impl QueueAdmin {
         self.end_timer(message, MessageTimer::Deduplication).await
     }
 
-    /// Ends a timer on the queue messages of a message. Waits for more sends until one has that
-    /// timer.
+    /// Ends the delay or deduplication timer of a message. If none of its queue messages has that
+    /// timer yet, waits for more sends.
     async fn end_timer(
         &self,
         message: &MessageName,

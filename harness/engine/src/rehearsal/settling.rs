@@ -14,7 +14,7 @@ pub(super) struct SettleTimer {
 }
 
 impl SettleTimer {
-    /// Starts the wait at `now`, because the time of `effect` is unknown.
+    /// Starts the wait at `now`, because `effect` is a sequence number whose time is unknown.
     pub(super) fn new(duration: Option<Duration>, effect: u64, now: Instant) -> Self {
         Self {
             duration,

@@ -16,7 +16,7 @@ const HEADINGS: [&str; 8] = [
 
 const STEPS: [&str; 5] = ["Given", "When", "Then", "And", "But"];
 
-/// Returns the heading that `line` is probably a typo of, or `None` if it is already valid.
+/// Suggests a heading if `line` looks like a misspelled one. Returns `None` for a valid heading.
 fn suggest_heading(line: &str) -> Option<&'static str> {
     let line = line.trim();
     let head = match line.split_once(':') {

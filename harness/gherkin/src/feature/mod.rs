@@ -154,7 +154,8 @@ impl Expander<'_> {
 
     /// Returns whether the step's keyword means `And` or `But`, in any language.
     ///
-    /// A keyword qualifies if the file also uses it for a step that is not a `Given`.
+    /// The parser does not expose this for other languages, so it is inferred. Only a conjunction
+    /// can be parsed as `Given` here and as `When` or `Then` elsewhere in the file.
     fn is_conjunction(&self, step: &gherkin::Step) -> bool {
         let keyword = step.keyword.trim();
         let scenarios = self.feature.rules.iter().flat_map(|rule| &rule.scenarios);

@@ -111,7 +111,7 @@ pub enum ProblemKind {
         /// A description of the expected format.
         form: &'static str,
     },
-    /// An error from a step check or a scenario check.
+    /// An error from validating a step's arguments or a whole scenario before the run.
     #[error("{message}")]
     Check {
         message: String,
@@ -266,11 +266,11 @@ impl Diagnostic for Problem {
     }
 }
 
-/// All problems of the selected features.
+/// All errors found in the selected feature files.
 #[derive(Debug, thiserror::Error, Diagnostic)]
 #[error("{}", summary(.problems.len()))]
 pub struct Problems {
-    /// Each of them.
+    /// The individual errors.
     #[related]
     pub problems: Vec<Problem>,
 }

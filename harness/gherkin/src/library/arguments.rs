@@ -59,13 +59,13 @@ impl Arguments {
 }
 
 macro_rules! arguments {
-    ($($type:ty: $($kind:expr),+; $value:pat => $made:expr;)*) => {$(
+    ($($type:ty: $($kind:expr),+; $value:pat => $converted:expr;)*) => {$(
         impl Argument for $type {
             const KINDS: &[&str] = &[$($kind),+];
 
             fn take(inputs: &mut Inputs<'_>) -> Option<Self> {
                 match inputs.value()? {
-                    $value => Some($made),
+                    $value => Some($converted),
                     _ => None,
                 }
             }
@@ -90,7 +90,8 @@ arguments! {
     DependencyName: "dependency"; Value::Name(name) => DependencyName::new(name.as_str());
 }
 
-/// An absent parameter, for related expressions of which only some have a value at this position.
+/// Consumes no parameter. This lets expressions share a generic handler even if only some of them
+/// have a parameter at this position.
 impl Argument for () {
     const KINDS: &[&str] = &[];
 

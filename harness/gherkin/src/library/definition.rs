@@ -60,8 +60,8 @@ impl From<StepIssue> for StepError {
     }
 }
 
-/// The data that a step accepts below its text. Any other data is an error, because it would be
-/// ignored.
+/// The kind of block that a step accepts below its text. An unexpected table or doc string is an
+/// error, because it would otherwise be silently ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attachment {
     None,
@@ -88,18 +88,18 @@ impl Attachment {
     }
 }
 
-/// The role of a step in a scenario. Mutation testing uses it to remove faults and check that the
-/// scenario notices.
+/// The purpose of a step. Mutation testing uses it to remove a scenario's faults and check that the
+/// scenario then stops passing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StepCategory {
-    /// A setup step, a submission, a wait or an assertion.
+    /// Any other step, such as setup, a wait or an assertion.
     #[default]
     Plain,
     /// A step that injects a fault.
     Fault,
     /// A step that only makes sense together with a fault on the same process or dependency.
     FaultFollowUp,
-    /// The step sends messages into the system.
+    /// A step that submits messages to the system.
     Submission,
 }
 
@@ -121,7 +121,7 @@ pub struct StepDefinition {
     pub doc: String,
     /// An example, including the keyword.
     pub example: String,
-    /// The heading under which `rehearse steps` lists it.
+    /// The heading under which `rehearse steps` lists the step.
     pub group: String,
     /// The source location of the definition.
     pub location: &'static Location<'static>,
@@ -241,7 +241,7 @@ impl StepDefinition {
     /// Completes the definition with a parser and a handler: `read` builds a value from the
     /// arguments, and `act` receives it.
     ///
-    /// Errors from `read` are reported before the run starts, as with [`Step::checked`].
+    /// Errors from `read` are reported before the run starts, as with [`Step::with_check`].
     pub fn read_and_run<W, C, A, T, E>(
         self,
         context: &Arc<C>,
@@ -330,8 +330,8 @@ impl<W> Step<W> {
         }
     }
 
-    /// Calls `check` with the world, the expression, the arguments and the table each time before
-    /// the step runs.
+    /// Adds a check that runs immediately before the handler. It receives the world and the step's
+    /// expression, arguments and table. If it fails, the handler does not run.
     #[must_use]
     pub fn with_precondition(
         mut self,
@@ -403,7 +403,7 @@ fn approximate_expression(regex: &str) -> String {
     let regex = regex.strip_prefix('^').unwrap_or(regex);
     let regex = regex.strip_suffix('$').unwrap_or(regex);
     let mut expression = String::new();
-    // For each open group, whether it is or is inside a capturing group.
+    // One entry per open group: `true` for a capturing group and for any group nested in one.
     let mut groups: Vec<bool> = Vec::new();
     let mut chars = regex.chars();
     while let Some(c) = chars.next() {

@@ -46,7 +46,7 @@ impl Lookup {
                 > 2
     }
 
-    /// Returns whether the wrong value is a single word that resembles a known name.
+    /// Returns whether the invalid value is a single word that resembles a known name.
     pub(super) fn is_typo(&self) -> bool {
         let Self::InvalidValue { text, reason, .. } = self else {
             return false;

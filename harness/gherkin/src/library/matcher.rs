@@ -18,7 +18,7 @@ pub(super) const SIZE_LIMIT: usize = 1 << 30;
 
 /// A regular expression that is compiled on first use.
 ///
-/// A run needs only a few of them, and compiling all takes about 300 ms and 30 MB.
+/// A run needs only a few patterns. Compiling all of them takes about 300 ms and 30 MB.
 pub(super) struct LazyPattern {
     pub(super) text: String,
     compiled: OnceLock<Regex>,
@@ -160,10 +160,11 @@ fn parse_parameters(expression: &str, names: &Parameters) -> Result<Vec<Paramete
     Ok(parameters)
 }
 
-/// Returns the capture group of an alias for each parameter of the main expression.
+/// Maps each parameter of the main expression to its capture group in an alias.
 ///
-/// An alias may list the parameters in a different order, and may omit one that can be read from an
-/// empty string. Returns `None` if it has different parameters; these are then passed by position.
+/// An alias may reorder the parameters, and may omit any for which the empty string is a valid
+/// value. Returns `None` if the alias has different parameters. The caller then passes them to the
+/// handler in the order they appear.
 fn align(main: &[Parameter], alias: &[Parameter]) -> Option<Vec<Option<usize>>> {
     let mut unused: Vec<(&Parameter, usize)> = alias.iter().zip(1..).collect();
     let mut groups = Vec::new();

@@ -26,7 +26,8 @@ use self::parameter::{Parameter, Parameters, Value};
 use crate::scenario::StepKind;
 use crate::{Scenario, StepText};
 
-/// The similarity at which another definition is preferred over a catch-all expression.
+/// If a step only matches a catch-all expression, another definition is suggested instead when its
+/// similarity is at least this high.
 const MIN_PREFERRED_SIMILARITY: f64 = 0.5;
 
 /// An error found by checking a whole scenario.
@@ -213,7 +214,8 @@ impl<W> CompiledLibrary<W> {
         (self.steps[index].category, target)
     }
 
-    /// Returns the kind and value of each manifest name in a step.
+    /// Returns the names from the manifest that a step refers to, each preceded by its kind, such
+    /// as `stage`.
     pub fn names_in(&self, step: &StepText) -> Vec<(&str, &str)> {
         let (step, _) = self.upgrade(step);
         let Lookup::Match { step: index, .. } = self.find(step.kind, &step.text) else {
@@ -297,8 +299,8 @@ impl<W> CompiledLibrary<W> {
         invalid
     }
 
-    /// Finds the definition that matches except for its values, and returns the first invalid
-    /// value.
+    /// Finds the best definition that would match if the step's values were valid. Also returns the
+    /// first invalid value.
     fn find_lenient(&self, kind: StepKind, text: &str) -> Option<(&Matcher, Lookup)> {
         self.matchers
             .iter()
@@ -321,9 +323,11 @@ impl<W> CompiledLibrary<W> {
         }
     }
 
-    /// Returns the step in its current spelling, and a warning for each old spelling in it.
+    /// Rewrites any deprecated wording in a step. Returns the updated step and one warning per
+    /// change.
     ///
-    /// A step that is defined as written is never rewritten, so a custom step can use any text.
+    /// Text that already matches a definition is never rewritten, so a custom step can use any
+    /// wording.
     pub(crate) fn upgrade<'s>(&self, step: &'s StepText) -> (Cow<'s, StepText>, Vec<String>) {
         upgrade::apply(step, |text| match self.find(step.kind, text) {
             Lookup::Match { arguments, .. } => Some(arguments),
@@ -360,8 +364,8 @@ impl<W> CompiledLibrary<W> {
     /// A lenient match is enough, because an example may use names that this manifest does not
     /// define.
     fn check_examples(&self, errors: &mut Vec<DefinitionError>) {
-        // Matching the examples fills about 7 MB of caches. Use a clone so that they are freed
-        // afterward.
+        // Matching the examples fills about 7 MB of caches. Match against a clone of the set, so
+        // that the caches are freed afterward.
         let all = self.regex_set.clone();
         for (index, step) in self.steps.iter().enumerate() {
             if step.regex.is_some() {

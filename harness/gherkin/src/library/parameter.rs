@@ -10,8 +10,9 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use rehearsal_core::ids::{MessageName, RoleName};
 
-/// The parameter types that expressions can use: built-in types, additional [`Form`]s, and kinds of
-/// names such as `stage`.
+/// The parameter types that expressions can use: built-in types, additional [`ParameterType`]s, and
+/// kinds of names. A kind of name, such as `stage`, accepts only the values that the manifest
+/// declares.
 ///
 /// `process` is the only kind of name that also accepts an instance number, as in `worker-2`.
 #[derive(Clone, Debug, Default)]
@@ -244,7 +245,7 @@ impl Parameter {
         }
     }
 
-    /// Returns whether its values are [`Value::Name`]s.
+    /// Returns whether the parameter parses to a [`Value::Name`].
     pub(super) fn is_plain_name(&self) -> bool {
         matches!(self, Self::Name { kind, .. } if kind != "process")
     }

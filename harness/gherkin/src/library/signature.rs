@@ -121,7 +121,8 @@ impl Signature {
     }
 }
 
-/// An async function of a world and step arguments. `A` is the tuple of argument types.
+/// A step handler: an async function that takes a world and the step's arguments. `A` is the tuple
+/// of argument types.
 pub trait Action<W, A>: Send + Sync + 'static {
     fn signature() -> Signature;
 
@@ -129,7 +130,8 @@ pub trait Action<W, A>: Send + Sync + 'static {
     -> impl Future<Output = Result<(), StepError>>;
 }
 
-/// A function of a context and step arguments that does not need a world.
+/// A function that parses or validates a step's arguments. It takes a context instead of a world,
+/// so it can be called before the run starts.
 pub trait Reader<C, A>: Send + Sync + 'static {
     type Output;
 

@@ -2,7 +2,7 @@
 //!
 //! Similarity is the weighted overlap of words, where rare words count more. A name from the
 //! manifest matches a parameter of its kind. A definition can also list synonyms (see
-//! [`Step::known_as`]).
+//! [`StepDefinition::with_synonyms`](crate::StepDefinition::with_synonyms)).
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ const WRONG_KIND_FACTOR: f64 = 0.8;
 
 const MAX_SUGGESTIONS: usize = 3;
 
-/// The weight of a manifest name, similar to that of an uncommon word.
+/// The weight of a name from the manifest, similar to that of an uncommon word.
 const NAME_WEIGHT: f64 = 1.5;
 
 /// The weight of a number, a duration or a message list.
@@ -76,7 +76,7 @@ pub(crate) fn is_catch_all(expression: &str) -> bool {
     })
 }
 
-/// The number of definitions that each word appears in.
+/// Word weights, based on how many definitions each word appears in.
 struct Weights {
     step_count: f64,
     frequency: BTreeMap<String, f64>,
@@ -292,7 +292,8 @@ pub fn stem(word: &str) -> String {
     word.trim_end_matches('e').to_owned()
 }
 
-/// Returns whether a stem is too common to carry meaning.
+/// Returns whether a word is too common to carry meaning. The list holds the output of [`stem`], so
+/// "the" appears as `th`.
 fn is_stop_word(word: &str) -> bool {
     const STOP_WORDS: [&str; 24] = [
         "th", "a", "an", "of", "be", "have", "to", "at", "by", "in", "for", "and", "it", "its",

@@ -1,4 +1,4 @@
-//! Rewrites steps that use an old spelling from [`renamed::STEPS`].
+//! Rewrites steps that use deprecated wording, as listed in [`renamed::STEPS`].
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -16,7 +16,7 @@ static ROW_RULES: LazyLock<Rules> = LazyLock::new(|| compile(true));
 
 const CELL_SEPARATOR: &str = " | ";
 
-/// Returns the step in its current spelling, and a warning for each change. `resolve` returns the
+/// Returns the step with its current wording, and a warning for each change. `resolve` returns the
 /// arguments of a step text, or `None` if the text is not a defined step.
 pub(super) fn apply(
     step: &StepText,

@@ -13,7 +13,7 @@ const UNWRAPPED: usize = 1 << 20;
 
 /// Renders an error with its source snippets and hints, masking any secrets.
 pub fn diagnostic(report: &Report, color: bool, width: Option<usize>) -> String {
-    // Check without wrapping, which could split a secret across lines.
+    // Look for secrets in unwrapped text, because wrapping could split one across lines.
     let unwrapped = render_to_string(report, false, Some(UNWRAPPED)).replace("\r\n", "\n");
     let safe = printable(&unwrapped);
     if safe == unwrapped {
@@ -55,7 +55,8 @@ fn render(
     Ok(())
 }
 
-/// A view of an error that hides its related errors, and its source if the message already has it.
+/// A wrapper that hides an error's related errors. It also hides the cause if the message already
+/// ends with it.
 #[derive(Clone, Copy)]
 struct Standalone<'e> {
     error: &'e dyn Diagnostic,

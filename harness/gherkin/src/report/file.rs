@@ -20,8 +20,7 @@ pub enum ReportError {
     Output(#[from] io::Error),
 }
 
-/// Replaces a file atomically. An existing device, pipe or symlink is written to instead of
-/// replaced.
+/// Replaces a file atomically. If the path is a device, pipe or symlink, writes through it instead.
 pub(super) fn write(path: &Path, content: &str) -> Result<(), ReportError> {
     let failed = |source| ReportError::File {
         path: path.to_owned(),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use rehearsal_core::escape::{html, markdown_block, markdown_line};
 
-use super::{Destination, Report, ReportError, RerunCommand, counts};
+use super::{Destination, Report, ReportError, RerunCommand, counts, scenario_hints};
 use crate::{Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
 
 /// The Markdown report.
@@ -107,6 +107,9 @@ impl Markdown {
                 }
                 page.push('\n');
             }
+        }
+        for hint in scenario_hints(outcome) {
+            let _ = writeln!(page, "{hint}\n");
         }
         if !outcome.excerpt.is_empty() {
             let _ = writeln!(page, "{}\n", markdown_block(&outcome.excerpt.join("\n")));

@@ -16,7 +16,7 @@ use crate::{Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
 /// The version of the Cucumber Messages protocol.
 const PROTOCOL: &str = "32.0.0";
 
-/// The ID of the after-hook that reports results that do not belong to a step.
+/// The ID of a synthetic after-hook, which carries the results that do not belong to any step.
 const HOOK: &str = "check";
 
 /// The Cucumber Messages report.
@@ -98,8 +98,9 @@ impl Messages {
     }
 }
 
-/// Rebuilds the feature from the masked events. The file itself can hold secrets that this process
-/// does not know, for example in `rehearse report`.
+/// Reconstructs a feature's source from the run's results, in which secrets are already masked.
+/// Reading the file instead could leak secrets, because `rehearse report` does not know which
+/// values to mask.
 fn source(path: &str, indices: &[usize], result: &RunResult) -> Value {
     let mut lines = BTreeMap::new();
     for (scenario, outcome) in indices.iter().map(|index| &result.scenarios[*index]) {

@@ -29,10 +29,10 @@ mod summary;
 pub mod terminal;
 mod write_errors;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use crate::{Exit, Listener, RunEvent, RunResult, ScenarioOutcome};
+use crate::{Evidence, Exit, Listener, RunEvent, RunResult, ScenarioOutcome};
 
 pub use ci::Ci;
 pub use destination::{Destination, Stream};
@@ -77,6 +77,20 @@ fn status_label(outcome: &ScenarioOutcome) -> String {
         _ if !outcome.ran => "not run".to_owned(),
         verdict => verdict.to_string(),
     }
+}
+
+/// Returns a line that points to `rehearse explain` for each distinct ID, in the given order.
+pub fn explain_hints<'a>(ids: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    let distinct = ids.into_iter().filter(|id| seen.insert(*id));
+    distinct
+        .map(|id| format!("help: run `rehearse explain {id}`"))
+        .collect()
+}
+
+/// Returns the [`explain_hints`] for a scenario's evidence.
+fn scenario_hints(outcome: &ScenarioOutcome) -> Vec<String> {
+    explain_hints(outcome.evidence.iter().filter_map(Evidence::id))
 }
 
 /// Counts scenarios by their displayed verdict.

@@ -46,7 +46,8 @@ impl FromStr for Keep {
     }
 }
 
-/// The number of runs to keep. Passed runs and other runs are counted separately.
+/// The number of runs to keep. The limit applies separately to runs that passed and runs that did
+/// not.
 const MAX_KEPT_RUNS: usize = 10;
 
 /// A run whose summary has not been updated for this long is assumed to have crashed.

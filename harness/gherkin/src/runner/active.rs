@@ -1,4 +1,5 @@
-//! Tracks the phase and deadline of each running scenario, so that a blocked one can be abandoned.
+//! Tracks the phase and deadline of each running scenario, so that the runner can abandon a
+//! scenario whose thread is blocked.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

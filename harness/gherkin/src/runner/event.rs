@@ -106,7 +106,8 @@ pub(crate) enum Message {
         name: String,
         timeout: Duration,
     },
-    /// The job with this ID is only waiting, so another job may use its slot.
+    /// The job with this ID has released its slot because it is only waiting. Another job may
+    /// start.
     Released(usize),
     /// The thread of the job with this ID is about to exit.
     Exited(usize),

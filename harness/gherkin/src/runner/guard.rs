@@ -56,8 +56,8 @@ pub(super) fn panics() -> Vec<String> {
     PANICS.with_borrow_mut(|panics| panics.as_mut().map(std::mem::take).unwrap_or_default())
 }
 
-/// Returns the message and location of a panic that a step caught in user code. The runner then no
-/// longer reports it as a harness panic.
+/// Returns the message and location of a panic that a step caught in user code. Removes it from the
+/// captured panics, so that it is not also reported as a bug in the harness.
 pub fn claim_panic(panic: &(dyn Any + Send)) -> String {
     let text = payload(panic);
     let captured =

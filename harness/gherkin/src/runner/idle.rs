@@ -1,5 +1,5 @@
-//! Detects idle CPU time. Many scenarios mostly wait for timers, so more can run while it is
-//! available.
+//! Detects idle CPU time. Many scenarios mostly wait for timers, so the scheduler starts extra ones
+//! while the CPU has spare capacity.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -48,8 +48,8 @@ fn read(cores: usize) -> Option<Duration> {
 
 /// Parses the total idle time from `/proc/stat`.
 ///
-/// Returns `None` if this process cannot use all cores, because the idle time may belong to the
-/// others.
+/// Returns `None` if this process is restricted to some of the cores, because the idle time could
+/// come from cores that it cannot use.
 fn idle(stat: &str, cores: usize) -> Option<Duration> {
     let mut lines = stat.lines().take_while(|line| line.starts_with("cpu"));
     let ticks: u64 = lines.next()?.split_whitespace().nth(4)?.parse().ok()?;

@@ -95,7 +95,8 @@ pub fn rehearse<P: Project>(
     interrupt: &Interrupt,
     listener: &mut dyn Listener,
 ) -> RunResult {
-    // If this fails, the first report to be written shows the error with its path.
+    // Ignore errors here. Writing the first report then fails too, with an error that includes the
+    // path.
     let _ = create_output_dir(&run.directory);
     let mut dispatcher = Dispatcher::new(options, interrupt, listener);
     dispatcher.outcomes = vec![None; plan.scenarios.len()];
@@ -113,10 +114,10 @@ pub fn rehearse<P: Project>(
     dispatcher.into_result(plan, run)
 }
 
-/// Prepares a project, calls `work` with the shared servers, and always finishes the project.
+/// Starts the project's shared resources, calls `work` with them, and then shuts them down.
 ///
-/// Returns the result of `work` and the first failure to prepare or finish. The result is `None`
-/// if preparing failed or was interrupted.
+/// Returns the result of `work` and the first error from setup or teardown. The result is `None` if
+/// setup failed or was interrupted.
 pub fn with_shared<P: Project, T>(
     project: &Arc<P>,
     run: &Arc<RunInfo>,
@@ -261,7 +262,7 @@ impl<'a> Dispatcher<'a> {
 
     /// Runs a future on another thread while this one keeps dispatching events.
     ///
-    /// Returns `None` after a panic, a timeout or an urgent interrupt. Panics and timeouts are
+    /// Returns `None` after a panic, a timeout or a second interrupt. Panics and timeouts are
     /// recorded as harness errors.
     fn run_in_background<T: Send + 'static>(
         &mut self,

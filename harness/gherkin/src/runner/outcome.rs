@@ -32,7 +32,7 @@ pub struct Evidence {
     /// Sequence numbers of the relevant history entries.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub entries: Vec<u64>,
-    /// The index of the step during which it occurred.
+    /// The index of the step during which the problem occurred.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<usize>,
 }
@@ -87,6 +87,11 @@ impl Evidence {
     pub fn with_finding(mut self, finding: impl Into<String>) -> Self {
         self.finding = Some(finding.into());
         self
+    }
+
+    /// Returns the ID of the rule or finding, if there is one.
+    pub(crate) fn id(&self) -> Option<&str> {
+        self.rule.as_deref().or(self.finding.as_deref())
     }
 
     pub(crate) fn at_step(mut self, step: Option<usize>) -> Self {
@@ -169,7 +174,7 @@ pub struct ScenarioOutcome {
     pub verdict: Exit,
     /// Whether the scenario started. An interrupt or `--fail-fast` can prevent that.
     pub ran: bool,
-    /// The reasons why it did not pass, in the order they were found.
+    /// The reasons why the scenario did not pass, in the order they were found.
     pub evidence: Vec<Evidence>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
@@ -214,8 +219,8 @@ impl ScenarioOutcome {
         self.evidence.push(evidence);
     }
 
-    /// Turns the failures so far into harness errors, because they may be caused by traffic that
-    /// the harness could not attribute.
+    /// Reclassifies the failures so far as harness errors. They may only appear to be failures
+    /// because the harness could not match some traffic to a message.
     pub(crate) fn mark_ambiguous(&mut self) {
         for evidence in &mut self.evidence {
             if evidence.verdict == Exit::Failed {
@@ -273,7 +278,8 @@ pub struct CloseResult {
     pub history: Option<PathBuf>,
     /// The history lines that explain the verdict.
     pub excerpt: Vec<String>,
-    /// Whether observations were ambiguous. If so, step failures become harness errors.
+    /// Whether the harness could not interpret some of the observed traffic. If so, step failures
+    /// become harness errors.
     pub ambiguous: bool,
     /// If set, the reason why no result of this scenario can be trusted.
     pub invalid_reason: Option<String>,

@@ -53,7 +53,7 @@ impl<W> Plan<W> {
     ///
     /// # Errors
     /// Returns every problem in the scenarios. A problem in a background or an outline is reported
-    /// once.
+    /// only once.
     pub fn new(
         scenarios: &[Arc<Scenario>],
         library: &CompiledLibrary<W>,
@@ -160,7 +160,7 @@ impl<W> Plan<W> {
         Self { scenarios, ..self }
     }
 
-    /// Returns one warning for each distinct step that uses an old spelling.
+    /// Returns one warning for each distinct step that uses deprecated wording.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }

@@ -11,7 +11,8 @@ use crate::{StepError, StepLibrary};
 /// The command-line options of a profile, each with its values.
 pub type ProfileOptions = Vec<(String, Vec<String>)>;
 
-/// A world type with its step library and its run-level setup and teardown.
+/// Everything that the runner needs to test one system: its world type, its steps, and the setup
+/// and teardown for a run.
 ///
 /// A run calls [`Project::prepare`] once, opens a [`World`] for each scenario, and then calls
 /// [`Project::finish`] once, even if scenarios failed.
@@ -60,7 +61,7 @@ pub trait Project: Send + Sync + 'static {
     /// Builds and starts the resources that all scenarios share.
     ///
     /// This runs on a multi-threaded runtime that lives until the run ends, so spawned tasks keep
-    /// running. The future is dropped on Ctrl-C.
+    /// running. The future is dropped shortly after Ctrl-C.
     fn prepare(
         &self,
         run: &Arc<RunInfo>,

@@ -1,5 +1,5 @@
-//! Runs jobs in parallel, each on its own thread. Scenarios, crash points and recordings all
-//! go through this scheduler.
+//! Runs jobs in parallel, each on its own thread. A job is a scenario, the test of one crash point,
+//! or a recording.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use super::event::Message;
 use super::idle::IdleSampler;
 
-/// The maximum number of released jobs per slot. They are limited because each one keeps its
-/// processes running.
+/// The maximum number of jobs, per slot, that may keep waiting after [`Slot::release`]. The limit
+/// exists because their processes are still running.
 const MAX_RELEASED_PER_SLOT: usize = 3;
 
 /// The interval for checking interrupts and deadlines while no message arrives.
@@ -149,7 +149,8 @@ impl<T: Send + 'static> Scheduler<T> {
 impl<T> Drop for Scheduler<T> {
     fn drop(&mut self) {
         self.cancelled.send_replace(true);
-        // Scenarios do not watch for cancellation, so joining could delay a panic indefinitely.
+        // Do not join during a panic. Scenarios ignore cancellation, so the wait could take
+        // forever.
         if std::thread::panicking() {
             return;
         }
@@ -167,7 +168,8 @@ pub struct Slot {
 }
 
 impl Slot {
-    /// Lets another job start while this one is only waiting.
+    /// Frees the slot for another job. Call this when the current job has nothing left to do but
+    /// wait.
     pub fn release(&self) {
         let _ = self.sender.send(Message::Released(self.id));
     }

@@ -203,7 +203,8 @@ impl<W: World> ScenarioRun<'_, W> {
         }
     }
 
-    /// Waits for the observation period, and lets another scenario start in the meantime.
+    /// Keeps the system running for the observation period, to catch late activity. Another
+    /// scenario can start in the meantime.
     async fn observe(&mut self, world: &W, context: &Context<W::Shared>) {
         let period = world.observation_period(&self.outcome);
         if period.is_zero() {
@@ -240,7 +241,8 @@ impl<W: World> ScenarioRun<'_, W> {
                 ambiguous,
                 invalid_reason,
             }) => {
-                // List an ambiguous observation first, because it explains the apparent failures.
+                // If observations were ambiguous, list that evidence first, because it explains why
+                // the steps appeared to fail.
                 let mut earlier = Vec::new();
                 if ambiguous {
                     self.outcome.mark_ambiguous();

@@ -2,10 +2,10 @@
 
 use super::*;
 
-fn put(text: &str, path: &[&str], key: &str, value: &str) -> String {
+fn insert(text: &str, path: &[&str], key: &str, value: &str) -> String {
     let mut editor = Editor::new(text);
-    let put = NewValue::Line(value.to_owned());
-    editor.insert(path, key, &put, &["why".to_owned()]).unwrap();
+    let new_value = NewValue::Line(value.to_owned());
+    editor.insert(path, key, &new_value, &["why".to_owned()]).unwrap();
     assert!(editor.has(&[path, &[key]].concat()));
     editor.text
 }
@@ -49,7 +49,7 @@ fn insert_follows_existing_style() {
         ),
         ("a: { b: it's }\n", &["a"], "a: { b: it's, k: { v: 1 } }\n"),
     ] {
-        assert_eq!(put(before, path, "k", "{ v: 1 }"), after, "{before}");
+        assert_eq!(insert(before, path, "k", "{ v: 1 }"), after, "{before}");
     }
 }
 
@@ -92,23 +92,23 @@ fn failed_edit_leaves_text_unchanged() {
         "a: {\n  b: 1 # one\n  }\n",
     ] {
         let mut editor = Editor::new(text);
-        let put = NewValue::Line("1".to_owned());
-        assert!(editor.insert(&["a"], "k", &put, &[]).is_err(), "{text}");
+        let new_value = NewValue::Line("1".to_owned());
+        assert!(editor.insert(&["a"], "k", &new_value, &[]).is_err(), "{text}");
         assert_eq!(editor.text(), text);
     }
 }
 
 #[test]
 fn inserts_mapping_in_block_and_flow_style() {
-    let put = NewValue::Table(vec![Entry {
+    let new_value = NewValue::Table(vec![Entry {
         key: "b c".to_owned(),
         value: "1".to_owned(),
         comment: Some("one".to_owned()),
     }]);
     let mut editor = Editor::new("x: 1\n");
-    editor.insert(&[], "a", &put, &[]).unwrap();
+    editor.insert(&[], "a", &new_value, &[]).unwrap();
     assert_eq!(editor.text(), "x: 1\n\na:\n  b c: 1 # one\n");
     let mut editor = Editor::new("x: { y: 1 }\n");
-    editor.insert(&["x"], "a", &put, &[]).unwrap();
+    editor.insert(&["x"], "a", &new_value, &[]).unwrap();
     assert_eq!(editor.text(), "x: { y: 1, a: { b c: 1 } }\n");
 }

@@ -65,7 +65,7 @@ impl fmt::Display for Expected {
 
 /// The kinds of manifest error.
 ///
-/// The `table` and `key_path` fields are formatted for display, as in `` `processes.worker` ``.
+/// The `table` and `key_path` fields are already formatted for display, including their backticks.
 #[derive(Debug, thiserror::Error, miette::Diagnostic)]
 pub enum ManifestErrorKind {
     #[error("invalid YAML: {}", yaml_message(.0))]

@@ -142,7 +142,7 @@ fn bytes(content: Content) -> Option<Vec<u8>> {
     }
 }
 
-/// Decodes standard or URL-safe base64. Whitespace and padding are optional.
+/// Decodes standard or URL-safe base64. Whitespace is ignored, and padding is optional.
 pub fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
     let plain = |alphabet| {
         let config = GeneralPurposeConfig::new()

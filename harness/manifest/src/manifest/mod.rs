@@ -131,7 +131,7 @@ impl Manifest {
         })
     }
 
-    /// Registers the passwords and the `secrets` of this manifest.
+    /// Registers this manifest's passwords and `secrets` with the redactor.
     pub fn register_secrets(&self, redactor: &Redactor) {
         for (source, name) in &self.secrets.0 {
             redactor.add_name(*source, name);
@@ -255,9 +255,9 @@ impl Manifest {
         self.totals.get(total)?.observed.as_ref()
     }
 
-    /// Returns whether a request line matches a global stage that a total counts.
+    /// Returns whether a request line matches a global stage that is counted by a total.
     ///
-    /// Such a request belongs to no message and is checked through that total.
+    /// Such a request does not belong to a message, so it is checked through that total instead.
     pub fn is_global_request(&self, dependency: &DependencyName, request: &str) -> bool {
         let Some((method, path)) = request.split_once(' ') else {
             return false;
@@ -289,8 +289,8 @@ impl Manifest {
         stages.any(|(name, stage)| stage.global && matches_request(stage) && counted(name))
     }
 
-    /// Returns the protocol of a dependency. Any other name is a listening process, which uses
-    /// HTTP.
+    /// Returns the protocol of a dependency. A name that is not a dependency refers to a listening
+    /// process, whose protocol is HTTP.
     pub fn protocol_of(&self, dependency: &DependencyName) -> &'static dyn Protocol {
         let known = self.dependencies.get(dependency);
         known.map_or(HTTP, |known| known.protocol)

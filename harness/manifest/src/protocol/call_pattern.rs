@@ -101,7 +101,8 @@ impl CallPattern {
         calls
     }
 
-    /// Returns a corrected pattern if this one matches no call, but would after fixing one typo.
+    /// Suggests a corrected pattern if this one matches no call, but fixing a single typo would
+    /// make it match one.
     pub fn correct_typo(&self, calls: &[&NormalizedCall]) -> Option<Self> {
         if calls.iter().any(|call| self.matches(call)) {
             return None;

@@ -19,15 +19,15 @@ pub struct Grammar {
     pub port: Option<u16>,
     /// Whether the harness can build an image if the manifest does not name one.
     pub has_image: bool,
-    /// The keys that select its calls, such as `statement` or `action`.
+    /// The manifest keys that select calls of this protocol, such as `statement` or `action`.
     pub patterns: &'static [&'static str],
-    /// The term for its actions in error messages.
+    /// The term for this protocol's actions in error messages, such as "AMQP method".
     pub action: Noun,
     /// The kind of content that carries IDs, or `None` if they are SQL bind values.
     pub selector_target: Option<SelectorTarget>,
-    /// Its `${dependency.…}` placeholders, in addition to `url`, `host` and `port`.
+    /// The supported `${dependency.…}` placeholders, in addition to `url`, `host` and `port`.
     pub placeholders: &'static [&'static str],
-    /// Its `${dependency.queue.…}` placeholders.
+    /// The supported `${dependency.queue.…}` placeholders.
     pub queue_placeholders: &'static [&'static str],
 }
 
@@ -75,8 +75,8 @@ pub trait Config: Any + Debug + Send + Sync {
         false
     }
 
-    /// Returns whether the harness can expire a delivery while its consumer is still running. Also
-    /// accepts the queue's name on the server.
+    /// Returns whether the harness can expire a delivery while its consumer is still running.
+    /// `queue` may be the manifest name or the name on the server.
     fn has_visibility(&self, _queue: &str) -> bool {
         false
     }
@@ -86,7 +86,8 @@ pub trait Config: Any + Debug + Send + Sync {
         false
     }
 
-    /// Returns the manifest name of a queue whose server name is set in the manifest.
+    /// Finds the manifest name of a queue from its name on the server. Only works for protocols
+    /// where the manifest sets that name.
     fn find_queue(&self, _server_name: &str) -> Option<&String> {
         None
     }
@@ -97,7 +98,7 @@ pub trait Config: Any + Debug + Send + Sync {
 pub struct DeadLetter {
     /// The dead-letter queue's name in the manifest.
     pub queue: String,
-    /// `maxReceiveCount`.
+    /// The number of receives after which a message is dead-lettered (`maxReceiveCount` in SQS).
     pub max_receives: Template,
     /// The number of failed attempts after which the system itself gives up on a message.
     pub attempts: Option<Template>,

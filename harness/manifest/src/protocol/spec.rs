@@ -7,7 +7,8 @@ use rehearsal_core::normalized::{Signature, SignaturePattern};
 
 use super::{CallPatternError, Config, Grammar, Wording};
 
-/// A protocol that a manifest can name. Its `ProtocolRuntime` opens its proxies and starts its servers.
+/// Describes a protocol that a manifest can use. Proxies and servers are implemented separately, by
+/// `ProtocolRuntime`.
 ///
 /// The default methods describe a protocol that has no queues and no manifest keys of its own.
 pub trait Protocol: Sync {
@@ -18,14 +19,14 @@ pub trait Protocol: Sync {
 
     fn grammar(&self) -> Grammar;
 
-    /// Returns the image name prefixes that `rehearse init` uses to detect its servers in a compose
-    /// file.
+    /// Returns the image name prefixes by which `rehearse init` recognizes a server for this
+    /// protocol in a Compose file.
     fn images(&self) -> &'static [&'static str] {
         &[]
     }
 
-    /// Returns the configuration of its dependencies. This is not called for the built-in
-    /// protocols, whose configuration is read from the manifest.
+    /// Returns the configuration shared by all dependencies of this protocol. This is not called
+    /// for the built-in protocols, whose configuration is read from the manifest.
     fn fixed_config(&self) -> Arc<dyn Config> {
         Arc::new(())
     }
@@ -55,8 +56,8 @@ pub trait Protocol: Sync {
         Ok(())
     }
 
-    /// Returns the faults that it supports in addition to holding, delaying, dropping and rejecting
-    /// calls.
+    /// Returns the faults that this protocol supports in addition to holding, delaying, dropping
+    /// and rejecting calls.
     fn capabilities(&self) -> &'static [Capability] {
         &[Capability::ErrorCode, Capability::StopServer]
     }
@@ -71,18 +72,20 @@ pub trait Protocol: Sync {
         None
     }
 
-    /// Returns whether its dependencies are external services, whose writes cannot be undone.
+    /// Returns whether dependencies of this protocol are external services, whose writes cannot be
+    /// undone.
     fn is_service(&self) -> bool {
         false
     }
 
-    /// Returns whether its dependencies are databases, which support `prepare` and queries.
+    /// Returns whether dependencies of this protocol are databases, which support `prepare` and
+    /// queries.
     fn is_database(&self) -> bool {
         false
     }
 
-    /// Returns the mutations that `rehearse mutate` applies to a call. Each must break a correct
-    /// system.
+    /// Returns the mutations that `rehearse mutate` applies to a call. Return only mutations that
+    /// would break a correct system, because the others could never be caught.
     fn mutations(&self, _request: &Signature) -> &'static [ProtocolMutation] {
         &[]
     }

@@ -3,7 +3,7 @@
 /// The minimum word length for typo detection. Shorter words are often similar by chance.
 const MIN_LENGTH: usize = 4;
 
-/// The word length from which two typos are tolerated.
+/// Words of at least this length may contain two typos.
 const TWO_TYPO_LENGTH: usize = 10;
 
 fn is_word_char(letter: char) -> bool {
@@ -25,7 +25,7 @@ pub(super) fn replace_word(text: &str, word: &str, by: &str) -> String {
         .collect()
 }
 
-/// Returns whether a word is a likely misspelling of `seen`.
+/// Returns whether `written` is a likely misspelling of `observed`.
 ///
 /// Words count as distinct if they differ in the first letter (`failed`, `mailed`), a digit
 /// (`shard1`, `shard2`) or a one-letter suffix (`queue_a`, `queue_b`).

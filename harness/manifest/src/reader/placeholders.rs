@@ -21,9 +21,11 @@ pub(crate) const RESERVED: &[&str] = &[
 #[derive(Default)]
 pub(crate) struct Placeholders {
     known: Vec<String>,
-    /// Prefixes that accept any name, because the dependency that defines them is invalid.
+    /// The prefixes of invalid dependencies. Any placeholder that starts with one is accepted, to
+    /// avoid follow-up errors.
     open_prefixes: Vec<String>,
-    /// Placeholders that would be available if a process listened, each with that process.
+    /// Placeholders that need a listening process, each paired with the process that does not
+    /// listen. Used for a more specific error.
     unavailable: Vec<(String, String)>,
 }
 

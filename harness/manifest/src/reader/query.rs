@@ -1,7 +1,7 @@
 //! Validates the SQL queries in a manifest.
 //!
 //! Basic syntax errors are found when the manifest is loaded. Other errors need a prepared database
-//! and are reported through [`crate::Manifest::refused`].
+//! and are reported through [`crate::Manifest::query_errors`].
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::sql::{Lexer, Token, split};
@@ -28,7 +28,7 @@ pub struct Query {
 /// An error that the database found in a query.
 #[derive(Clone, Debug)]
 pub struct QueryError {
-    /// The predicate of the error message, which follows "the query in …".
+    /// Text that completes the sentence "the query in KEY ...".
     pub message: String,
     /// A hint on how to fix the query.
     pub help: Option<String>,
@@ -70,8 +70,8 @@ impl Query {
         }
     }
 
-    /// Returns the source span of the word at byte `at` of the query. The word is searched for,
-    /// because YAML may have folded the lines.
+    /// Returns the source span of the word at byte `at` of the query. Offsets cannot be mapped
+    /// directly, because YAML may have folded the lines, so this searches for the word.
     pub(crate) fn span_at(&self, source: &Source<'_>, at: usize) -> Span {
         let Some(rest) = self.sql.get(at..) else {
             return self.span;

@@ -208,7 +208,7 @@ impl<'n> Table<'n> {
         self.flag_or(cx, key, default.expect("the default is a boolean"))
     }
 
-    /// Reads a boolean whose default is not a declared literal.
+    /// Reads a boolean. An absent key has the value `default`.
     pub(crate) fn flag_or(
         &self,
         cx: &mut Context<'n>,

@@ -114,7 +114,8 @@ pub(crate) fn check_variable(
     }
 }
 
-/// Returns a matching database and whether it has TLS enabled. Prefers one that does.
+/// Finds a PostgreSQL dependency whose name satisfies `is_candidate`, and returns its name and
+/// whether it has TLS enabled. Prefers a dependency with TLS.
 fn database<'n>(cx: &Context<'n>, among: impl Fn(&str) -> bool) -> Option<(&'n str, bool)> {
     let all = cx.names.dependencies.iter();
     all.filter(|(name, it)| it.protocol == Some(crate::protocol::postgres::POSTGRES) && among(name))

@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn page_is_up_to_date() {
-        assert_up_to_date("manifest.md", &page::render());
+        assert_up_to_date("reference/manifest.md", &page::render());
     }
 
     #[test]

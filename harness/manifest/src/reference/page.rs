@@ -1,4 +1,4 @@
-//! The reference page: the prose of `docs/manifest.md` with generated key tables.
+//! The reference page: the prose of `docs/reference/manifest.md` with generated key tables.
 
 use super::tables;
 use crate::keys::{DefaultValue, Key};
@@ -18,7 +18,7 @@ pub fn reference_page() -> String {
     lines.filter(|line| !line.starts_with(MARKER.0)).collect()
 }
 
-/// Returns the text of `docs/manifest.md`, with a newly generated table after each marker.
+/// Returns the text of `docs/reference/manifest.md`, with a fresh table after each marker.
 pub(super) fn render() -> String {
     let tables = tables();
     let mut page = Vec::new();

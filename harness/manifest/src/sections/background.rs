@@ -22,7 +22,8 @@ use crate::yaml::node::{Node, Value};
 pub struct Background {
     /// The process that runs the task.
     pub role: RoleName,
-    /// The source of the task's backlog size, which must be 0 before the system counts as idle.
+    /// The way to count the task's pending items. The count must be 0 before the system counts as
+    /// idle.
     pub backlog: Option<Backlog>,
     /// The call that shows that the task has run. If unset, only the backlog is checked.
     pub tick: Option<Tick>,
@@ -35,7 +36,7 @@ pub struct Tick {
     pub pattern: Pattern,
 }
 
-/// The source of the number of pending items for a background task.
+/// A way to count the pending items of a background task.
 #[derive(Clone, Debug)]
 pub enum Backlog {
     /// A query that returns one number.

@@ -1,4 +1,4 @@
-//! Reads `mutants`: deliberate bugs that check whether a test suite catches them.
+//! Reads `mutants`: deliberate bugs that a good test suite should catch.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -20,7 +20,8 @@ const NAME_PLACEHOLDER: &str = "${mutant}";
 /// The `mutants` section.
 #[derive(Clone, Debug, Default)]
 pub struct Mutants {
-    /// Commands that replace `build` and compile in all mutants.
+    /// Commands that build the system with all mutants compiled in. They replace the top-level
+    /// `build`.
     pub build: Option<Vec<Command>>,
     /// The variables that every process gets to enable a mutant. `${mutant}` is replaced by its
     /// name.
@@ -35,7 +36,7 @@ pub struct Mutants {
 pub struct CodeMutant {
     /// A one-sentence description of the bug.
     pub description: Option<String>,
-    /// The numbers or names of the team's rules that it violates.
+    /// The numbers or names of the user's own design rules that this bug violates.
     pub rules: Vec<String>,
     /// Variables that replace [`Mutants::environment`] for this mutant.
     pub environment: Option<BTreeMap<String, String>>,
@@ -43,8 +44,8 @@ pub struct CodeMutant {
     pub build: Option<Vec<String>>,
     /// Whether `prepare` also runs with the mutant enabled.
     pub prepares: bool,
-    /// The scenarios that should catch it, each as a feature file, a line in one, or `FEATURE: PART
-    /// OF A NAME`.
+    /// The scenarios that should catch this mutant. Each is a feature file, `FILE:LINE`, or
+    /// `FEATURE: PART OF A NAME`.
     pub scenarios: Vec<String>,
 }
 

@@ -251,8 +251,8 @@ impl Stage {
             })
     }
 
-    /// Returns whether the stage is reached without a message. This includes stages before a
-    /// receive, when the message is not known yet.
+    /// Returns whether the stage does not belong to a message. This includes stages before a
+    /// receive, because the message is not known yet.
     pub fn is_global(&self) -> bool {
         self.global || self.is_at_receive(Side::Before)
     }

@@ -1,5 +1,5 @@
-//! Subscribers in a fan-out, each of which receives its own queue message for a job and finishes it
-//! independently.
+//! Subscribers in a fan-out. Each subscriber receives its own queue message for a job and finishes
+//! the job independently.
 //!
 //! Subscribers are declared with `terminal.*.subscriber` because they cannot be inferred from
 //! traffic. A job in two queues could also be a routing bug, and a subscriber that never receives a

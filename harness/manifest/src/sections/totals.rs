@@ -391,8 +391,8 @@ keys! {
     QUERY("query") { shape: Text, default: Required, example: "select count(*) from parcels" }
 }
 
-/// Reads `dependency` and `query`. `limits` holds the number of parameters and the maximum number
-/// of columns.
+/// Reads `dependency` and `query`. `limits` is the number of query parameters and the maximum
+/// number of result columns.
 pub(crate) fn read_query<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,

@@ -88,8 +88,8 @@ impl<'t> Source<'t> {
         }
     }
 
-    /// Finds the values of the variables that the `secrets` section names. It searches the text,
-    /// because a file with a syntax error has no tree.
+    /// Finds the values of the variables listed in the `secrets` section. This searches the raw
+    /// text, so that it also works if the YAML cannot be parsed.
     fn secret_variables(&self, section_keys: &[&str]) -> Vec<Span> {
         let mut lines = self.text.lines();
         let heading = lines.find_map(|line| line.strip_prefix("secrets:"));
@@ -121,8 +121,8 @@ impl<'t> Source<'t> {
                 if rest.starts_with(['|', '>']) {
                     block = Some(indent);
                 } else {
-                    // Only an unquoted value in a flow mapping is known to end before the end of
-                    // the line.
+                    // An unquoted value in a flow mapping ends at `,` or `}`. For any other value,
+                    // mask the rest of the line to be safe.
                     let is_plain = line[..colon].contains('{') && !rest.starts_with(['"', '\'']);
                     let end = rest.find([',', '}']).filter(|_| is_plain);
                     mask(&rest[..end.unwrap_or(rest.len())], line.len() - rest.len());

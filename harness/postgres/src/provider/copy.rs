@@ -36,7 +36,7 @@ pub(super) fn copy_tree(
             set_owner(&target, owner)?;
         }
     }
-    // Change the owner last, so that it cannot plant symlinks during the copy.
+    // Change the owner last, so that the new owner cannot plant symlinks during the copy.
     set_owner(to, owner)
 }
 

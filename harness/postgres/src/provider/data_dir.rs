@@ -21,8 +21,8 @@ const REQUIRED_SPACE: u64 = 1 << 30;
 /// A file system that is backed by memory.
 const SHM_DIR: &str = "/dev/shm";
 
-/// Returns the default parent directory for temporary data. It is in memory if there is enough
-/// space, but containers have only 64 MiB there by default.
+/// Returns the default parent directory for temporary data. Prefers `/dev/shm` if it has enough
+/// free space. In a container, it has only 64 MiB by default.
 pub(super) fn default_base() -> PathBuf {
     if free_space(Path::new(SHM_DIR)).is_some_and(|bytes| bytes >= REQUIRED_SPACE) {
         PathBuf::from(SHM_DIR)
@@ -51,8 +51,8 @@ pub(super) struct DataDir {
     pub(super) path: PathBuf,
     /// The directory to remove when the server stops, if the data is temporary.
     pub(super) temporary: Option<PathBuf>,
-    /// PostgreSQL's own lock file does not work across PID namespaces. Each server is process 1, so
-    /// it mistakes the other's lock for its own.
+    /// Keeps other servers out of the directory. PostgreSQL's own lock file does not work across
+    /// PID namespaces, because each server is process 1 and mistakes the other's lock for its own.
     _lock: Option<Arc<File>>,
 }
 
@@ -140,7 +140,8 @@ impl DataDir {
     }
 }
 
-/// Creates a directory below `base` that the server's account can enter. The run removes it.
+/// Creates a directory below `base` that the server's account can enter. It is removed when the run
+/// ends.
 pub(super) fn create_server_directory(
     base: &Path,
     account: Option<Account>,

@@ -39,7 +39,7 @@ const TABLES_SQL: &str = "select format('%I.%I', n.nspname, c.relname) from pg_c
     and n.nspname <> 'information_schema' and n.nspname not like 'pg\\_%' order by 1";
 
 const SEQUENCES_SQL: &str = "select format('%I.%I', schemaname, sequencename)::regclass as name, \
-    max_value - 1000 as most, coalesce(last_value, start_value) as last \
+    max_value - 1000 as ceiling, coalesce(last_value, start_value) as last \
     from pg_sequences where increment_by > 0";
 
 pub(super) struct Database {
@@ -47,8 +47,8 @@ pub(super) struct Database {
     name: String,
     /// Whether the server outlives the rehearsal.
     on_shared_server: bool,
-    /// The pool for the manifest's queries. It is limited to one connection, because returning a
-    /// connection takes a round trip and a larger pool would open a second session for the next
+    /// The pool for the manifest's queries. It is limited to one connection. Returning a connection
+    /// to the pool takes a round trip, so a larger pool would open a second session for the next
     /// query.
     pool: PgPool,
     /// The pool for [`Self::watcher`], which runs concurrently with those queries.
@@ -247,7 +247,7 @@ impl SqlDatabase for Database {
         // Different offsets keep the IDs of different tables apart.
         let offset = "1000 * row_number() over (order by name::text)";
         let query = format!(
-            "select setval(name, least(most, last + {by} + {offset}))::text from ({SEQUENCES_SQL}) s"
+            "select setval(name, least(ceiling, last + {by} + {offset}))::text from ({SEQUENCES_SQL}) s"
         );
         Box::pin(async { self.query_strings(query, None).await.map(drop) })
     }

@@ -105,7 +105,7 @@ impl Search {
         if let Some(installation) = found {
             return Ok(installation);
         }
-        // The programs in the cache are executed, so another user must not be able to plant them.
+        // The harness runs the programs in the cache, so other users must not have write access.
         let cache = if self.fetch.is_none() {
             PrivateDir::open(&self.cache)?
         } else if account.is_some() {

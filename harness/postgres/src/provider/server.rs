@@ -292,7 +292,8 @@ impl Launcher {
         };
         let child = match Child::start(start.clone(), &self.registry).await {
             Ok(child) => child,
-            // PID namespaces may not be allowed here. Any other error will happen again.
+            // PID namespaces may not be allowed on this machine, so retry without one. Any other
+            // error recurs on the retry.
             Err(_) => {
                 Child::start(
                     ProcessSpec {
@@ -351,7 +352,8 @@ impl Launcher {
         };
         altered.await.map_err(DatabaseError::Password)?;
         let path = self.data_dir.path.join(PASSWORD_FILE);
-        // The directory belongs to the server's account, so never write through an existing name.
+        // The server's account owns the directory and could have planted a symlink, so replace the
+        // file instead of writing to it.
         fs::remove_file(&path)
             .and_then(|()| fs::File::create_new(&path)?.write_all(password.as_bytes()))
             .map_err(DatabaseError::file("write", &path))?;
@@ -360,8 +362,8 @@ impl Launcher {
         Ok(())
     }
 
-    /// Ends the session processes. They leave the server's process group, so they outlive it unless
-    /// it has a PID namespace.
+    /// Kills the session processes. They leave the server's process group, so they outlive the
+    /// server unless it runs in a PID namespace.
     async fn end_sessions(&self) {
         let (program, data) = (self.installation.postgres(), self.data_dir.path.clone());
         blocking(move || kill_server(&program, &data)).await;

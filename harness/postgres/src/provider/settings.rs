@@ -12,11 +12,11 @@ const SETTINGS: &[(&str, &str)] = &[
     ("unix_socket_directories", "''"),
     ("password_encryption", "'scram-sha-256'"),
     ("max_connections", "600"),
-    // These size two shared lock tables, which every query of `pg_locks` scans. Each table gets
-    // 10,400 locks, compared with 6,400 for the default of 100 connections.
+    // These settings size two shared lock tables, which every query of `pg_locks` scans. Each table
+    // holds 10,400 locks, compared with 6,400 under the default settings.
     ("max_locks_per_transaction", "16"),
     ("max_pred_locks_per_transaction", "16"),
-    // The value that results from the default settings.
+    // Keep the effective default, which would otherwise shrink with the previous setting.
     ("max_pred_locks_per_relation", "31"),
     ("max_prepared_transactions", "50"),
     ("shared_buffers", "'64MB'"),

@@ -48,8 +48,8 @@ pub(super) async fn open_or_create(
     loop {
         let root = PrivateDir::create(&root_path(base))?;
         let path = root.path().join(name(installation, account));
-        // Copying takes a shared lock. Creating and removing take an exclusive lock. Another
-        // process may get in first each time, so check again after locking.
+        // Copying a template takes a shared lock. Creating or removing one takes an exclusive lock.
+        // Another process may act before we get the lock, so check again after locking.
         if let Some(lock) = acquire_lock(&path, File::lock_shared).await?
             && path.exists()
         {

@@ -26,8 +26,8 @@ pub struct PgRequest {
     /// Whether this round trip commits if it succeeds. That is, it contains a `COMMIT` or runs
     /// outside a transaction block.
     pub commits: bool,
-    /// The session's database, if it is not the declared one. Calls to other databases reach no
-    /// stage.
+    /// The session's database, if it differs from the one in the manifest. Calls to other databases
+    /// never reach a stage.
     pub other_database: Option<String>,
 }
 

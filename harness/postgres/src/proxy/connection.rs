@@ -2,10 +2,11 @@
 //!
 //! # Authentication
 //!
-//! Over TLS, a server offers SCRAM with channel binding. A client that accepts would bind to the
-//! proxy's certificate, and hiding the offer is detected as a downgrade. The server rejects both.
-//! The proxy therefore asks the client for its password and runs the exchange itself (RFC 5802,
-//! without binding). The server still decides whether the password is correct.
+//! Over TLS, a server offers SCRAM with channel binding. The proxy cannot pass the offer on,
+//! because the client would bind to the proxy's certificate. It cannot hide the offer either,
+//! because the server would detect a downgrade. The proxy therefore asks the client for its
+//! password and runs the exchange itself (RFC 5802, without binding). The server still decides
+//! whether the password is correct.
 //!
 //! # Injected errors
 //!
@@ -51,8 +52,8 @@ use super::startup::{CancelKeyGuard, CancelKeys};
 use super::{PgError, PgReply, TransactionStatus};
 use crate::proxy::table::TableWatcher;
 
-/// Larger replies are streamed. The final part, with the last command tag and `ReadyForQuery`, is
-/// still held.
+/// The maximum number of reply bytes to buffer. A larger reply is streamed, but its final part,
+/// with the last command tag and `ReadyForQuery`, is still held.
 const MAX_BUFFERED_REPLY: usize = 8 << 20;
 
 /// The maximum number of bytes to read ahead from a client. Beyond this, a disconnect is only
@@ -400,7 +401,8 @@ impl PgConnection {
             if let (true, Some(outstanding)) = (piece.synced, &mut self.outstanding) {
                 outstanding.round_trip.extend_to_sync();
             }
-            // Forwarding can buffer more client data, which only this loop would process.
+            // Keep looping afterwards, because forwarding can read more client data into the
+            // buffer.
             if let (_, Some(connection_end)) = self.forward(&piece.bytes).await {
                 return Err(connection_end);
             }
@@ -1068,13 +1070,13 @@ fn not_scram() -> PgEnd {
     PgEnd::Upstream("did not complete the SCRAM exchange".to_owned())
 }
 
-/// Names the invalid statement that fails a transaction. Using a name keeps the unnamed statement
-/// intact.
+/// The name of the invalid statement that the proxy sends to make a transaction fail. Using a name
+/// leaves the client's unnamed statement intact.
 const INJECTED_ERROR_NAME: &str = "rehearsal_injected_error";
 
 const INJECTED_ERROR_TEXT: &str = "rehearsal fails this transaction on purpose";
 
-/// Names the proxy's own savepoint, statement and portal. No application should use this name.
+/// The name of the proxy's own savepoint, statement and portal. No application should use it.
 const ROLLBACK_NAME: &str = "rehearsal_rollback";
 
 /// The way to roll back a round trip.

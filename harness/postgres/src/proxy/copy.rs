@@ -16,8 +16,8 @@ enum Expected {
     #[default]
     Nothing,
     Rows,
-    /// The rows have ended, and the extended protocol needs another `Sync`. The server ignored the
-    /// one before the rows, and does not reply without one.
+    /// The rows have ended, and the extended protocol needs another `Sync` before the server
+    /// replies. The server ignored the `Sync` that preceded the rows.
     Sync,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct Piece {
 /// The state of the round trip that the rows belong to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CopyContext {
-    /// The message that ended its first segment.
+    /// The message that ended the round trip's first segment.
     pub(super) end: SegmentEnd,
     /// Whether the server has rejected the rows.
     pub(super) failed: bool,

@@ -56,8 +56,8 @@ impl<'m> IdSelector<'m> {
         Self { values, queues }
     }
 
-    /// Returns the IDs in a row. For each queue table in the statement, it adds every value as a
-    /// possible queue message ID.
+    /// Returns the IDs in a row. If the statement mentions a queue table, every value is also
+    /// returned as a possible queue message ID.
     pub(super) fn in_row(&self, row: &InputRow) -> Vec<String> {
         let mut ids: Vec<String> = match &self.values {
             Values::All => row.values().cloned().collect(),

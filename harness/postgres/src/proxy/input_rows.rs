@@ -49,8 +49,9 @@ pub(super) fn rows(statement: &Statement) -> Vec<InputRow> {
     elements(statement)
 }
 
-/// Returns the rows of an insert that exactly duplicate an earlier row, provided that all rows were
-/// written. Rows that differ are not duplicates, because they may be parts of one result.
+/// Returns the rows of an insert that exactly duplicate an earlier row of the same insert. Returns
+/// nothing unless all rows were written. Rows that differ in any value are not duplicates, even for
+/// the same job.
 pub(super) fn duplicate_rows(statement: &Statement) -> Vec<InputRow> {
     let inserts = statement.sql.split(' ').next();
     let inserts = inserts.is_some_and(|verb| verb.eq_ignore_ascii_case("insert"));

@@ -13,8 +13,8 @@
 //!
 //! A call is one simple `Query`, or all messages up to a `Sync` or `Flush`, provided that they
 //! execute something. A segment that only parses, describes or closes goes through the gate without
-//! becoming a call. After a `Flush`, the `Sync` that ends the implicit transaction is a committing
-//! call with no statements.
+//! becoming a call. After a `Flush`, the `Sync` that ends the implicit transaction counts as a call
+//! that commits but has no statements.
 //!
 //! Segments are processed one at a time. A pipelined segment waits until the previous reply was
 //! delivered, and is dropped if the client disconnects first.
@@ -26,7 +26,7 @@
 //!
 //! - Rows beyond 8 MiB are streamed. The final part with the last command tag is still held.
 //! - The server's request for `COPY` data, and the data itself, are forwarded immediately. The
-//!   extent reported for a `COPY` covers only its statement.
+//!   `Extent` reported for a `COPY` describes its statement, not its data.
 //!
 //! Between round trips, `NOTIFY` messages, notices and parameter changes are delivered immediately.
 //!
@@ -90,7 +90,8 @@ pub use self::statements::Statements;
 pub use rehearsal_manifest::protocol::postgres::{POSTGRES, PgConfig};
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
-/// Opens a proxy in front of a server. Sessions in any database count as declared.
+/// Opens a proxy in front of a server. Sessions in every database are treated as belonging to the
+/// dependency.
 ///
 /// # Errors
 /// Fails if no port is available.

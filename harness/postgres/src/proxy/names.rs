@@ -19,8 +19,8 @@ use super::{Bind, Statement};
 pub(super) struct Prepared {
     pub(super) sql: Sql,
     pub(super) kind: StatementKind,
-    /// The parameter types. 0 means that the server infers the type and the client has not asked
-    /// for it.
+    /// The OIDs of the parameter types. 0 means that the server infers the type and has not yet
+    /// described it to the client.
     pub(super) oids: Vec<u32>,
     /// The result columns, once the server has described them.
     columns: OnceLock<Columns>,

@@ -1,4 +1,5 @@
-//! Discounts rows that a transaction inserts and then removes before it commits.
+//! Excludes rows from the write count if a transaction inserts them and then removes them before it
+//! commits.
 
 use std::collections::BTreeSet;
 
@@ -48,8 +49,8 @@ struct Inserts<'s> {
     uncertain: Vec<&'s mut Statement>,
 }
 
-/// Applies a delete to an earlier insert. If the delete names the inserted values, the rows are
-/// gone. Otherwise the outcome is unknown.
+/// Applies a delete to an earlier insert. If the delete refers to the inserted values, the rows
+/// count as removed. Otherwise the row count becomes unknown.
 fn apply_delete(inserted: &mut Statement, delete_values: &[&str], deleted: Option<u64>) {
     let row_count = inserted.row_count;
     if row_count.is_none_or(|rows| rows == 0) {

@@ -104,7 +104,7 @@ pub(super) enum Progress {
 #[derive(Debug)]
 pub(super) struct RoundTrip {
     pub(super) end: SegmentEnd,
-    /// The steps that have no response yet. The first one has the index `answered`.
+    /// The steps that have no response yet. `answered` is the index of the first one.
     steps: VecDeque<Step>,
     answered: usize,
     /// The statements that the transaction executed before this round trip.

@@ -50,8 +50,8 @@ pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
     found.into_iter().filter_map(value).collect()
 }
 
-/// Returns the other operand if `tokens` starts with `column = ...`, `value = column` or `(a,
-/// column) = ...`.
+/// Returns the other operand if `tokens` starts with `column = ...`, `value = column` or
+/// `(a, column) = ...`.
 fn operand<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Option<&'t [Token<'a>]> {
     match tokens {
         [name, rest @ ..] if is_name(*name, column) => Some(expression(rest)),

@@ -198,7 +198,7 @@ fn transaction_subjects(
         let rows = subjects.len();
         // If some rows have IDs, the other rows belong to no message and inherit nothing.
         let has_row_ids = rows > 1 && subjects.iter().any(|subject| !subject.ids.is_empty());
-        // With one subject per row, either all rows were written or it is unknown which ones were.
+        // If the statement wrote fewer rows than it was given, it is unknown which ones it wrote.
         let effect = match effect {
             Effect::Rows(written) if rows > 1 => {
                 if usize::try_from(written).is_ok_and(|written| written < rows) {
@@ -215,7 +215,8 @@ fn transaction_subjects(
             }
             subject.effect.clone_from(&effect);
         }
-        // If each row already has its own subject, so do the duplicates.
+        // Add duplicates only if the rows share one subject. Otherwise each duplicate already has
+        // its own.
         if rows == 1 {
             subjects.extend(duplicate_subjects(context, statement, &subjects[0]));
         }

@@ -1,11 +1,11 @@
 //! Tags a process and its descendants so that they can be found later.
 //!
-//! The marker is stored in the hard limit of `RLIMIT_RSS`, which Linux inherits across fork and
-//! exec and otherwise ignores (see setrlimit(2)). It survives even if a process leaves its session
-//! and clears its environment.
+//! The marker is stored in the hard limit of `RLIMIT_RSS`, a limit that Linux does not enforce but
+//! preserves across fork and exec (see setrlimit(2)). The marker therefore survives even if a
+//! process leaves its session and clears its environment.
 //!
-//! A subreaper would also see orphans, but it cannot identify their origin, and it does not help
-//! once the harness itself has been killed.
+//! Making the harness a subreaper is not enough. It would adopt orphans without knowing which
+//! process they came from, and would lose them if it were killed.
 
 use std::fs;
 use std::sync::atomic::{AtomicU64, Ordering};

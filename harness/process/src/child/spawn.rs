@@ -197,7 +197,7 @@ impl Exec {
         chdir(self.directory.as_c_str())?;
         let mut error = Errno::ENOENT;
         for candidate in &self.candidates {
-            // SAFETY: a `List` is null-terminated and owns the strings it points to.
+            // SAFETY: a `CStringArray` is null-terminated and owns the strings it points to.
             match unsafe {
                 kernel::exec(
                     candidate,

@@ -54,7 +54,8 @@ pub struct DependencyContainer {
     pause: Mutex<Option<PauseContainer>>,
     address: SocketAddr,
     volumes: Vec<String>,
-    /// The task that copies the output, and its position across restarts.
+    /// The task that copies the container's output, and how much was copied before the last
+    /// restart.
     output: tokio::sync::Mutex<Output>,
 }
 
@@ -195,7 +196,8 @@ impl DependencyContainer {
         }
     }
 
-    /// Resumes the container, blocking for one request. Does nothing if it is not suspended.
+    /// Resumes the container, and blocks until the engine responds. Does nothing if it is not
+    /// suspended.
     pub fn unpause(&self) {
         let _ = blocking(self.engine.host(), async |docker| {
             docker.unpause_container(&self.container).await

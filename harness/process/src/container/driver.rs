@@ -102,7 +102,7 @@ impl Driver for Containers {
 impl Placement for Pod {
     fn start<'a>(
         &'a self,
-        start: ProcessSpec,
+        spec: ProcessSpec,
         settings: &'a ContainerSettings,
     ) -> BoxFuture<'a, Result<Child, StartError>> {
         Box::pin(async move {
@@ -113,11 +113,11 @@ impl Placement for Pod {
                 ..
             } = &self.driver;
             let number = started.fetch_add(1, Ordering::Relaxed) + 1;
-            let safe_name = start
+            let safe_name = spec
                 .name
                 .replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
             let name = engine.labels.name(&format!("{number}-{safe_name}"));
-            incarnation::start(engine, watchers, &self.pause, &name, start, settings).await
+            incarnation::start(engine, watchers, &self.pause, &name, spec, settings).await
         })
     }
 

@@ -113,7 +113,7 @@ impl Engine {
         let container = self.run(action, name, request).await?;
         let id = container.id().to_owned();
         // Dropping the handle would remove the container, and would panic outside a runtime. The
-        // caller removes it instead, or else the cleanup at the end of the run.
+        // container is removed later by the caller or by the cleanup at the end of the run.
         std::mem::forget(container);
         Ok(id)
     }
@@ -136,9 +136,10 @@ impl Engine {
 
     /// Makes `testcontainers` use the engine's API version.
     ///
-    /// Its client defaults to the newest version, which older engines reject, and only lives as
-    /// long as a container handle does. So this negotiates the version while starting a throwaway
-    /// container, and returns that container's handle to keep the client alive.
+    /// The `testcontainers` client defaults to the newest version, which older engines reject. The
+    /// client is also dropped with the last container handle, which loses the negotiated version.
+    /// This function starts a throwaway container, negotiates the version during the start, and
+    /// returns the handle to keep the client alive.
     async fn anchor(&self) -> Result<ContainerAsync<GenericImage>, EngineError> {
         let name = self.labels.name("anchor");
         let (repository, tag) = image::split(Image::Process.name());

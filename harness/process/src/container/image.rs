@@ -27,7 +27,8 @@ const ERROR_LINES: usize = 8;
 /// A container image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Image {
-    /// The host's shared libraries, for running programs that were built on the host.
+    /// A base image with the host's shared libraries, for running programs that were built on the
+    /// host.
     Process,
     /// A PostgreSQL server.
     Postgres,

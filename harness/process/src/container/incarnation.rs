@@ -37,8 +37,8 @@ use crate::variables::RUN_ID_VARIABLE;
 
 /// The directory where a host program is mounted in the container.
 const PROGRAM_DIRECTORY: &str = "/program";
-/// The interval for polling whether the process is suspended. It is not a child of the harness, so
-/// `wait` does not report this.
+/// The interval for polling whether the process is suspended. `wait` cannot report suspension,
+/// because the process is not a child of the harness.
 const POLL_INTERVAL: Duration = Duration::from_millis(4);
 /// The time to wait for SIGSTOP to take effect. An uninterruptible system call can delay it.
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);
@@ -244,7 +244,8 @@ impl Control for ContainerControl {
         if procfs::ignores(process.pid, signal) {
             return Err(Errno::ENOTSUP);
         }
-        // Like the engine's pause and unpause, these signals apply to every process.
+        // SIGSTOP and SIGCONT apply to every process in the container, like `docker pause` and
+        // `docker unpause`.
         if signal == Signal::SIGSTOP {
             return self.stop(process);
         }

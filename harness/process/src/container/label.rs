@@ -7,10 +7,10 @@ use rehearsal_core::ids::RunId;
 
 /// The ID of the run that created the resource.
 pub(super) const RUN: &str = "rehearsal.run";
-/// The run's state directory. It distinguishes runs of other users or machines that share the
-/// engine.
+/// The directory that holds the records of all runs. It tells our resources apart from those of
+/// other users or machines that share the engine.
 pub(super) const RECORDS: &str = "rehearsal.records";
-/// A human-readable purpose.
+/// The purpose of the resource, such as `process` or `data`.
 pub(super) const PART: &str = "rehearsal.part";
 
 /// The labels of one run.

@@ -10,10 +10,11 @@
 //!    worker-1#2      api-1#1       shares that endpoint, one incarnation at a time
 //! ```
 //!
-//! Creating a network endpoint takes three times as long as starting a process, so pause containers
-//! are reused for the whole run. They also keep a process's address stable across restarts, and let
-//! the kernel close its connections when it is killed. If the network went away with the process,
-//! its peers would never see the connections close.
+//! As in Kubernetes, a *pause container* does nothing but hold a network namespace open. Creating a
+//! network endpoint takes three times as long as starting a process, so pause containers are reused
+//! for the whole run. They also keep a process's address stable across restarts, and let the kernel
+//! close its connections when it is killed. If the network went away with the process, its peers
+//! would never see the connections close.
 //!
 //! Every resource has the run ID in both a label and its name. Cleanup only touches resources that
 //! have both, and only for runs that have a record on disk.

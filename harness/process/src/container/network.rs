@@ -22,7 +22,8 @@ pub(super) struct Network {
 }
 
 impl Network {
-    /// Creates a network with an explicit subnet, which containers need to request a fixed address.
+    /// Creates the network. It has an explicit subnet, because containers cannot request a fixed
+    /// address otherwise.
     pub(super) async fn create(engine: &Engine, part: &str) -> Result<Self, EngineError> {
         let name = engine.labels.name(part);
         for _ in 0..MAX_ATTEMPTS {

@@ -47,7 +47,7 @@ pub(super) struct PauseContainer {
     /// `None` only during `drop`.
     endpoint: Option<Endpoint>,
     partitioned: tokio::sync::Mutex<bool>,
-    /// Whether it has ever been partitioned. If so, it is not reused.
+    /// Whether the container has ever been partitioned. If so, it is not reused.
     was_partitioned: std::sync::atomic::AtomicBool,
 }
 
@@ -110,7 +110,7 @@ impl PausePool {
             start_error(&format!("all addresses in {} are in use", network.subnet))
         })?;
         let endpoint = Endpoint {
-            container: self.0.engine.labels.name(&format!("{part}-seat-{number}")),
+            container: self.0.engine.labels.name(&format!("{part}-pause-{number}")),
             address,
             port: AtomicU16::new(FIRST_PORT),
         };
@@ -132,7 +132,7 @@ impl PausePool {
         let body = ContainerCreateBody {
             image: Some(Image::Process.name().to_owned()),
             hostname: Some(host_name.to_owned()),
-            labels: Some(engine.labels.for_part("seat")),
+            labels: Some(engine.labels.for_part("pause")),
             host_config: Some(HostConfig {
                 network_mode: Some(network.name.clone()),
                 ipc_mode: Some("shareable".to_owned()),
@@ -218,12 +218,12 @@ impl PauseContainer {
             .expect("only `drop` takes the endpoint")
     }
 
-    /// Returns the address, which is shared by the containers that join it.
+    /// Returns the IP address, which is shared by all containers in this network namespace.
     pub(super) fn address(&self) -> IpAddr {
         self.endpoint().address.into()
     }
 
-    /// Returns the name by which other containers join it.
+    /// Returns the container's name, which other containers use to join its namespaces.
     pub(super) fn id(&self) -> &str {
         &self.endpoint().container
     }

@@ -1,4 +1,4 @@
-//! Removes a run's containers, networks and volumes. The entry points block.
+//! Removes a run's containers, networks and volumes. The public functions are blocking.
 //!
 //! A label alone does not prove ownership, because containers inherit the labels of their image. A
 //! resource is only removed if it has the labels and the name prefix of a run that has a record.
@@ -50,7 +50,8 @@ pub(crate) fn remove_all(host: &str, run: &str, records: &str) -> Removed {
 
 /// Lists resources of runs that have no record, each with the command that removes it.
 ///
-/// They are not removed automatically. A run creates its record first, so their owner is unknown.
+/// These resources are not removed automatically, because their owner is unknown. A run always
+/// creates its record before any resource.
 pub(crate) fn unrecorded(host: &str, records: &Path) -> Vec<String> {
     let result = blocking(host, async |docker| {
         find(docker, &filter(RECORDS, Some(&records.to_string_lossy()))).await

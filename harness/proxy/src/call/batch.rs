@@ -1,4 +1,4 @@
-//! Requests whose entries can fail one by one.
+//! Batch requests, whose entries can fail individually.
 
 use bytes::Bytes;
 use rehearsal_core::ids::DependencyName;
@@ -6,7 +6,7 @@ use rehearsal_manifest::Manifest;
 
 use super::{IdCandidate, Reply};
 
-/// A request of a protocol that reports failures for single entries.
+/// A request in a protocol that can report a failure for each entry.
 pub trait Batch {
     /// Returns the entries, or `None` if this request can only fail as a whole.
     fn entries(&self, manifest: &Manifest, dependency: &DependencyName) -> Option<Vec<BatchEntry>>;
@@ -26,7 +26,7 @@ pub trait Batch {
 pub struct BatchEntry {
     /// Identifies the entry within its batch.
     pub id: String,
-    /// The values that may identify its message.
+    /// The values that may identify the entry's message.
     pub candidates: Vec<IdCandidate>,
 }
 
@@ -34,6 +34,6 @@ pub struct BatchEntry {
 #[derive(Clone, Debug)]
 pub struct RefusedEntry {
     pub id: String,
-    /// The error code to report for it.
+    /// The error code to report for the entry.
     pub code: String,
 }

@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use super::{IdCandidate, Item, QueueEffect};
 
-/// A confirmed change to a queue. For every protocol, `item` uses the JSON format of an SQS
-/// message.
+/// A change to a queue that the server has confirmed. `item` always has the JSON format of an SQS
+/// message, whatever the protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfirmedEffect {
     Sent {

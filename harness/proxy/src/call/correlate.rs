@@ -24,7 +24,8 @@ pub trait Correlate {
     /// Returns all candidate IDs in the request, regardless of stage.
     fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<IdCandidate>;
 
-    /// Returns the values that occur together, with one group per row, queue message or request.
+    /// Returns the request's values, grouped by the row, queue message or request that they appear
+    /// in.
     fn value_groups(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Vec<String>> {
         vec![IdCandidate::exact_values(self.ids(manifest, dependency))]
     }
@@ -34,7 +35,8 @@ pub trait Correlate {
         subjects_from_ids(std::iter::once(self.ids(manifest, dependency)))
     }
 
-    /// Returns the subjects after the request took effect, or `None` if it returned no messages.
+    /// Returns the subjects once the reply is known, or `None` for a receive that returned no
+    /// messages.
     fn subjects_after(
         &self,
         manifest: &Manifest,
@@ -73,7 +75,7 @@ pub trait Correlate {
             .collect()
     }
 
-    /// Returns the request without the values that differ between messages.
+    /// Returns the request's signature, which omits the values that differ between messages.
     fn normalize(&self, context: CallContext<'_>) -> Signature;
 
     /// Returns the server-side name of each queue that the request receives from, and the number of
@@ -82,7 +84,7 @@ pub trait Correlate {
         Vec::new()
     }
 
-    /// Returns whether this is the request that `messages.submit` describes.
+    /// Returns whether this request submits a job, as defined by `messages.submit`.
     fn is_submission(&self, _: &Manifest, _: &DependencyName) -> bool {
         false
     }

@@ -1,7 +1,8 @@
 //! Protocol-independent calls and replies.
 //!
 //! A proxy wraps its parsed values in a [`Request`] and a [`Reply`]. The engine reads them through
-//! [`ProtocolRequest`], [`Correlate`] and [`ProtocolResponse`]. Only a protocol's own code downcasts them with `get`.
+//! [`ProtocolRequest`], [`Correlate`] and [`ProtocolResponse`]. Only protocol-specific code
+//! downcasts them with `get`.
 
 mod announcement;
 mod batch;
@@ -65,8 +66,8 @@ impl Call {
             .subjects_before(manifest, &self.dependency)
     }
 
-    /// Returns the subjects after the reply, or `None` if the call had no effect or returned no
-    /// messages.
+    /// Returns the subjects once the reply is known. Returns `None` if the call had no effect, or
+    /// was a receive that returned no messages.
     pub fn subjects_after(&self, manifest: &Manifest, reply: &Reply) -> Option<Vec<Subject>> {
         let request = self.request.inner();
         let subjects = request.subjects_after(manifest, &self.dependency, reply);
@@ -99,8 +100,8 @@ impl Call {
         }
     }
 
-    /// Returns the normalized call, which is the same each time the same line of code makes the
-    /// call.
+    /// Returns the call without its message-specific values. Calls made by the same line of code
+    /// normalize to the same value.
     pub fn normalize(&self, manifest: &Manifest, queues: QueueNames<'_>) -> NormalizedCall {
         NormalizedCall {
             dependency: self.dependency.clone(),

@@ -72,7 +72,8 @@ pub trait ProtocolResponse: Any + Debug + Send + Sync {
         None
     }
 
-    /// Returns the content to record. It is empty if the queue effects already cover all of it.
+    /// Returns the content to record in the history. Content that the queue effects already record
+    /// is omitted.
     fn content(&self) -> Vec<u8> {
         Vec::new()
     }
@@ -104,7 +105,7 @@ pub trait ProtocolResponse: Any + Debug + Send + Sync {
         &[]
     }
 
-    /// Returns whether the call requested a write without the response showing how much was
+    /// Returns whether the call requested a write, but the response does not show how much was
     /// written.
     fn may_have_written(&self) -> bool {
         false
@@ -126,9 +127,9 @@ pub trait ProtocolResponse: Any + Debug + Send + Sync {
 pub trait DurableStatement {
     fn sql(&self) -> &Sql;
 
-    /// Returns the number of rows that it wrote, if the database reported one.
+    /// Returns the number of rows that the statement wrote, if the database reported it.
     fn rows_written(&self) -> Option<u64>;
 
-    /// Returns its literal and bound values.
+    /// Returns the statement's literals and bound parameters.
     fn values(&self) -> Vec<String>;
 }

@@ -115,8 +115,8 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
         None
     }
 
-    /// Returns whether faking or corrupting the request depends on session state, so that the proxy
-    /// must do it. If so, [`Self::fake_success`] and [`Self::corrupted_body`] are not used.
+    /// Returns whether the proxy itself must fake or corrupt this request, because doing so needs
+    /// session state. If so, [`Self::fake_success`] and [`Self::corrupted_body`] are not used.
     fn is_altered_by_proxy(&self) -> bool {
         false
     }
@@ -136,7 +136,7 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
         false
     }
 
-    /// Returns the request as a batch, if its protocol reports failures for single entries.
+    /// Returns the request as a batch, if its entries can fail individually.
     fn batch(&self) -> Option<&dyn Batch> {
         None
     }
@@ -162,10 +162,11 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     }
 }
 
-/// The part of the harness that sends a request again.
+/// The component that replays a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repeater {
-    /// The proxy replays the request on behalf of its process, and it is recorded as a new call.
+    /// The proxy replays the request on behalf of the process. The replay is recorded as a new
+    /// call.
     Proxy,
     /// The engine calls [`ProtocolRequest::resend`], even if the process has died.
     Engine,

@@ -13,10 +13,10 @@ pub struct Subject {
     /// The values that the stage captures.
     pub captured: BTreeMap<String, String>,
     pub effect: Effect,
-    /// The resulting state, if this is an idempotent write. A repeated write has the same value.
+    /// The state that an idempotent write leaves behind. Repeating the write yields the same value.
     pub idempotent_state: Option<Arc<str>>,
-    /// Whether the statement already wrote this row. If so, it counts as another stage hit only for
-    /// a message that `ids` identifies.
+    /// Whether the same statement already wrote this row. A repeated row counts as another stage
+    /// hit only if `ids` identifies its message.
     pub is_repeated_row: bool,
 }
 
@@ -28,7 +28,8 @@ pub enum Effect {
     Applied,
     /// The number of rows written.
     Rows(u64),
-    /// This statement was committed, but the reply does not show which rows it wrote, if any.
+    /// The statement with this text was committed, but the reply does not show which rows it wrote,
+    /// if any.
     Unreported(Arc<str>),
 }
 
@@ -51,7 +52,8 @@ pub enum IdCandidate {
     Exact(String),
     /// A text that may contain known IDs, plain or encoded.
     Text(String),
-    /// A text in which small numbers do not count as IDs, because it may be a date or `worker-1`.
+    /// Like `Text`, but small numbers are not treated as IDs. They could be part of a date or of a
+    /// name such as `worker-1`.
     TextWithoutSmallNumbers(String),
 }
 
@@ -66,7 +68,7 @@ impl IdCandidate {
         values.into_iter().map(Self::Exact).collect()
     }
 
-    /// Returns the value, unless this is a text to search.
+    /// Returns the value if this is an [`Self::Exact`].
     pub fn as_exact(&self) -> Option<&String> {
         match self {
             Self::Exact(value) => Some(value),
@@ -74,7 +76,7 @@ impl IdCandidate {
         }
     }
 
-    /// Returns the whole values and drops the texts.
+    /// Returns the values of the [`Self::Exact`] candidates.
     pub fn exact_values(candidates: Vec<Self>) -> Vec<String> {
         let value = |candidate| match candidate {
             Self::Exact(value) => Some(value),
@@ -84,7 +86,8 @@ impl IdCandidate {
     }
 }
 
-/// Returns whether a value is unlikely to equal an ID by chance, which rules out small numbers.
+/// Returns whether a value is unlikely to equal an ID by chance. Only numbers with fewer than six
+/// digits fail this test.
 pub fn is_distinctive(value: &str) -> bool {
     value.len() >= 6 || !value.bytes().all(|byte| byte.is_ascii_digit())
 }

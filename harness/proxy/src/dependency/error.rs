@@ -9,7 +9,7 @@ use rehearsal_process::readiness::NotReady;
 
 use crate::tls::Remote;
 
-/// An error while starting a server or leasing a part of it.
+/// An error while starting a server or creating a lease on it.
 #[derive(Debug, thiserror::Error)]
 pub enum ProvideError {
     /// A provider-specific error.

@@ -17,13 +17,14 @@ use crate::intercept::{Proxy, ProxyContext};
 /// connection log.
 pub type ClientPorts = Result<Option<BTreeSet<u16>>, String>;
 
-/// One rehearsal's part of a server. The harness's own requests to it bypass the proxies.
+/// The resources that one rehearsal uses on a server. The harness accesses them directly, without a
+/// proxy.
 pub trait Lease: Send + Sync {
     /// Returns the placeholder values (`url`, `user`, …) for a client that connects to `address`.
     /// `host` and `port` are not included.
     fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)>;
 
-    /// Returns the source ports of the clients that connected to this part of the server.
+    /// Returns the source ports of the clients that connected to this lease's resources.
     fn client_ports<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, ClientPorts> {
         Box::pin(async {
             Ok(match server.connection_log() {
@@ -73,7 +74,7 @@ pub trait Queues: Send + Sync {
         body: &'a str,
     ) -> BoxFuture<'a, Result<String, QueueFailure>>;
 
-    /// Like [`Self::put`], with the attributes of a delivered message if the protocol has them.
+    /// Like [`Self::put`], but also sets message attributes if the protocol supports them.
     fn put_with_attributes<'a>(
         &'a self,
         queue: &'a str,
@@ -114,8 +115,8 @@ pub trait Queues: Send + Sync {
         Box::pin(async { Err(failure) })
     }
 
-    /// Ends a timer of a queue message immediately. Returns whether the message and the timer
-    /// exist.
+    /// Makes a queue message's timer expire immediately. Returns `false` if the message or the
+    /// timer does not exist.
     fn end_timer<'a>(
         &'a self,
         _server_name: &'a str,
@@ -130,8 +131,9 @@ pub trait Queues: Send + Sync {
         Box::pin(async { Ok(()) })
     }
 
-    /// Returns the number of messages that were sent but not yet seen in a delivery, whose reply
-    /// may still be in transit. Not needed for queues that count in-flight messages.
+    /// Returns the number of messages that the proxy saw being sent but has not yet seen being
+    /// delivered. This covers a delivery whose reply is still in transit. Queues that count
+    /// in-flight messages do not need it.
     fn observed_waiting(&self, _queue: &str) -> i64 {
         0
     }
@@ -190,7 +192,7 @@ pub struct TableContents {
     pub rows: Vec<Map<String, Value>>,
 }
 
-/// A database rejected a query of the harness.
+/// An error from a query that the harness ran.
 #[derive(Debug)]
 pub struct QueryFailure {
     /// The SQL as it was sent.
@@ -222,7 +224,7 @@ impl From<(i64, i64, i64)> for QueueCounts {
     }
 }
 
-/// A queue operation of the harness failed.
+/// An error from a queue operation that the harness performed.
 #[derive(Debug)]
 pub struct QueueFailure {
     pub action: &'static str,
@@ -240,7 +242,7 @@ impl QueueFailure {
 
 /// A queue that the manifest does not declare.
 pub struct UndeclaredQueue {
-    /// Whether messages were received from it. Such messages are not checked.
+    /// Whether the system received messages from the queue. Such messages are not checked.
     pub was_consumed: bool,
     /// The message for the user, including how to fix the problem.
     pub message: String,
@@ -253,6 +255,6 @@ pub enum Expiry {
     Unchanged,
     /// The message is visible again.
     Visible,
-    /// The message is lost, because this call removed it from the queue.
+    /// The message is lost. The call with this ID removed it from the queue.
     Lost(CallId),
 }

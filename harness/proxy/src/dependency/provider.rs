@@ -1,4 +1,4 @@
-//! The `Provider` trait, through which a protocol starts servers and leases parts of them.
+//! The `Provider` trait, through which a protocol starts servers and creates leases on them.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -138,8 +138,8 @@ impl ServerContext<'_> {
         }
     }
 
-    /// Returns the path of the server's log. A server that all rehearsals share uses the name
-    /// `shared`.
+    /// Returns the path of the server's log. If all rehearsals share the server, the file is named
+    /// after `shared_name`.
     pub fn log_path(&self, shared: &str) -> PathBuf {
         let label = self.rehearsal.map(|_| self.label());
         let name = label.as_deref().unwrap_or(shared);
@@ -161,7 +161,8 @@ impl ServerContext<'_> {
 /// The parameters of a new lease.
 pub struct LeaseRequest<'a> {
     pub server: &'a dyn Server,
-    /// Whether others use the server too. If not, it stops when the rehearsal ends.
+    /// Whether the server is shared with other rehearsals or programs. If not, it stops when the
+    /// rehearsal ends.
     pub shared: bool,
     /// Identifies the run and the rehearsal. Everything created on a shared server must have this
     /// tag in its name.

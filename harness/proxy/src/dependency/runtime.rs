@@ -10,8 +10,8 @@ use rehearsal_process::Registry;
 use super::provider::{AddressOnly, Provider};
 use crate::intercept::{Proxy, ProxyContext};
 
-/// Runs a [`Protocol`]. The calls that its proxy parses implement [`ProtocolRequest`](crate::call::Asks),
-/// [`Correlate`](crate::call::Concerns) and [`ProtocolResponse`](crate::call::Answers).
+/// The runtime side of a [`Protocol`]. The requests and replies that its proxy parses implement the
+/// traits in [`crate::call`].
 pub trait ProtocolRuntime: Sync {
     /// Returns the protocol description used to parse manifests.
     fn protocol(&self) -> &'static dyn Protocol;

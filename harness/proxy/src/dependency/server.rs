@@ -55,7 +55,7 @@ pub trait ManagedServer: Server {
         let is_running =
             |pid: &Pid| procfs::stat(*pid).is_some_and(|stat| !stat.is_dead() && stat.state != 'T');
         Box::pin(async move {
-            // The server can spawn more processes until it is stopped.
+            // Loop, because the server can spawn more processes until it is suspended.
             loop {
                 let running: Vec<Pid> = self.processes().into_iter().filter(is_running).collect();
                 if running.is_empty() {

@@ -42,8 +42,8 @@ pub(crate) enum Incoming {
 pub(crate) enum ClientClose {
     /// The client has already disconnected.
     Disconnected,
-    /// Leave the connection open until the process dies. Its gate is closed, and it must not
-    /// notice.
+    /// Leave the connection open until the process dies, so that the process does not notice that
+    /// its gate has closed.
     AwaitExit,
     /// Close or reset the connection.
     Disconnect(CloseMode),
@@ -53,7 +53,7 @@ pub(crate) enum ClientClose {
 pub(crate) struct Client {
     reader: Reader<ReadHalf>,
     writer: WriteHalf,
-    /// Reused for all calls. It stays ready once it has resolved.
+    /// Resolves when the proxy closes, and stays ready afterwards. Reused for all calls.
     closing: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Whether the client disconnected while its call is still in progress.
     is_detached: bool,

@@ -370,7 +370,8 @@ impl<D: Dialect> Connection<D> {
     fn spawn_replay(&self, call: &Arc<Call>, request: &RequestMessage, delay: Option<Duration>) {
         let (context, listen_address) = (self.context.clone(), self.listen_address);
         let (call, mut request) = (Arc::clone(call), request.clone());
-        // A new invocation ID stops the decision on the original call from applying to the replay.
+        // Use a new invocation ID, so that the decision for the original call does not also apply
+        // to the replay.
         request.headers.remove(INVOCATION_HEADER);
         let invocation = format!("{REPLAY_PREFIX}{}", call.id);
         request

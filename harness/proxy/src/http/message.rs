@@ -72,7 +72,7 @@ impl RequestMessage {
     }
 
     /// Encodes the head for the dependency. The client's keep-alive choice is forwarded, so that
-    /// both connections last equally long.
+    /// both connections have the same lifetime.
     pub(crate) fn encode_head(&self) -> Vec<u8> {
         self.encode_head_with_length(Some(self.body.len()))
     }

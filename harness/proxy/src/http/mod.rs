@@ -12,8 +12,8 @@
 //! Upgrades are not forwarded. Unexpected TLS and prior-knowledge HTTP/2 get an error response.
 //!
 //! **Half-closed clients.** A client that closes its sending side counts as disconnected, because
-//! the two cases look the same on loopback. A held call is then abandoned, and a later reply is
-//! reported as undeliverable. Requests pipelined behind an abandoned call are ignored.
+//! the proxy cannot tell a half-close from a full close. A held call is then abandoned, and a later
+//! reply is reported as undeliverable. Requests pipelined behind an abandoned call are ignored.
 //!
 //! **Unreachable dependencies.** The proxy listens even if the dependency does not, so the client
 //! can still connect and send. The call is recorded with nothing forwarded and a broken reply. The

@@ -162,8 +162,8 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             // Reuse the start of the buffer, which is still in the CPU cache.
             let _ = self.buffer.try_reclaim(self.buffer.capacity() + 1);
         }
-        // A message that is still in use shares the buffer, so always reserving the full size would
-        // reallocate.
+        // Reserve only when space runs low. An earlier message may still share the buffer, in which
+        // case reserving reallocates.
         if self.buffer.capacity() - self.buffer.len() < READ_SIZE / 4 {
             self.buffer.reserve(READ_SIZE);
         }

@@ -131,7 +131,7 @@ impl Upstream {
         if self.link.as_ref().is_some_and(Link::has_ended) {
             self.link = None;
         }
-        // Boxed to keep the future of every call small.
+        // Box the connect future, so that it does not enlarge the future of every call.
         if self.link.is_none()
             && let Err(nothing) = Box::pin(self.connect(gate, client)).await
         {
@@ -146,7 +146,7 @@ impl Upstream {
         }
     }
 
-    /// Connects to the dependency. On failure, returns the result of the call.
+    /// Connects to the dependency. The error is the `Forwarded` result to report for the call.
     async fn connect(&mut self, gate: &Gate, client: &mut Client) -> Result<(), Forwarded> {
         let nothing = Forwarded::nothing();
         let connecting = gate.forward(async {
@@ -244,8 +244,8 @@ impl Upstream {
         ReplyError::unreachable(reason)
     }
 
-    /// Half-closes the connection and waits for the dependency to close it. Only then has the
-    /// dependency released the connection's resources.
+    /// Half-closes the connection and waits for the dependency to close its side, which shows that
+    /// it has released the connection's resources.
     pub(crate) async fn close(self) {
         let Some(Link {
             mut reader,

@@ -16,8 +16,8 @@ use tokio::sync::watch;
 #[derive(Debug)]
 pub struct Gate {
     closed: watch::Sender<bool>,
-    /// The number of blocked writes. Writes that complete immediately are not counted, because all
-    /// connections share this lock.
+    /// The number of blocked writes. Writes that complete immediately are not counted, to avoid
+    /// contention on this lock, which all connections share.
     active: watch::Sender<usize>,
     /// The gates of individual connections, which close with this one.
     children: Mutex<Vec<Weak<Gate>>>,
@@ -83,7 +83,7 @@ impl Gate {
     ///
     /// # Errors
     /// Returns the write's own error. The amount written is then unknown, so assume
-    /// [`Extent::Partly`].
+    /// [`Extent::Partial`].
     pub async fn forward<F>(&self, write: F) -> io::Result<Extent>
     where
         F: Future<Output = io::Result<()>>,
@@ -130,8 +130,8 @@ impl<'a> ActiveWrite<'a> {
 
 impl Drop for ActiveWrite<'_> {
     fn drop(&mut self) {
-        // Waking takes eight locks even without waiters. A later subscriber reads the new count
-        // anyway.
+        // Notify only if a task is waiting, because notifying takes eight locks. A later subscriber
+        // reads the new count anyway.
         self.0.send_if_modified(|count| {
             *count -= 1;
             self.0.receiver_count() > 0

@@ -27,7 +27,7 @@ pub trait Interceptor: Send + Sync + 'static {
     /// Reports a new client connection and returns its ID.
     fn on_connect(&self, caller: &Caller, dependency: &DependencyName) -> ConnectionId;
 
-    /// Reports the source and destination addresses of a client connection, and its own gate.
+    /// Reports the source address, destination address and gate of a client connection.
     fn on_accept(
         &self,
         connection: ConnectionId,
@@ -87,8 +87,8 @@ pub trait Interceptor: Send + Sync + 'static {
         let _ = (call, side, len, sha256, is_complete);
     }
 
-    /// Reports a failed TLS handshake on either side of the proxy. The system under test is not to
-    /// blame for the consequences.
+    /// Reports a failed TLS handshake on either side of the proxy. Failures that result from it are
+    /// not bugs in the system under test.
     fn on_tls_error(&self, reason: &str) {
         let _ = reason;
     }
@@ -105,7 +105,8 @@ pub trait Interceptor: Send + Sync + 'static {
         false
     }
 
-    /// Reports that a dependency sent a client a message on a channel that it listens to.
+    /// Reports a pub/sub message that a dependency pushed to a client, such as a PostgreSQL
+    /// `NOTIFY`.
     fn on_notify(
         &self,
         caller: &Caller,
@@ -151,8 +152,8 @@ pub trait Interceptor: Send + Sync + 'static {
         Box::pin(async { false })
     }
 
-    /// Reports that the client disconnected while the call was held on this side. A disconnect
-    /// while waiting for the reply counts as [`Side::After`].
+    /// Reports that the client disconnected during a call. `side` is where the call was held. A
+    /// disconnect while waiting for the reply counts as [`Side::After`].
     fn on_abandoned(&self, call: &Call, side: Side);
 }
 

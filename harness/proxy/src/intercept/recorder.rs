@@ -1,4 +1,5 @@
-//! An interceptor for proxy tests. It records events and makes the decisions that the test scripts.
+//! An interceptor for proxy tests. It records events and returns the decisions that the test
+//! supplies.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,7 +13,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::{Call, Interceptor, Reply, ReplyAction, RequestAction};
 
-/// Expires only if an expected event never happens.
+/// How long to wait for an expected event. Only a failing test waits this long.
 const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// An event that a proxy reported to its interceptor.
@@ -22,7 +23,7 @@ pub enum ProxyEvent {
     Disconnected(ConnectionId, String),
     Before(Arc<Call>),
     Forwarded(CallId, Extent),
-    /// The flag is whether the reply is deliverable.
+    /// A reply, and whether it is deliverable.
     After(CallId, Arc<Reply>, bool),
     Abandoned(CallId, Side),
     /// The proxy asked whether a call is delayed, and it was.
@@ -49,7 +50,7 @@ impl ProxyEvent {
                 format!("{kind}{suffix}")
             }
             Self::Abandoned(_, side) => format!("abandoned {side:?}"),
-            Self::Delayed(_) => "late".to_owned(),
+            Self::Delayed(_) => "delayed".to_owned(),
             Self::Streamed(side, _, _, true) => format!("streamed {side:?}"),
             Self::Streamed(side, _, _, false) => format!("truncated {side:?}"),
             Self::InvalidAnnouncement(_) => "invalid announcement".to_owned(),

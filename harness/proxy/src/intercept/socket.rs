@@ -111,8 +111,9 @@ pub async fn await_decision(
     Err(interrupted)
 }
 
-/// Writes to the dependency through the gate. It also reads from the dependency, which may block on
-/// sending a reply before it reads more. Buffers at most `read_ahead` bytes from the client.
+/// Writes to the dependency through the gate. Reads from the dependency at the same time, because
+/// it may stop reading until its reply has been consumed. Buffers at most `read_ahead` bytes from
+/// the client.
 pub async fn forward(
     bytes: &[u8],
     context: &ConnectionContext,

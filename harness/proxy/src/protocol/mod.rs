@@ -5,7 +5,7 @@ mod corrupt;
 pub use self::corrupt::corrupt;
 
 /// The text of error replies that the harness sends in place of a dependency.
-pub const INJECTED_ERROR_TEXT: &str = "rehearsal answers";
+pub const INJECTED_ERROR_TEXT: &str = "rehearsal injected error";
 
 /// Truncates text to about one line.
 pub fn truncate_line(text: &str) -> String {

@@ -55,7 +55,8 @@ impl Authority {
             .with_single_cert(vec![leaf], key.into())
             .map_err(io::Error::other)?;
         config.alpn_protocols = vec![b"http/1.1".to_vec(), b"postgresql".to_vec()];
-        // A client that closes with an unread session ticket would reset its connection.
+        // Send no session tickets. A client that closes without reading one would reset its
+        // connection.
         config.send_tls13_tickets = 0;
 
         let roots = rustls_native_certs::load_native_certs().certs;
@@ -109,7 +110,7 @@ fn issue(
     let mut leaf = certificate_params(&listen_ip, names)?;
     leaf.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     leaf.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    // Strict verification, the default since Python 3.13, requires it.
+    // Strict verification, the default since Python 3.13, requires this extension.
     leaf.use_authority_key_identifier_extension = true;
     let key = KeyPair::generate()?;
     let certificate = leaf.signed_by(&key, &Issuer::new(root, root_key))?;

@@ -26,7 +26,7 @@ pub use rehearsal_manifest::Verification;
 /// The TLS configuration for both sides of a proxy. By default, neither side uses TLS.
 #[derive(Clone, Default)]
 pub struct Tls {
-    /// Serves the clients that ask for TLS.
+    /// The authority for clients that request TLS.
     pub authority: Option<Arc<Authority>>,
     /// The dependency, if it is reached over TLS.
     pub remote: Option<Arc<Remote>>,

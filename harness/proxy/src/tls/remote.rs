@@ -73,8 +73,8 @@ impl Remote {
             .await
     }
 
-    /// Connects once, so that a bad certificate is reported before it looks like a failure of the
-    /// system under test.
+    /// Makes a test connection, so that a bad certificate is reported up front instead of looking
+    /// like a failure of the system under test.
     pub async fn probe(&self) -> io::Result<()> {
         let connecting = async {
             let mut stream = Stream::from(TcpStream::connect(self.address).await?);

@@ -12,7 +12,8 @@ use super::value::RespValue;
 use super::view::QueueEffect;
 use super::{correlation, describe};
 
-/// One command, or a whole transaction at its `EXEC`. Queued commands have no effect before then.
+/// One command, or a whole transaction. A transaction becomes a call at its `EXEC`, because queued
+/// commands have no effect before then.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RedisRequest {
     /// The commands that this call executes, in order. Never empty.

@@ -97,7 +97,7 @@ fn words(line: &[u8]) -> Result<Vec<Bytes>, MalformedResp> {
     Ok(words)
 }
 
-/// Commands that run a script. A script that names a queue may take elements from it.
+/// Commands that run a script. A script may take elements from any queue whose key it is given.
 const SCRIPT_COMMANDS: [&str; 3] = ["EVAL", "EVALSHA", "FCALL"];
 
 /// The assumed number of elements for a command that sets no limit.
@@ -125,8 +125,8 @@ impl Command {
         SCRIPT_COMMANDS.contains(&self.name.as_str())
     }
 
-    /// Returns `true` if the command names `key`. For a script, a namespace prefix also counts,
-    /// because scripts can build keys from it.
+    /// Returns `true` if `key` is one of the command's keys. For a script, a namespace prefix of
+    /// `key` also counts, because scripts can build keys from it.
     pub(super) fn touches_key(&self, key: &str) -> bool {
         self.keys().into_iter().any(|named| {
             key.as_bytes()
@@ -242,7 +242,7 @@ impl Command {
         READS.contains(&self.name.as_str())
     }
 
-    /// Returns `true` if the command takes elements, which are only known from its reply.
+    /// Returns `true` if the command takes elements from a key. Only its reply shows which ones.
     pub fn is_receive(&self) -> bool {
         is_receive(&self.name)
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
-use rehearsal_core::call::{Extent, Side as Boundary};
+use rehearsal_core::call::{Extent, Side};
 use rehearsal_process::sockets;
 use rehearsal_proxy::intercept::socket::{self, BufferedSocket, Interrupted, close_reason};
 use rehearsal_proxy::intercept::{
@@ -65,7 +65,7 @@ pub(super) struct RedisConnection {
     pub(super) script: Option<Script>,
     pub(super) view: Arc<QueueView>,
     commands: CommandParser,
-    /// The password with which the proxy logs in for this client.
+    /// The password that the proxy uses to log in on this client's behalf.
     password: Option<Arc<str>>,
 }
 
@@ -197,8 +197,8 @@ impl RedisConnection {
         Ok(())
     }
 
-    /// Replaces the password in a login as the default user. To clients, the server then looks like
-    /// one without a password, which accepts any login.
+    /// Substitutes the real password when a client logs in as the default user. The server then
+    /// appears to accept any password, as if it had none.
     fn with_password(&self, command: &Command) -> Option<Vec<u8>> {
         let password = self.password.as_ref()?;
         let mut args = vec![command.name.as_bytes()];
@@ -248,7 +248,7 @@ impl RedisConnection {
                 }
                 return self.send_reply(reply).await;
             }
-            // The client could not understand a reply from another protocol.
+            // The client could not understand a reply in another protocol.
             RequestAction::Respond(_) => return Err(CloseReason::Discarded(CloseMode::Close)),
         }
         self.send(&call, sent).await?;
@@ -267,7 +267,7 @@ impl RedisConnection {
         }
     }
 
-    /// Sends a duplicated request for the first time. Its reply is hidden from the client.
+    /// Forwards a duplicated request for the first time. The client never sees this reply.
     async fn send_first_of_duplicate(
         &mut self,
         call: &Arc<Call>,
@@ -312,7 +312,7 @@ impl RedisConnection {
             reason = self.client.wait_closed(MAX_BUFFERED_BYTES) => CloseReason::Client(reason),
             () = self.context.closing.cancelled() => CloseReason::Closing,
         };
-        interceptor.on_abandoned(call, Boundary::After);
+        interceptor.on_abandoned(call, Side::After);
         Err(ending)
     }
 
@@ -489,7 +489,7 @@ impl RedisConnection {
         let mut client = needs_drain.then_some(client);
         let interceptor = &context.proxy.interceptor;
         if let Some(call) = &late {
-            interceptor.on_abandoned(call, Boundary::After);
+            interceptor.on_abandoned(call, Side::After);
         }
         upstream.shutdown().await;
         let mut decision = futures::future::pending().boxed();

@@ -304,10 +304,10 @@ pub(crate) fn part_ids(
     ids
 }
 
-/// Returns the queue message ID of the stream entry that a part names.
+/// Returns the queue message ID of the stream entry that a part refers to.
 ///
-/// If the part's group is not a queue in the manifest, another group of the stream is used. It
-/// identifies the same message.
+/// If the part's consumer group is not declared in the manifest, another group of the same stream
+/// is used, because the entry belongs to the same message in every group.
 fn entry_message_id(
     manifest: &Manifest,
     dependency: &DependencyName,

@@ -21,7 +21,7 @@
 //! **Unsupported commands.** `MONITOR`, replication and `CLIENT REPLY` are rejected, because the
 //! proxy could no longer match replies to commands.
 //!
-//! **Scripts** are ordinary calls, identified by the keys that they name. The `script` module reads
+//! **Scripts** are ordinary calls, identified by their key arguments. The `script` module reads
 //! their effects on queues from the server.
 
 mod call;

@@ -14,8 +14,8 @@ use tokio::sync::OwnedMutexGuard;
 use super::client::encode_command;
 use super::value::{RespValue, Scanner};
 
-/// A script that lists the key, type, member, and score or value of every member of the keys that
-/// match its arguments.
+/// A script that takes glob patterns and returns one row for each member of each matching key. A
+/// row holds the key, its type, the member, and its score or value.
 const SNAPSHOT_SCRIPT: &str = include_str!("snapshot.lua");
 /// The number of replies to a wrapped script: `MULTI`, three queued commands and `EXEC`.
 const REPLY_COUNT: usize = 5;

@@ -115,7 +115,7 @@ impl RedisService {
         password.filter(|_| !self.claimed).map(Arc::from)
     }
 
-    /// Returns the URL for a client that connects to `at`.
+    /// Returns the URL for a client that connects to `address`.
     pub(crate) fn url(&self, at: SocketAddr) -> String {
         let ConnectionSettings {
             user,
@@ -162,8 +162,8 @@ impl RedisService {
         ports.extend(client.port());
     }
 
-    /// Handles a delivery whose consumer is gone. The element becomes visible again, is lost with
-    /// the call that popped it, or stays for the system to recover.
+    /// Handles a delivery whose consumer is gone. The element either becomes visible again, is lost
+    /// because it was popped, or stays in place for the system to recover.
     pub(crate) async fn expire(&self, receipt: &str) -> Result<Expiry, ClientError> {
         match self.view.handle_orphan(receipt) {
             OrphanAction::Stays => Ok(Expiry::Unchanged),
@@ -273,7 +273,8 @@ impl RedisService {
             let waiting = if let Some(RespValue::Integer(lag)) = field(b"lag") {
                 *lag
             } else {
-                // Redis does not report the lag once entries have been deleted, so count them.
+                // Redis does not report the lag once entries have been deleted, so count the unread
+                // entries.
                 let last = field(b"last-delivered-id")
                     .and_then(RespValue::text)
                     .cloned();

@@ -14,7 +14,7 @@ pub(super) enum Handling {
     PassThrough(Command),
     /// Forwarded without waiting, because its replies arrive as pushes.
     Subscription(Command),
-    /// Rejected with this message, because the proxy could not follow the connection afterward.
+    /// Rejected with this message, because the proxy could no longer match replies to commands.
     Rejected(&'static str),
 }
 

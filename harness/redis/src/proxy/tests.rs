@@ -38,7 +38,7 @@ fn lines(events: &[ProxyEvent]) -> Vec<String> {
                 reply.describe(),
                 if *delivered { "" } else { " (lost)" }
             ),
-            ProxyEvent::Delayed(id) => format!("late {}", commands(id)),
+            ProxyEvent::Delayed(id) => format!("delayed {}", commands(id)),
             ProxyEvent::Abandoned(id, side) => format!("abandoned {} {side:?}", commands(id)),
             _ => return None,
         })
@@ -203,11 +203,11 @@ async fn transaction_is_one_call_at_exec() {
     );
     // A rejected transaction is discarded on the server.
     fixture.decide(RequestAction::Respond(Reply::new(RedisReply::failed(
-        "LOADING rehearsal answers LOADING",
+        "LOADING rehearsal injected error LOADING",
     ))));
     let reply = exchange(&mut client, sent, "LOADING\r\n").await;
     assert!(
-        reply.ends_with("+QUEUED\r\n-LOADING rehearsal answers LOADING\r\n"),
+        reply.ends_with("+QUEUED\r\n-LOADING rehearsal injected error LOADING\r\n"),
         "{reply}"
     );
     assert_eq!(
@@ -258,12 +258,12 @@ async fn lost_reply_takes_effect_but_lost_request_does_not() {
     );
     assert!(fixture.query_directly("LLEN jobs").await.starts_with(":1"));
     fixture.decide_after(ReplyAction::Replace(Reply::new(RedisReply::failed(
-        "OOM rehearsal answers OOM",
+        "OOM rehearsal injected error OOM",
     ))));
     let mut client = fixture.client().await;
     assert_eq!(
         exchange(&mut client, "INCR n\r\n", "\r\n").await,
-        "-OOM rehearsal answers OOM\r\n"
+        "-OOM rehearsal injected error OOM\r\n"
     );
     assert_eq!(exchange(&mut client, "INCR n\r\n", "\r\n").await, ":2\r\n");
 }
@@ -305,7 +305,7 @@ async fn late_call_is_forwarded_after_disconnect() {
     client.write_all(b"LPUSH jobs a\r\n").await.unwrap();
     fixture.wait_for("before LPUSH jobs").await;
     drop(client);
-    fixture.wait_for("late LPUSH jobs").await;
+    fixture.wait_for("delayed LPUSH jobs").await;
     release.send(RequestAction::Forward).unwrap();
     fixture.wait_for("after 1 (lost)").await;
     assert!(fixture.query_directly("LLEN jobs").await.starts_with(":1"));

@@ -16,7 +16,7 @@ pub(super) fn collect<W: WorldInventory + AsMut<Rehearsal>>() -> Vec<Step> {
         .chain(steps_of_kind::<W, W::When>(StepKind::When))
         .chain(steps_of_kind::<W, W::Then>(StepKind::Then))
         .collect();
-    // The order of registration depends on the linker.
+    // Sort for a stable order, because the order of registration depends on the linker.
     steps.sort_by(|one, other| one.expression.cmp(&other.expression));
     steps
 }
@@ -52,7 +52,7 @@ where
             ))
         })?,
     };
-    // The macros turn a returned `Err` into a panic.
+    // `cucumber`'s macros turn a returned `Err` into a panic, which `serve` catches.
     let result = serve(world, async |handle| {
         *W::as_mut(&mut state) = handle;
         function(&mut state, context).await;
@@ -62,7 +62,7 @@ where
     result
 }
 
-/// Builds what `cucumber`'s own runner passes to a step function.
+/// Builds the context that `cucumber`'s own runner would pass to a step function.
 fn context(regex: &Regex, step: &StepText) -> Context {
     let captures = regex.captures(&step.text);
     let captures = captures.expect("the step library matched this text");

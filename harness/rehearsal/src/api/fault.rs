@@ -105,7 +105,7 @@ impl Fault {
         self
     }
 
-    /// Validates the fault as the built-in steps do.
+    /// Converts this to an engine fault, with the same validation as the built-in steps.
     pub(super) fn resolve(self, world: &ScenarioWorld) -> Result<fault::Fault, StepError> {
         let manifest = world.manifest();
         if self.times == Times::First(0) || self.effect == Effect::Delay(Duration::ZERO) {
@@ -134,7 +134,7 @@ impl Fault {
     }
 }
 
-/// An outage of a dependency of the manifest. It lasts from
+/// An outage of one of the manifest's dependencies. It lasts from
 /// [`Rehearsal::start_outage`](crate::Rehearsal::start_outage) to
 /// [`Rehearsal::end_outage`](crate::Rehearsal::end_outage).
 ///
@@ -192,7 +192,7 @@ impl Outage {
         Self::new(Effect::ErrorReply(error.to_owned()), dependency)
     }
 
-    /// Validates the outage as the built-in steps do.
+    /// Converts this to an engine fault, with the same validation as the built-in steps.
     pub(super) fn resolve(self, manifest: &Manifest) -> Result<fault::Fault, StepError> {
         let dependency = dependency(manifest, &self.dependency)?;
         steps::unconditional_outage(manifest, dependency, self.effect, self.is_status)
@@ -214,7 +214,7 @@ pub(super) fn dependency(manifest: &Manifest, name: &str) -> Result<DependencyNa
     lookup("dependency", manifest.dependencies.keys(), name)
 }
 
-/// Finds `name` among the manifest's names of one kind.
+/// Finds `name` in `known`, or returns an error that lists the known names of this `kind`.
 fn lookup<'m, N: Clone + ToString + 'm>(
     kind: &str,
     known: impl Iterator<Item = &'m N> + Clone,

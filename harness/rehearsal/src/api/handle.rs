@@ -1,8 +1,9 @@
 //! The handle through which the test author's code drives a scenario.
 //!
-//! The runner owns the world, so that it can close it whatever the author's code does. The handle
-//! only sends requests, which [`serve`] runs on the world. Errors and panics of the harness therefore
-//! never pass through the author's code, where they could be ignored or mistaken for a failed assertion.
+//! The runner owns the scenario's state (the "world"), so that it can clean up no matter what the
+//! test does. The handle only sends requests, which [`serve`] runs on the world. As a result,
+//! harness errors and panics never pass through test code, where they could be ignored or mistaken
+//! for a failed assertion.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
@@ -53,7 +54,7 @@ pub struct Rehearsal {
 }
 
 impl Rehearsal {
-    /// Declares messages: `M1`, `M1 and M3` or `M1 to M5`. They have the first kind under
+    /// Declares messages: `M1`, `M1 and M3` or `M1 to M5`. They use the first kind listed under
     /// `messages.kinds` in the manifest.
     pub async fn declare(&mut self, messages: &str) {
         let messages = fault::messages(messages);
@@ -146,8 +147,9 @@ impl Rehearsal {
     pub async fn history(&mut self) -> Vec<HistoryEntry> {
         self.call(async |world| {
             let live = world.wait_until_idle().await?.history();
-            // Only the file has every entry. Its final line is not written yet, so ignore that
-            // error.
+            // Read the file, because the in-memory history may have dropped entries. The run is
+            // still going, so the file looks truncated. That is only an error if entries are
+            // missing.
             let last = live.last();
             let (entries, end) =
                 history::read_partial(live.path()).map_err(StepError::harness_error)?;
@@ -185,7 +187,8 @@ impl Rehearsal {
         .await;
     }
 
-    /// Runs `action` on the world. If it fails, [`serve`] drops the caller, so this never returns.
+    /// Runs `action` on the world. If the action fails, this never returns: [`serve`] drops the
+    /// calling future and reports the error.
     async fn call<T: Send + 'static>(
         &mut self,
         action: impl AsyncFnOnce(&mut ScenarioWorld) -> StepResult<T> + Send + 'static,
@@ -249,7 +252,8 @@ pub(super) async fn serve(
         let result = AssertUnwindSafe(async { code(handle).await })
             .catch_unwind()
             .await;
-        // A request that the code abandoned still runs to completion.
+        // `Finish` is queued after any pending request, so a request that `code` stopped waiting
+        // for still runs to completion.
         let _ = sender.send(Request::Finish);
         Ok(result.map_err(|panic| StepError::failed(gherkin::claim_panic(&*panic))))
     };

@@ -33,7 +33,7 @@ const TEST_STEP: &str = "the test runs";
 
 /// Runs rehearsals of one manifest under `cargo test` or nextest.
 ///
-/// Relative paths start at the working directory, which Cargo sets to the package's root.
+/// Relative paths are resolved against the working directory, which Cargo sets to the package root.
 #[derive(Clone, Debug)]
 #[must_use = "a harness does nothing until you call `test` or `run_features`"]
 pub struct Harness {
@@ -207,7 +207,8 @@ impl Harness {
         repeat: &RerunCommand,
     ) -> Result<RunResult, Report> {
         let suite = Arc::new(self.suite()?);
-        // Blank lines put the step on the caller's line, for reports and annotations.
+        // Pad with blank lines so that the step's line number is that of the calling Rust code.
+        // Reports and CI annotations then point to the test.
         let padding = "\n".repeat(caller.line().saturating_sub(3) as usize);
         let text = format!("Feature: Rust tests\n{padding}Scenario: {name}\nWhen {TEST_STEP}\n");
         let feature = gherkin::read(&FeatureText::new(caller.file(), &text));

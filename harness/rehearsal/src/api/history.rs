@@ -36,7 +36,8 @@ impl HistoryEntry {
         self.0["stage"].as_str()
     }
 
-    /// Returns all fields. `seq` is the position from 1, and `at_us` the microseconds since the start.
+    /// Returns the entry as JSON. `seq` is its one-based position in the history, and `at_us` is
+    /// the time in microseconds since the start.
     pub fn json(&self) -> &Value {
         &self.0
     }

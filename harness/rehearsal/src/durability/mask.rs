@@ -17,13 +17,15 @@ pub enum Mask {
 }
 
 impl Mask {
-    /// Returns the mask under which the rows of two runs are equal, for the selected columns.
+    /// Returns the strictest mask that makes the rows of two runs equal. Only the columns that
+    /// `is_selected` accepts are considered.
     pub fn common(one: &[Value], other: &[Value], is_selected: &dyn Fn(&str) -> bool) -> Self {
         let names = names(one.iter().chain(other)).into_iter();
         let members = names.filter(|name| is_selected(name)).filter_map(|name| {
             let (one, other) = (members(one, name), members(other, name));
             let same = |mask: &Self| mask.lines(&one) == mask.lines(&other);
-            // Parallel runs can produce the same timestamp by chance.
+            // Never compare timestamps exactly: the two runs may have produced the same one by
+            // chance.
             let has_time = Self::Exact
                 .lines(&one)
                 .iter()
@@ -79,8 +81,8 @@ impl Mask {
     }
 }
 
-/// Replaces the values of each column that holds a secret with [`ANY`]. A masked value would
-/// never match the real one in a later run.
+/// Replaces the values in each column that holds a secret with [`ANY`]. Otherwise they would be
+/// redacted, and could never match the real values in a later run.
 pub fn without_secrets(lines: &[String], redactor: &Redactor) -> Vec<String> {
     let rows = lines.iter().filter_map(|it| serde_json::from_str(it).ok());
     let rows: Vec<Value> = rows.collect();

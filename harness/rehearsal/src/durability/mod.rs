@@ -12,7 +12,7 @@ use rehearsal_core::ids::MessageName;
 use rehearsal_engine::rehearsal::{DurableState, Row, Write};
 use rehearsal_manifest::Manifest;
 
-/// The cell value that expects no rows or writes.
+/// The table cell text that means "no rows or writes are expected".
 pub const NOTHING: &str = "nothing";
 
 /// The expected contents of one table, service or queue.
@@ -198,6 +198,7 @@ fn join_sorted(mut lines: Vec<String>) -> String {
     lines.join("\n")
 }
 
+/// Returns the rows of a table that contain a message ID, or all of its rows if `whole` is set.
 pub fn rows<'d>(durable: &'d DurableState, table: &str, whole: bool) -> Vec<&'d Row> {
     let unnamed = if whole { &durable.other_rows[..] } else { &[] };
     let rows = durable.rows.iter().chain(unnamed);
@@ -217,7 +218,7 @@ pub fn values(rows: &[&Row]) -> Vec<Value> {
         .collect()
 }
 
-/// Returns one line for each write to a service, skipping the writes of some messages.
+/// Returns one line for each write to a service, except for the writes of the `skipped` messages.
 pub fn writes(durable: &DurableState, service: &str, skipped: &[MessageName]) -> Vec<String> {
     let writes = durable.writes.iter();
     let service_writes = writes.filter(|write| write.service.as_str() == service);

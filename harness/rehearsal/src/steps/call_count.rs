@@ -162,7 +162,8 @@ async fn no_matching_call(
     Err(StepError::inconclusive(message))
 }
 
-/// Returns the most timestamps in any one-second window. `at` is sorted and in microseconds.
+/// Returns the highest number of timestamps in any one-second window. `timestamps` must be sorted
+/// and in microseconds.
 fn peak_rate(timestamps: &[u64]) -> usize {
     let mut first = 0;
     let windows = timestamps.iter().enumerate().map(|(last, now)| {

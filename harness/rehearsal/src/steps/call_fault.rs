@@ -143,7 +143,8 @@ fn definition(subject: &str, effect: &str) -> StepDefinition {
     )
 }
 
-/// Returns the parser for a [`phrase`]. `effect` builds the effect from the step's own parameter.
+/// Returns the argument parser for a step created by [`definition`]. `effect` builds the effect
+/// from the step's extra parameter, such as a signal or a duration.
 fn at_call<Param>(
     side: Option<Side>,
     effect: fn(Param) -> Effect,

@@ -48,7 +48,8 @@ fn definition(effect: &str) -> StepDefinition {
     fault_step("the client", effect, "when it submits {target}").fault()
 }
 
-/// Returns the parser for a [`phrase`]. `effect` builds the effect from the step's own parameter.
+/// Returns the argument parser for a step created by [`definition`]. `effect` builds the effect
+/// from the step's extra parameter, such as an HTTP status.
 fn at_submission<Param>(
     effect: fn(Param) -> Effect,
 ) -> impl Fn(&Manifest, Param, MessageFilter, Frequency) -> Result<Fault, StepError> + Clone {

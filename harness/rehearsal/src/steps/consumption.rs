@@ -14,7 +14,8 @@ use super::count::Count;
 use super::parameters::Frequency;
 use super::{Messages, ScenarioWorld, Step, StepResult, ensure};
 
-/// The most messages in one barrier. A barrier needs a fault for each pair of messages.
+/// The maximum number of messages in one barrier (`wait for each other`). A barrier needs a fault
+/// for each pair of messages.
 const MAX_BARRIER_SIZE: usize = 100;
 
 /// Returns the steps for consumption modes and barriers.
@@ -184,7 +185,7 @@ fn check_barrier_size(messages: usize) -> StepResult {
     Err(StepError::invalid(message).with_help("use fewer messages"))
 }
 
-/// Holds `message` the first time it reaches `at`, until `other` has reached a given stage.
+/// Holds `message` the first time it reaches `at`, until `other` has reached the stage `until`.
 fn hold_until(
     world: &mut ScenarioWorld,
     message: &MessageName,

@@ -19,7 +19,7 @@ use super::{ScenarioWorld, Step, StepResult};
 pub(super) const PROCESS: &str = "the {process}";
 pub(super) const CHILD: &str = "a child of the {process}";
 
-/// The location in a step that injects a fault at a stage.
+/// The part of a step expression that says where the fault is injected.
 const AT_STAGE: &str = "at {stage} of {target}";
 
 const KILLED: &str = "is killed";
@@ -181,7 +181,8 @@ fn definition(subject: &str, effect: &str) -> StepDefinition {
     fault_step(subject, effect, AT_STAGE)
 }
 
-/// Starts the definition of a fault. `{times}` can follow the location, precede it or be omitted.
+/// Creates a fault step with three word orders: `{times}` after the location, before it, or
+/// omitted.
 #[track_caller]
 pub(super) fn fault_step(subject: &str, effect: &str, location: &str) -> StepDefinition {
     let spellings = |effect: &str| {
@@ -204,7 +205,8 @@ pub(super) async fn arm(world: &mut ScenarioWorld, fault: Fault) -> StepResult {
     world.arm(fault)
 }
 
-/// Returns the parser for a [`phrase`]. `effect` builds the effect from the step's own parameter.
+/// Returns the argument parser for a step created by [`definition`]. `effect` builds the effect
+/// from the step's extra parameter, such as a signal or a duration.
 fn at_stage<Param>(
     effect: fn(Param) -> Effect,
 ) -> impl Fn(
@@ -304,7 +306,7 @@ fn check_has_stages(manifest: &Manifest, role: &RoleName) -> StepResult {
     Err(StepError::invalid(format!("the {role} has no stages")))
 }
 
-/// Returns the fault if its stage supports it.
+/// Checks that the fault's stage supports it, and returns the fault unchanged.
 pub(crate) fn validate(manifest: &Manifest, fault: Fault) -> Result<Fault, StepError> {
     if let Point::Stage { stage, .. } = &fault.scope.point {
         check_effect(manifest, stage, &fault.effect)?;

@@ -6,7 +6,7 @@ use rehearsal_checker::history::{Conclusion, Entry};
 use rehearsal_checker::timeline;
 use rehearsal_gherkin::{Evidence, Exit, ScenarioOutcome, Warning};
 
-/// Converts the verdict of the steps to its form in the history.
+/// Converts the verdict of the steps to the `Conclusion` that is recorded in the history.
 pub(super) fn conclusion(verdict: Exit) -> Conclusion {
     match verdict {
         Exit::Passed => Conclusion::Passed,
@@ -54,7 +54,8 @@ pub(super) fn collect_evidence(result: &CheckResult, outcome: &ScenarioOutcome) 
     };
     let errors = errors.map(|error| to_evidence(Exit::HarnessError, error));
     evidence.splice(0..0, errors);
-    // A missing event is only significant if the scenario ran to completion.
+    // Report inconclusive findings, such as an unconfirmed fault, only if all steps passed. A
+    // scenario that stopped early is expected to have them.
     if result.verdict == Verdict::Inconclusive && outcome.verdict == Exit::Passed {
         evidence.extend(
             result

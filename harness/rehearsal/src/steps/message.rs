@@ -83,8 +83,8 @@ pub(crate) async fn submit_in_order(world: &mut ScenarioWorld, messages: Message
 #[derive(Clone, Copy)]
 enum Concurrency {
     Exactly(usize),
-    /// [`MANY_AT_A_TIME`] if there are more than [`FEW`] messages and their order does not matter,
-    /// otherwise one.
+    /// [`DEFAULT_CONCURRENCY`] if there are more than [`MAX_SEQUENTIAL`] messages and their order
+    /// does not matter, otherwise one.
     Auto,
 }
 

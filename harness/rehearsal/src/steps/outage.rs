@@ -195,7 +195,8 @@ fn definition(behavior: &str, doc: &str) -> StepDefinition {
         .doc(format!("{doc} {table}"))
 }
 
-/// Returns the parser for a [`phrase`]. `effect` builds the effect from the step's own parameter.
+/// Returns the argument parser for a step created by [`definition`]. `effect` builds the effect
+/// from the step's extra parameter, such as an HTTP status.
 fn outage_parser<Param: Argument>(
     effect: fn(Param) -> Effect,
 ) -> impl Fn(&Manifest, DependencyName, Param, Option<Table>) -> Result<Fault, Vec<StepIssue>> + Clone

@@ -67,7 +67,8 @@ pub(super) fn definitions() -> Vec<Step> {
     ]
 }
 
-/// Returns the number of incarnations that got the signal, and the first receive after it.
+/// Returns the number of incarnations that got the signal, and the sequence number of the first
+/// receive that one of them started afterwards.
 fn received_after(entries: &[Entry], role: &RoleName, target: &str) -> (usize, Option<u64>) {
     let mut signaled: FxHashSet<&Incarnation> = FxHashSet::default();
     for entry in entries {

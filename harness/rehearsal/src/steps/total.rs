@@ -142,8 +142,9 @@ async fn check_deliveries(
     Ok(())
 }
 
-/// Checks that a queue total is observable. A manifest with `settle` may use a broker that has no
-/// proxy. For a system without any queue, these totals are simply zero.
+/// Checks that a queue total can be measured. A manifest with `settle` may use a broker that has no
+/// proxy, and the total would then wrongly read as zero. Without `settle`, a system with no queues
+/// really has totals of zero.
 fn check_observable(world: &ScenarioWorld, total: &str) -> StepResult {
     let queue_totals = [
         built_in_totals::LEFT_IN_QUEUE,

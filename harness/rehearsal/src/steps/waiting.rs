@@ -104,7 +104,8 @@ async fn expect_within(
     Ok(())
 }
 
-/// Runs a harness action with a timeout. `missing` describes the precondition that it waits for.
+/// Runs a harness action with a timeout. `missing` starts the timeout message, as in "M1 was not
+/// delivered".
 pub(super) async fn with_timeout(
     timeout: Duration,
     action: impl Future<Output = Result<(), RehearsalError>>,

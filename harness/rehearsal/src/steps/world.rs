@@ -1,4 +1,5 @@
-//! The state of one scenario. It collects a plan until a step needs the system, and then runs it.
+//! The state of one scenario. Early steps build up a plan, and the first step that needs the system
+//! starts it with that plan.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -57,7 +58,8 @@ impl ScenarioWorld {
         self.environment.manifest()
     }
 
-    /// Returns the plan, or an error about `what` if the system has already started.
+    /// Returns the plan for editing, or an error if the system has already started. `what` names
+    /// the thing being changed, for the error message.
     pub(super) fn plan(&mut self, what: &str) -> Result<&mut Plan, StepError> {
         if self.rehearsal.is_some() {
             return Err(StepError::invalid(format!(
@@ -291,7 +293,7 @@ impl ScenarioWorld {
         limits.idle.min(limits.step.mul_f64(0.75))
     }
 
-    /// Picks `count` distinct numbers from 1 to `among`, using the scenario's seed.
+    /// Picks `count` distinct numbers from 1 to `max`, using the scenario's seed.
     pub(super) fn choose(&self, count: u64, among: u64) -> Result<BTreeSet<u32>, StepError> {
         let (Ok(count), Ok(among)) = (usize::try_from(count), u32::try_from(among)) else {
             return Err(StepError::invalid(format!("{among} is too large")));
@@ -425,7 +427,8 @@ impl ScenarioWorld {
             let definition = self.manifest().totals.get(name);
             let always = definition.and_then(|definition| definition.always);
             for (label, value) in values {
-                // Omit totals that have their usual `always` value.
+                // Omit totals that match their `always` value, because they add nothing to the
+                // report.
                 if always == Some(*value) {
                     continue;
                 }

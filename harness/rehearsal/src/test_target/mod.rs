@@ -238,7 +238,7 @@ pub(crate) fn report_options(target: &Target, rerun: RerunCommand) -> ReportOpti
         reports: target.reports.clone(),
         rerun,
         keep: Keep::default(),
-        // Annotations come after what the target itself prints.
+        // `try_run` writes the annotations itself, after the test results.
         ci: Ci {
             annotations: false,
             ..ci

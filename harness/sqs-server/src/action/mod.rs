@@ -56,8 +56,8 @@ impl From<Vec<u8>> for ActionResponse {
     }
 }
 
-/// The response to a deletion, with the actual outcomes. The response reports all of them as
-/// successful.
+/// The response to a deletion, together with the actual outcomes, all of which the client sees as
+/// success.
 #[derive(Debug)]
 struct DeleteResponse<R> {
     reply: R,

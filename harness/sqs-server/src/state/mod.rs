@@ -3,7 +3,7 @@
 //!
 //! Every operation first advances time. Events that were due in the meantime, such as the end of a
 //! visibility timeout or retention period, are applied in chronological order. The result does not
-//! depend on when they are applied, which keeps replays exact.
+//! depend on how often time is advanced, which keeps replays exact.
 
 mod config;
 mod counts;
@@ -166,7 +166,8 @@ impl QueueStore {
         }
     }
 
-    /// Returns the next time at which a message may become visible in this queue without a call.
+    /// Returns the next time at which a timer or move task may make a message visible in this
+    /// queue.
     pub(crate) fn next_due(&self, name: &str) -> Option<Timestamp> {
         let queue = self.queues.get(name).and_then(Queue::next_due);
         queue.into_iter().chain(self.next_move_due()).min()
@@ -572,7 +573,7 @@ impl QueueStore {
             })
     }
 
-    /// Moves the messages that running tasks are due to have moved by now.
+    /// Runs all steps of the running move tasks that are due by `now`.
     fn advance_move_tasks(&mut self, now: Timestamp) {
         if self
             .transfers

@@ -36,12 +36,12 @@ pub(super) fn check_name(name: &str, fifo: bool) -> Result<(), ApiError> {
 pub(crate) fn check_tags(tags: &BTreeMap<String, String>) -> Result<(), ApiError> {
     let invalid = |reason: &str| Err(ApiError::new(ErrorCode::InvalidParameterValue, reason));
     if tags.len() > 50 {
-        return invalid("A queue has at most 50 tags.");
+        return invalid("A queue can have at most 50 tags.");
     }
     for (key, value) in tags {
         let length = key.chars().count();
         if !(1..=128).contains(&length) || value.chars().count() > 256 {
-            return invalid("A tag's key has 1 to 128 characters and its value at most 256.");
+            return invalid("A tag key must have 1 to 128 characters, and a value at most 256.");
         }
         if key.to_ascii_lowercase().starts_with("aws:") {
             return invalid("A tag's key must not start with aws:.");

@@ -157,7 +157,8 @@ impl Dialect for SqsDialect {
     }
 
     fn sign(&self, message: &mut RequestMessage) {
-        // Sign only SQS actions, because only their queue names have been restricted to this run.
+        // Sign only SQS actions. Other requests are not rewritten, so they could reach queues
+        // outside this run.
         if let (Some(signer), Some(_)) = (&self.signer, message.headers.get("x-amz-target")) {
             signer.sign(message);
         }

@@ -42,7 +42,8 @@ impl Origin {
     }
 }
 
-/// Substrings for a quick check. A body that contains none of them needs no rewriting.
+/// Substrings for a quick check. A body that contains none of them needs no rewriting. `ueueUrl`
+/// matches both `QueueUrl` and `queueUrls`.
 const MARKERS: [&str; 3] = ["ueueUrl", "QueueName", "arn:"];
 
 /// The attribute that holds the source queue of a dead letter.

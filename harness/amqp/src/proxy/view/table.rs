@@ -109,8 +109,8 @@ impl MessageTable {
         self.update_indexes(index, false);
         let queued = &mut self.all[index];
         apply(queued);
-        // Drop the body to save memory, because a lookup by body supplies it again. A binary body
-        // is kept, because lookups use text.
+        // Drop the body to save memory. `find_by_body` can restore it from its argument, but only
+        // if the body is text.
         if queued.state == MessageState::Gone
             && !queued.unconfirmed
             && str::from_utf8(&queued.message.body).is_ok()

@@ -18,8 +18,8 @@ pub(super) fn ambiguities(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Findin
     ambiguities
 }
 
-/// Detects that clients got job IDs that no call of the system contains, while the system handled
-/// unattributed queue messages. The system probably works with different IDs.
+/// Detects a mismatch of job IDs: the IDs that clients received never appear in the system's calls,
+/// and some queue messages match no job. The system probably uses different IDs internally.
 fn unused_job_ids(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let is_unattributed = |event: &Event| {
         matches!(
@@ -94,7 +94,7 @@ fn unused_job_ids(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     )]
 }
 
-/// Detects external writes without a job ID. Duplicates among them cannot be found.
+/// Detects external writes without a job ID, which cannot be checked for duplicates.
 fn writes_without_job(ledger: &Ledger) -> Option<Finding> {
     let writes = ledger.unattributed_writes.iter();
     let seqs: Vec<u64> = writes
@@ -173,9 +173,9 @@ fn stages_without_delivery(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Findi
             continue;
         };
         let received_by_role = received.get(&incarnation.role);
-        let hits = received_by_role.is_some_and(|all| !all.contains(message))
+        let is_undelivered = received_by_role.is_some_and(|all| !all.contains(message))
             && !created.contains(message);
-        if let (true, Some(dependency)) = (hits, inferred(stage)) {
+        if let (true, Some(dependency)) = (is_undelivered, inferred(stage)) {
             let hits = found.entry((stage, &incarnation.role));
             let hits = hits.or_insert_with(|| UndeliveredHits::new(dependency));
             hits.seqs.push(entry.seq);

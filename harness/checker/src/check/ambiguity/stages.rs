@@ -136,8 +136,9 @@ fn unobserved_totals(evidence: Evidence<'_>, stages: &StageHits<'_>) -> Vec<Find
         .collect()
 }
 
-/// Detects a total of a terminal stage whose reported value exceeds the observed one by exactly the
-/// number of unfinished messages. A call without a stage probably finishes messages too.
+/// Detects a missing terminal stage. If the system reports more finished messages than the harness
+/// observed, and the difference equals the number of unfinished messages, a call that has no stage
+/// probably finished them.
 fn undeclared_terminal_calls(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let unsettled = ledger.unsettled(None);
     let snapshot = last_snapshot(evidence);
@@ -213,7 +214,7 @@ fn unmatched_terminal_stages(
 ) -> Vec<Finding> {
     let unsettled = BTreeSet::from_iter(ledger.unsettled(None));
     let terminal = &evidence.manifest.terminal;
-    // Observing the terminal stages of one subscriber does not validate those of another.
+    // Check each subscriber separately: a hit for one says nothing about the patterns of another.
     let is_unseen = |state: &&Terminal| {
         let all = terminal.values();
         let mut alike =
@@ -306,11 +307,12 @@ fn similar_stages<'e>(
         .collect()
 }
 
-/// The Jaro-Winkler similarity from which two words count as a possible typo.
+/// The Jaro-Winkler similarity at or above which two words count as a possible typo.
 const TYPO_SIMILARITY: f64 = 0.85;
 
-/// Returns whether a pattern may have been meant for a call with these actions. That requires the
-/// same method or action, or a statement whose first words differ only in spelling.
+/// Returns whether a pattern looks like a failed attempt to match a call with these actions. The
+/// call must have the same method or action, or a statement whose first words differ only in
+/// spelling.
 fn is_similar(pattern: &Pattern, actions: &[String]) -> bool {
     let wanted = match pattern {
         Pattern::Statement(text) | Pattern::Transaction(text) => text.to_lowercase(),

@@ -59,8 +59,8 @@ fn undeclared_subscriber(evidence: Evidence<'_>, ledger: &Ledger) -> Option<Find
     let hops = Hops::new(evidence, ledger);
     let (message, fork) = ledger.accounts.keys().find_map(|message| {
         let fork = Fork::find(evidence, ledger, &hops, message)?;
-        // `early_delete: off` lets one terminal state cover all queues, but it does not allow
-        // several.
+        // With `early_delete: off`, one terminal state may cover all queues. Reaching several is
+        // still ambiguous.
         let is_allowed = manifest.findings.early_delete == Level::Off
             && !fork.explains(ledger.subscriber_accounts_of(message).next()?.account);
         (!is_allowed).then_some((message, fork))
@@ -95,9 +95,10 @@ fn may_have_forks(manifest: &Manifest) -> bool {
 /// A job that was sent to several queues in parallel, at least one of which has no declared
 /// subscriber.
 pub(in crate::check) struct Fork<'h> {
-    /// The deleted queue message without a subscriber, and one that was sent in parallel to it.
+    /// Two parallel sends. The first went to a queue without a subscriber, and its message was
+    /// deleted.
     sends: [&'h SendRecord<'h>; 2],
-    /// Whether the receivers of more than one of the queues can finish the job or have forwarded
+    /// Whether more than one of the queues has a receiver that can finish the job or has forwarded
     /// it.
     several_can_finish: bool,
 }
@@ -142,9 +143,9 @@ impl<'h> Fork<'h> {
         })
     }
 
-    /// Returns whether several terminal states in one generation could be one per subscriber. Their
-    /// exact number is not reliable, because a repeated write counts again if another write came in
-    /// between.
+    /// Returns whether this fork explains several terminal states in one generation, as one per
+    /// subscriber. Their number is not compared, because a repeated write is counted again if
+    /// another write came in between.
     pub(in crate::check) fn explains(&self, account: &Account) -> bool {
         let mut generation = 0..account.generations.len().max(1);
         self.several_can_finish

@@ -1,9 +1,9 @@
-//! Splits the account of each job among its subscribers. It does nothing unless the manifest
-//! declares subscribers.
+//! Splits the account of each job among its subscribers. Only used if the manifest declares
+//! subscribers.
 //!
-//! A queue message belongs to the subscriber whose queue it was in, and a terminal state to the one
-//! that its `subscriber` key names. Any other send, terminal state or parking belongs to the
-//! subscriber whose message the caller had received. Retries, relays and dead letters therefore
+//! A queue message belongs to the subscriber that owns its queue. A terminal state belongs to the
+//! subscriber named by its `subscriber` key. Every other send or stage hit belongs to the
+//! subscriber whose message the calling process had received, so retries, relays and dead letters
 //! stay with their original subscriber.
 
 use indexmap::IndexMap;
@@ -206,8 +206,8 @@ fn split_account(
         .chain(delivered)
         .chain(stage_hits)
         .collect();
-    // The sort is stable, so a message that is first seen at its delivery is sent before it is
-    // delivered.
+    // If a message was first seen at its delivery, both steps have the same sequence number. The
+    // stable sort keeps the send first.
     steps.sort_by_key(|(at, _)| *at);
     let mut splitter = Splitter {
         evidence,
@@ -330,8 +330,8 @@ impl<'a> Splitter<'a> {
             account.parked_at = Some(at);
         }
         if let Some((terminal, _)) = terminal {
-            // The repeated write may have been made for another subscriber, so the first one here
-            // counts.
+            // The write that this one repeats may belong to another subscriber, so always count a
+            // subscriber's first terminal state.
             let repeats = *repeats && !account.terminals.is_empty();
             account.record_terminal((at, *call), terminal, repeats);
         }

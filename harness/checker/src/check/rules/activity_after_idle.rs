@@ -16,8 +16,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         return Vec::new();
     };
     let since = entries[observing].seq;
-    // An event is late if all subscribers of the job have finished, or if those that it concerns
-    // have.
+    // An event is late if the job has finished for every subscriber, or at least for those that the
+    // event concerns.
     let is_finished = |message: &Option<_>, concerns: &dyn Fn(&Account) -> bool| {
         let all_finished = |filter: &dyn Fn(&SubscriberAccount<'_>) -> bool| {
             let views = message

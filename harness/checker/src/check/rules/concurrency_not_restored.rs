@@ -49,7 +49,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
                 .rev()
                 .find(|poll| poll.incarnation == *incarnation)?;
             // A message stops being in flight when its delete is answered, but the process may have
-            // sized its poll before it saw that reply. So use the peak count.
+            // sized its poll before it saw that reply. The peak count allows for that.
             let concurrency = poll.max_messages as usize + poll.peak_in_flight;
             let is_wrong = poll.max_messages > *configured
                 || (concurrency < *configured as usize && poll.max_messages < MAX_BATCH_SIZE);

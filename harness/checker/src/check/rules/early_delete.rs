@@ -48,8 +48,8 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
     };
     let mut views: Vec<SubscriberAccount<'l>> =
         ledger.subscriber_accounts().filter(has_early).collect();
-    // If a delete before the forward actually lost a message, report only that one. The other
-    // messages have the same bug and were lucky.
+    // If an early delete actually lost a message, omit the messages that were only forwarded late.
+    // They show the same bug without the loss.
     let is_lost =
         |view: &SubscriberAccount<'_>| view.is_unsettled() && view.account.undeleted().is_empty();
     if views.iter().any(is_lost) {

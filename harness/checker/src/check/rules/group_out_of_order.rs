@@ -50,7 +50,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             let Some(receive) = table.latest_before(later.message_id, *finished_at) else {
                 continue;
             };
-            // Only messages in the same batch can be overtaken, and a group may have thousands.
+            // Only a message in the same batch can be overtaken, so avoid scanning the whole group,
+            // which may have thousands.
             let same_batch = batches[&receive.call]
                 .iter()
                 .filter_map(|id| numbers.get(id));

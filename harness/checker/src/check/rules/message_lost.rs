@@ -1,5 +1,5 @@
-//! Rule `message-lost`: every accepted job reaches a terminal state, or is still waiting to be
-//! sent, in a queue, or parked. This applies to each subscriber separately.
+//! Rule `message-lost`: every accepted job reaches a terminal state, unless it is parked, still in
+//! a queue, or not yet sent. This applies to each subscriber separately.
 
 use std::collections::BTreeMap;
 
@@ -113,8 +113,9 @@ impl<'e> Cutoffs<'e> {
         cutoffs
     }
 
-    /// Returns whether a job without queue messages can no longer finish. A process that deleted
-    /// early may still be working on it, until the system is idle or every such process has exited.
+    /// Returns whether a job whose queue messages were all deleted can no longer finish. A process
+    /// that deleted a message early may still be working on the job, so this holds only once the
+    /// system is idle or all deleting processes have exited.
     fn is_final_for(&self, account: &Account) -> bool {
         let last = account.deletions.iter().map(|deletion| deletion.at).max();
         let all_exited = account.deletions.iter().all(|deletion| {

@@ -78,8 +78,8 @@ macro_rules! rules {
                 }
             }
 
-            /// Returns whether a violation rests on the absence of an event, which the harness may
-            /// have missed.
+            /// Returns whether a violation depends on the absence of an event, which the harness
+            /// may have missed.
             pub(super) fn rests_on_absence(self) -> bool {
                 match self {
                     $(Self::$rule => Basis::$basis == Basis::Absence,)*

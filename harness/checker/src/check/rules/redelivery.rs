@@ -79,8 +79,7 @@ struct Tracker<'e> {
     /// The redeliveries, by the receipt of the earlier delivery.
     redelivered: FxHashMap<&'e str, Redelivered<'e>>,
     callers: FxHashMap<CallId, (u64, &'e Incarnation)>,
-    /// The queue messages that were ever held for each message. This avoids scanning `holds`, which
-    /// can have thousands of entries.
+    /// The keys of `holds` for each message. This index avoids scanning thousands of entries.
     ids_by_message: FxHashMap<&'e str, Vec<&'e str>>,
     /// The entry of each owner's latest poll.
     last_polls: FxHashMap<&'e Incarnation, u64>,

@@ -23,8 +23,8 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
             .filter(|order| order.stage == *stage)
         {
             let count = |stage| counts.get(stage).copied().unwrap_or_default();
-            // An unattributed hit needs an earlier hit of the required stage that no other hit has
-            // used.
+            // For an unattributed hit, only the counts can be compared: the required stage must
+            // have at least as many hits.
             let is_in_order = match message {
                 Some(message) => reached.contains(&(&order.after, message)),
                 None => count(stage) <= count(&order.after),

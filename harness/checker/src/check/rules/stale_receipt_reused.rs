@@ -17,7 +17,7 @@ const MAX_RACING_CALLS: usize = 1;
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let lost_replies = lost_replies(evidence);
     let table = ledger.deliveries();
-    // By receipt: the entry that settled it, and the owner's later calls with it.
+    // Maps each receipt to the entry of its delete or release, and to its owner's later calls.
     let mut late_uses: FxHashMap<&str, (u64, Vec<u64>)> = FxHashMap::default();
     for entry in evidence.entries {
         let Event::Called {

@@ -153,7 +153,8 @@ fn latest<'t, 'e>(
     periods[..started].iter_mut().rfind(|one| one.owner == by)
 }
 
-/// Returns the calls that send, receive, delete or extend messages. These do not count as work.
+/// Returns the calls that send, receive, delete or extend messages. Such calls do not count as
+/// work.
 fn queue_calls(evidence: Evidence<'_>) -> FxHashSet<CallId> {
     let entries = evidence.entries.iter();
     entries
@@ -167,8 +168,8 @@ fn queue_calls(evidence: Evidence<'_>) -> FxHashSet<CallId> {
         .collect()
 }
 
-/// Decides what counts as work. If the manifest defines attempts, then attempts, checkpoints,
-/// external writes and terminal states count. Otherwise every change does.
+/// Decides what counts as work. If the manifest has an `attempts` section, only attempt starts,
+/// checkpoints, external writes and terminal states count. Otherwise every change does.
 struct Work<'e> {
     manifest: &'e Manifest,
     attempts: Option<&'e StageCount>,

@@ -18,7 +18,7 @@ use crate::history::{Event, ExitCause};
 /// The findings for all unexpected exits.
 #[derive(Default)]
 pub(in crate::check) struct UnexpectedExits {
-    /// The exits that are the system's fault.
+    /// The exits that are blamed on the system.
     pub(in crate::check) violations: Vec<Violation>,
     /// The exits that the harness cannot explain.
     pub(in crate::check) errors: Vec<Finding>,
@@ -34,7 +34,7 @@ enum Excuse {
     MayBeExpected,
 }
 
-/// The key by which exits are grouped: the instance, the excuse and the exit status.
+/// The key by which exits are grouped: the instance, the exemption and the exit status.
 type GroupKey<'a> = ((&'a RoleName, u32), Excuse, String);
 
 /// Identical exits of one instance.

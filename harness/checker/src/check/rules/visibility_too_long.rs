@@ -14,10 +14,11 @@ use crate::check::{Evidence, Ledger, Rule, Violation};
 use crate::history::Event;
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
-    // By call: the timeout that a receive requested, and the timeout that a fault substituted.
+    // The visibility timeout that each receive call requested, and the one that a fault set
+    // instead.
     let mut receives: FxHashMap<CallId, u64> = FxHashMap::default();
     let mut extended: FxHashMap<CallId, u64> = FxHashMap::default();
-    // By receipt: the time at which the timeout was set, and its length in seconds.
+    // Maps each receipt to the time at which its timeout was set, and to the timeout in seconds.
     let mut timeouts: FxHashMap<&str, (u64, u64)> = FxHashMap::default();
     let mut exited: BTreeSet<&Incarnation> = BTreeSet::new();
     let mut violations = Vec::new();

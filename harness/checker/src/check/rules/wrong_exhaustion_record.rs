@@ -1,8 +1,8 @@
 //! Rule `wrong-exhaustion-record`: the record of a job that exhausted its attempts is correct.
 //!
-//! The recorded count equals the limit, and at least that many attempts were observed. The content
-//! is preserved byte for byte, and the last stage is named. This also applies to messages in a
-//! dead-letter queue.
+//! The recorded count must equal the limit, and at least that many attempts must have been
+//! observed. The record must preserve the content byte for byte and name the last stage. This also
+//! applies to messages in a dead-letter queue.
 
 use rehearsal_core::ids::MessageName;
 use rustc_hash::FxHashMap;

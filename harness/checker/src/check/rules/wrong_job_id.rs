@@ -65,8 +65,8 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
 /// may have been lost. If it really was never stored, `message-lost` reports it.
 struct Durable<'e> {
     by_message: FxHashMap<&'e MessageName, u64>,
-    /// The first unattributed hit. An ID may be unknown until a client receives it, so this hit
-    /// could belong to any message.
+    /// The first hit of the stage that has no message. It could belong to any message, because a
+    /// job ID may be unknown until a client receives it.
     unattributed: Option<u64>,
 }
 
@@ -101,7 +101,8 @@ impl<'e> Durable<'e> {
     }
 }
 
-/// Returns the messages that each job was created for, as far as stages capture job IDs.
+/// Returns the messages that each job was created for. Only stages that capture a job ID provide
+/// this information.
 fn created_jobs(evidence: Evidence<'_>) -> FxHashMap<&str, Vec<&MessageName>> {
     let mut created: FxHashMap<&str, Vec<&MessageName>> = FxHashMap::default();
     for entry in evidence.entries {

@@ -1,5 +1,5 @@
-//! The options that select the tests of an exploration. They are saved with the run, because
-//! resuming with different options would discard its results.
+//! The options that select the tests of an exploration. They are saved with the run, so that
+//! `--resume` continues with the same tests.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;

@@ -70,9 +70,9 @@ pub(super) fn calls_of(
     calls
 }
 
-/// Returns the indexes of the calls that process the target message. These are the calls that
-/// contain its ID, and anonymous calls that the same incarnation makes between them. Timers are
-/// excluded, because they would make the plan differ between runs.
+/// Returns the indexes of the calls that process the target message: the calls that contain its ID,
+/// and any calls without an ID that the same incarnation makes in between. Timers are excluded,
+/// because they would make the plan differ between runs.
 fn processing_calls(sites: &[&SurveyedCall], target: &MessageName) -> BTreeSet<usize> {
     let mut spans: BTreeMap<&Incarnation, (usize, usize)> = BTreeMap::new();
     for (index, site) in sites.iter().enumerate() {
@@ -145,7 +145,7 @@ fn crash_point(
         same().filter(|(at, messages)| *at <= index && (anonymous || messages.contains(target)));
     let mut nth = u32::try_from(counted.count()).ok()?;
     let message = (!anonymous).then(|| target.clone());
-    // The number of polls before a message arrives varies, but there is always a first one.
+    // The number of polls varies between runs, so only the first poll is a reliable target.
     if anonymous && is_poll(name, sites, handled) {
         nth = nth.min(1);
     }
@@ -246,7 +246,7 @@ pub(super) fn merged(calls: &[Call]) -> Vec<CrashPointGroup> {
     groups
 }
 
-/// Builds a group, represented by its first crash point that has a message.
+/// Builds a group. The first crash point that belongs to a message is the one that is tested.
 fn to_group(mut group: Vec<CrashPoint>) -> Option<CrashPointGroup> {
     if group.is_empty() {
         return None;

@@ -31,7 +31,7 @@ impl Fixture {
         }
     }
 
-    /// Opens a connection and returns it with the token prefix of the stage paths.
+    /// Opens a connection. Also returns the `/TOKEN` prefix that every request path needs.
     async fn client(&self) -> (Peer, String) {
         let url = self.checkpoint.url();
         let (address, token) = url

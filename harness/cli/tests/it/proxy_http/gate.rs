@@ -1,4 +1,5 @@
-//! Once its gate is closed, no data from an incarnation reaches the dependency.
+//! Tests the gate, which the harness closes just before it kills a process. After that, no data
+//! from the process may reach the dependency.
 
 use std::sync::Arc;
 

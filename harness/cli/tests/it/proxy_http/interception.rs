@@ -203,7 +203,7 @@ async fn delayed_call_is_forwarded_after_disconnect() {
     client.send(GET).await;
     fixture.recorder.wait_for("before").await;
     drop(client);
-    fixture.recorder.wait_for("late").await;
+    fixture.recorder.wait_for("delayed").await;
     assert!(fixture.dependency.has_no_connection());
     release.send(RequestAction::Forward).unwrap();
     let mut peer = fixture.dependency.accept().await;
@@ -215,7 +215,7 @@ async fn delayed_call_is_forwarded_after_disconnect() {
     assert_eq!(
         fixture.recorder.labels()[2..],
         [
-            "late",
+            "delayed",
             "forwarded Full",
             "abandoned After",
             "after undeliverable",
@@ -261,7 +261,7 @@ async fn reply_after_disconnect_is_undeliverable() {
             .labels()
             .contains(&"disconnected".to_owned())
     );
-    // It can still reply.
+    // The dependency can still reply.
     peer.send(REPLY).await;
     fixture.recorder.wait_for("after undeliverable").await;
     // The disconnect is reported only after the dependency has closed its side too.

@@ -105,7 +105,7 @@ proptest! {
     }
 
     #[test]
-    fn garbage_from_a_client_neither_hangs_nor_panics(
+    fn survives_garbage_from_client(
         start in prop_oneof![Just(""), Just("GET / HTTP/1.1\r\n"), Just("POST / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n")],
         garbage in vec(any::<u8>(), 0..400),
     ) {
@@ -129,7 +129,7 @@ proptest! {
     }
 
     #[test]
-    fn garbage_from_a_dependency_neither_hangs_nor_panics(
+    fn survives_garbage_from_dependency(
         start in prop_oneof![Just(""), Just("HTTP/1.1 200 OK\r\n"), Just("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n")],
         garbage in vec(any::<u8>(), 0..400),
     ) {

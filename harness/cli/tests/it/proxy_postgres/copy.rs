@@ -104,7 +104,7 @@ async fn rejected_rows_do_not_affect_next_call() {
     raw.send(&raw::query("COPY t (id) FROM STDIN")).await;
     raw.tags_until(b'G').await;
     let bad = raw::frame(b'd', b"not a number\n");
-    // The rest of the second frame, and more frames, arrive after the round trip has ended.
+    // Split the second frame, so that data keeps arriving after the server has reported the error.
     let second = raw::frame(b'd', b"4\n5\n");
     raw.send(&[&bad[..], &second[..7]].concat()).await;
     assert_eq!(raw.tags_until(b'Z').await, "EZ");

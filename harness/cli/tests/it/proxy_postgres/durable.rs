@@ -1,4 +1,4 @@
-//! Durable writes that cannot be derived from the command tag alone.
+//! Cases in which the command tag alone does not show which writes were committed.
 
 use std::sync::Arc;
 

@@ -115,7 +115,7 @@ async fn delayed_call_is_forwarded_after_disconnect() {
     raw.send(&raw::query("INSERT INTO t VALUES (1)")).await;
     fixture.recorder.wait_for_call("(1)").await;
     drop(raw);
-    fixture.recorder.wait_for("late").await;
+    fixture.recorder.wait_for("delayed").await;
     assert!(fixture.rows().await.is_empty());
     release.send(()).unwrap();
     assert_eq!(fixture.recorder.wait_for_abandon().await, Side::After);

@@ -1,4 +1,5 @@
-//! Protocol mutations. Each test compares the client's reply with the database's contents.
+//! Protocol mutations, in which the proxy makes the database appear to misbehave. Each test
+//! compares the client's reply with the database's contents.
 
 use std::time::Duration;
 

@@ -62,8 +62,8 @@ pub fn find() -> Option<PathBuf> {
         })
 }
 
-/// Returns the UID and GID to run the server as when the test runs as root, which PostgreSQL
-/// rejects.
+/// Returns an unprivileged UID and GID if the test runs as root, because PostgreSQL refuses to run
+/// as root.
 fn account() -> Option<(u32, u32)> {
     if !nix::unistd::geteuid().is_root() {
         return None;

@@ -246,7 +246,7 @@ async fn tracks_each_statement_of_simple_query() {
     // An error rolls back the whole implicit transaction.
     raw.query("INSERT INTO t VALUES (3); SELECT 1 / 0").await;
     assert!(fixture.recorder.durable().is_empty());
-    // It does not roll back an earlier explicit commit.
+    // An error does not roll back an earlier explicit commit.
     let sql = "BEGIN; INSERT INTO t VALUES (4); COMMIT; INSERT INTO t VALUES (5); SELECT 1 / 0";
     raw.query(sql).await;
     assert_eq!(fixture.recorder.durable(), ["INSERT INTO t VALUES (4)"]);

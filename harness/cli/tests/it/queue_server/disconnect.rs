@@ -29,8 +29,8 @@ async fn send_after_aborted_poll_stays_visible() {
         let stream = poll(server.address(), &url);
         let pause = Duration::from_micros(random.random_range(0..1_500));
         tokio::time::sleep(pause).await;
-        // Dropping is not enough: a process that another test just forked may still hold the
-        // socket.
+        // Dropping the stream is not enough: a process that another test just forked may still hold
+        // the socket.
         stream.shutdown(Shutdown::Both).unwrap();
         drop(stream);
         let send = json!({ "QueueUrl": url, "MessageBody": round.to_string() });

@@ -1,7 +1,8 @@
 //! Kills one child of a process, as the kernel does when memory runs out.
 //!
-//! The victim is the child that owns the held call's connection. Its gates close before it is
-//! killed, and the call is dropped only after it has exited. The other children keep running.
+//! The victim is the child that owns the held call's connection. The proxies stop forwarding its
+//! traffic before it is killed, and the call is dropped only after the child has exited. The other
+//! children keep running.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -86,7 +86,7 @@ impl FaultEffects {
         }
         if let Some(killer) = killer {
             for entry in grouped.dispositions {
-                // A killed process loses the call or its reply anyway.
+                // The kill loses the request or its reply too, so these faults count as confirmed.
                 if matches!(entry.effect, Effect::LoseRequest | Effect::LoseReply) {
                     pending.remove(entry.fault);
                     self.log.confirm(
@@ -223,7 +223,7 @@ impl FaultEffects {
             .as_ref()
             .map(|disposition| &disposition.injection.decision);
         let injected = match (effect, decision) {
-            // The harness makes this call itself, regardless of the fate of the original.
+            // The harness makes this call itself, whatever happens to the original call.
             (Effect::Replay(delay), _)
                 if call.request.inner().repeater() == Some(Repeater::Engine) =>
             {
@@ -418,7 +418,7 @@ impl GroupedFaults {
                 Effect::Delay(delay) => grouped.delays.push((entry.fault, *delay)),
                 Effect::Pause(pause) => grouped.pauses.push((entry.fault, *pause)),
                 Effect::Hold(until) => grouped.holds.push((entry.fault, until.clone())),
-                // This makes a new call instead of affecting this one.
+                // `ForcedReceives` handles this effect, which makes a new call.
                 Effect::KeepPolling => {}
                 _ => grouped.dispositions.push(entry),
             }
@@ -427,8 +427,8 @@ impl GroupedFaults {
     }
 }
 
-/// The triggered faults that have not acted yet. Dropping this marks them as unconfirmed, which
-/// happens when the caller exits or disconnects.
+/// The triggered faults that have not acted yet. If the caller exits or disconnects, this guard is
+/// dropped and marks them as unconfirmed.
 struct PendingFaults<'b> {
     log: &'b FaultLog,
     faults: Vec<FaultId>,
@@ -462,7 +462,7 @@ impl Drop for PendingFaults<'_> {
     }
 }
 
-/// Marks a process as held at a stage until this is dropped.
+/// Marks a process as held at a stage until the guard is dropped.
 struct StageHold<'b> {
     shared: &'b Shared,
     call: CallId,

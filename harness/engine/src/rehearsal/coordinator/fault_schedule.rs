@@ -4,8 +4,8 @@
 //! end of the rehearsal.
 //!
 //! If a fault is armed during startup, its timer starts when the system is ready or when the fault
-//! first acts. The second case matters because the system may not become ready until the fault
-//! ends.
+//! first acts. The timer cannot always wait for readiness, because the fault itself may keep the
+//! system from becoming ready.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -86,7 +86,7 @@ impl FaultSchedule {
         };
         let is_checkpoint = matches!(stage.binding, Binding::Checkpoint(_));
         match fault.effect {
-            // The received messages are known only from the reply, so the fault acts there.
+            // The received messages are known only from the reply, so the fault acts on the reply.
             Effect::Delay(_) | Effect::Redeliver if stage.is_at_receive(Side::After) => {
                 Some(Side::After)
             }

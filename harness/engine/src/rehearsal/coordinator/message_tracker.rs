@@ -276,7 +276,7 @@ impl MessageTracker {
     pub(super) fn submitted_by(&self, call: &Call) -> Option<MessageName> {
         let request = call.request.inner();
         let state = self.shared.state();
-        // A content length may equal the number of another job.
+        // Skip small numbers, because a `Content-Length` may equal the ID of another job.
         let values = request.headers().iter().map(|(_, value)| value);
         let candidates = state.correlator.messages_of_values(
             values.filter(|value| rehearsal_proxy::call::is_distinctive(value)),
@@ -319,7 +319,7 @@ impl MessageTracker {
         }
     }
 
-    /// Returns the job ID in a request for a message's content to a stub service.
+    /// Returns the job ID if the call fetches a message's content from a stub service.
     pub(super) fn requested_job(&self, call: &Call) -> Option<String> {
         call.request
             .inner()

@@ -307,7 +307,7 @@ impl Coordinator {
         }
         let matched = self.0.triggers.match_call(call, Some(reply));
         if !deliverable || self.0.shared.is_exiting(&call.caller) {
-            // The effect happened, so the hit counts, but the caller is gone.
+            // The caller is gone, but the call took effect, so its stage hits still count.
             self.0.stages.record_hits(call, matched.hits).await;
             return ReplyAction::Disconnect(CloseMode::Close);
         }
@@ -548,8 +548,8 @@ impl Interceptor for Coordinator {
     }
 }
 
-/// A weak handle to a coordinator that does not exist yet. Stub services start before the
-/// coordinator and report to it, and must not keep it alive.
+/// A weak handle to the coordinator, set once the coordinator exists. Stub services report to the
+/// coordinator but start before it, and they must not keep it alive.
 #[derive(Clone, Default)]
 pub(crate) struct CoordinatorSlot(Arc<OnceLock<Weak<CoordinatorInner>>>);
 

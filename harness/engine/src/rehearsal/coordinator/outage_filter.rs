@@ -51,8 +51,8 @@ impl OutageFilter {
         (!is_allowed).then_some(outage)
     }
 
-    /// Applies the active outages to a request. After a hang ends, the remaining outages are
-    /// checked.
+    /// Applies the active outages to a request. If one outage holds the request, the others are
+    /// checked again when it ends.
     pub(super) async fn filter_request(
         &self,
         call: &Call,
@@ -157,7 +157,7 @@ impl OutageFilter {
         self.shared.wait_until(|| has_ended().then_some(())).await;
     }
 
-    /// Records what an outage did to a call, and ends the outage if that was its last call.
+    /// Records what an outage did to a call, and ends the outage if it has reached its call limit.
     fn record_affected_call(
         &self,
         id: FaultId,

@@ -1,8 +1,9 @@
 //! Sends signals to the process that made a call, and guarantees that a triggered kill completes.
 //!
-//! A process's gate closes under the same lock that records the trigger of its kill. No byte from
-//! the process gets through after the trigger, on any connection. A process with a closed gate
-//! cannot continue, so [`PendingKill`] sends the signal even if its task is canceled.
+//! All proxies of a process share a *gate*, and they forward nothing once it is closed. The gate
+//! closes under the same lock that records the trigger of a kill, so no byte from the process gets
+//! through after the trigger. A process with a closed gate cannot continue, so [`PendingKill`]
+//! sends the signal even if its task is canceled.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -143,7 +144,7 @@ pub(super) struct PendingKill {
 }
 
 impl PendingKill {
-    /// Cancels the signal on drop. The caller must send it instead.
+    /// Consumes the guard without sending the signal. The caller must send it instead.
     fn disarm(mut self) {
         self.fault = None;
     }

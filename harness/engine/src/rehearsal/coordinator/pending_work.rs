@@ -1,6 +1,7 @@
 //! Finds the work that keeps the system from being idle, based on the observed calls.
 //!
-//! Queue lengths and backlogs are not included. The caller queries those.
+//! Queue lengths and backlogs are not included, because `IdleWaiter` queries them. See
+//! [`activity`](crate::rehearsal::tracking::activity) for the meaning of *effect*.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,7 +32,7 @@ impl PendingWorkTracker {
         self.collect_reasons(starting, false)
     }
 
-    /// Like [`Self::busy`], but does not require consumers to poll, because they are paused.
+    /// Like [`Self::reasons`], but does not require consumers to poll, because they are paused.
     pub(crate) fn reasons_while_paused(&self, starting: &[String]) -> Vec<Reason> {
         self.collect_reasons(starting, true)
     }

@@ -213,7 +213,7 @@ impl ProcessTracker {
         self.shared.state().connections.proxy_ports(dependency)
     }
 
-    /// Describes the first time that the consumers stopped.
+    /// Describes which process first stopped consumption, and why.
     pub(crate) fn consumer_stop(&self) -> Option<String> {
         self.shared
             .state()

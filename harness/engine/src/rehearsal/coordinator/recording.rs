@@ -60,7 +60,7 @@ impl Recording {
     }
 }
 
-/// Limits memory use for a system whose timers never stop.
+/// The maximum number of calls to store. This limits memory use if the system's timers never stop.
 const MAX_CALLS: usize = 20_000;
 
 /// A call with its reply.

@@ -74,7 +74,7 @@ impl Redelivery {
             .incarnation()
             .is_some_and(|caller| state.lifecycles.contains(caller));
         if !is_alive {
-            // The deliveries of a dead process are released when it is drained.
+            // The deliveries of an exited process are released when it is drained.
             return Vec::new();
         }
         let mut orphans = Vec::new();
@@ -108,7 +108,8 @@ impl Redelivery {
 pub enum ExpireError {
     /// The message is not in flight.
     NotInFlight,
-    /// The requested queue message does not exist. Holds the number that do.
+    /// The requested queue message does not exist. The field is the number of queue messages that
+    /// were sent.
     NoSuchQueueMessage(usize),
     /// The harness cannot end visibility timeouts on this queue.
     NoVisibilityTimeout(String),

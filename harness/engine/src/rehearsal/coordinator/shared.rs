@@ -51,7 +51,7 @@ pub(crate) trait Injector: Send + Sync {
     fn replay(&self, call: Arc<Call>, delay: Duration) -> BoxFuture<'static, ()>;
 }
 
-/// The parts that are guarded together. Each part keeps its own fields private.
+/// The mutable state behind the coordinator's lock.
 pub(super) struct State {
     pub(super) journal: Journal,
     pub(super) correlator: Correlator,
@@ -71,7 +71,7 @@ impl State {
         self.activity.forget(incarnation);
     }
 
-    /// Resolves the deferred records that have an ID that became known.
+    /// Resolves the deferred records whose IDs became known.
     pub(super) fn resolve(&mut self) -> Vec<LateHit> {
         self.correlator.resolve(
             &mut self.terminal_stages,
@@ -172,7 +172,7 @@ impl Shared {
             if let Some(found) = f() {
                 return found;
             }
-            // The sender lives as long as the history.
+            // This cannot fail, because the history owns the sender.
             let _ = last.changed().await;
         }
     }

@@ -206,7 +206,7 @@ impl StageRecorder {
         self.messages.resolve(&mut state);
     }
 
-    /// Appends placeholder entries for further messages that a hit may turn out to belong to.
+    /// Appends placeholder entries in case the hit later turns out to belong to more messages.
     fn reserve_entries(
         &self,
         call: &Call,

@@ -126,7 +126,8 @@ impl Survey {
         call.caller.incarnation().cloned()
     }
 
-    /// Marks each fault whose call was never made as unconfirmed, and lists the most similar calls.
+    /// Records each call fault that never triggered as unconfirmed. The reason lists the most
+    /// similar calls.
     pub(crate) fn report_untriggered_faults(&self) {
         let entries = self.entries().clone().unwrap_or_default();
         let untriggered: Vec<_> = {

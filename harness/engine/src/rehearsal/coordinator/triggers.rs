@@ -130,7 +130,8 @@ impl Triggers {
                 for subject in &subjects {
                     let is_unrelated = self.shared.state().correlator.is_unrelated(subject);
                     triggered.extend(if is_unrelated {
-                        // An unrelated call cannot be the one that a targeted fault waits for.
+                        // The call belongs to no message, so only faults for any message can
+                        // trigger.
                         self.trigger(call, hit_point, side, None).0
                     } else {
                         let correlation = self.shared.state().correlator.correlate(call, subject);
@@ -174,8 +175,9 @@ impl Triggers {
         each.collect()
     }
 
-    /// Triggers the faults for one hit, even if its message is only provisional. `side` is `None`
-    /// for faults that act at the side that the stage is bound to.
+    /// Triggers the faults for one hit, even if its message is only provisional. Pass `None` as
+    /// `side` to select the faults that act when a stage is reached, on whichever side it is bound
+    /// to.
     pub(super) fn trigger_for(
         &self,
         call: &Call,
@@ -194,7 +196,8 @@ impl Triggers {
         let message = attribution
             .message
             .or_else(|| self.shared.state().correlator.resolved(deferred));
-        // An API that crashes during a request never returns the ID that it generated.
+        // An API that crashes during a request never returns the job ID, so a presumption about its
+        // own submission cannot be confirmed later. Treat it as certain.
         let caller = call.caller.incarnation().map(|caller| &caller.role);
         let is_api = caller.is_some() && caller == self.shared.manifest().messages.submit.role();
         let is_submitted = |it: &MessageName| {
@@ -227,7 +230,8 @@ impl Triggers {
         triggered
     }
 
-    /// Returns the faults that a hit triggers, and those that cannot decide without its message.
+    /// Returns the faults that a hit triggers, and those that stay undecided because the hit's
+    /// message is unknown.
     pub(super) fn trigger(
         &self,
         call: &Call,
@@ -395,7 +399,8 @@ fn is_targeted(
     }
 }
 
-/// Returns the caller's deliveries of a message. If it has none, returns all unsettled ones.
+/// Returns the caller's deliveries of a message. If it has none, returns all unsettled deliveries
+/// of that message.
 fn in_flight(state: &State, call: &Call, message: Option<&MessageName>) -> Vec<Delivery> {
     let Some(message) = message else {
         return Vec::new();

@@ -74,10 +74,11 @@ impl Aliases {
     }
 }
 
-/// An ID of at least this length does not occur in other text by chance.
+/// The length from which an ID is assumed not to occur in other text by chance.
 const MIN_UNIQUE_LEN: usize = 16;
 
-/// Returns the message of an ID, or the messages of the IDs in a text.
+/// Returns the messages that a candidate identifies, either as a whole value or by the IDs in its
+/// text.
 pub(crate) fn identified_messages<'k>(
     known: &'k BTreeMap<String, MessageName>,
     candidate: &IdCandidate,

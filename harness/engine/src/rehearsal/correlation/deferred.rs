@@ -34,7 +34,7 @@ impl Deferrals {
         self.due.push(number);
     }
 
-    /// Returns the number of a record that has an ID that became known.
+    /// Returns the number of the next record whose ID became known.
     pub(super) fn pop_due(&mut self) -> Option<u64> {
         self.due.pop()
     }
@@ -154,7 +154,7 @@ pub(crate) enum RecordKind {
     StageHit {
         stage: StageName,
         incarnation: Incarnation,
-        /// Whether the protocol hides if the statement wrote a row.
+        /// Whether the reply omits the number of rows that the statement wrote.
         rows_unknown: bool,
         job: Option<String>,
         /// The message that was reported to the fault triggers.
@@ -179,7 +179,7 @@ pub(crate) struct ProvisionalInjection {
 }
 
 impl ProvisionalInjection {
-    /// Describes the mistake if the hit turned out to belong to another message.
+    /// Describes the wrong assumption if the hit turned out to belong to another message.
     pub(super) fn describe_if_wrong(&self, messages: &BTreeSet<MessageName>) -> Option<String> {
         if messages.is_empty() || messages.contains(&self.assumed_message) {
             return None;

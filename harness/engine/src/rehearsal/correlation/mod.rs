@@ -1,16 +1,18 @@
-//! Decides which message a call, a stage hit or a queue message belongs to.
+//! Decides which message a call, a stage hit or a queue message belongs to. A call is correlated
+//! one [`Subject`] at a time, such as one row or one batch entry.
 //!
 //! # Order of precedence
 //!
-//! [`Correlator::whom`] uses the first of these rules that gives a result:
+//! [`Correlator::correlate`] uses the first of these rules that gives a result:
 //!
 //! 1. **Own IDs.** The relevant part of the call has a known ID: a message name or key, a job ID, a
 //!    queue message ID or a receipt. An ID always identifies the same message.
 //! 2. **Inherited IDs.** An ID elsewhere in the same transaction is known.
 //! 3. **Sole delivery.** The calling process holds exactly one delivery, and its message is known.
 //!
-//! If a job ID is still outstanding and the call has unknown IDs, the next rules give a *presumed*
-//! message. It can trigger a fault, but is not recorded as the message of the call:
+//! A job ID is *outstanding* while its client has not received it. If one is outstanding and the
+//! call has unknown IDs, the next rules give a *presumed* message. A presumed message can trigger a
+//! fault, but is not recorded as the message of the call:
 //!
 //! 4. **Co-occurrence.** An unknown ID appeared earlier next to exactly one of the messages whose job
 //!    ID is outstanding. Own IDs are tried before inherited IDs and the ID of the held delivery.
@@ -28,12 +30,11 @@
 //!
 //! # Short IDs
 //!
-//! Three length limits guard against accidental matches, and each answers a different question:
+//! Three length limits guard against accidental matches:
 //!
-//! - [`is_telling`](rehearsal_proxy::call::is_telling): can a whole value be trusted as an ID, or is it a small
-//!   number?
-//! - `MIN_EMBEDDED_LEN` in [`search`]: is a match inside binary data worth suggesting to the user?
-//! - `MIN_UNIQUE_LEN` in [`aliases`]: does a match count without word boundaries around it?
+//! - [`is_distinctive`](rehearsal_proxy::call::is_distinctive) rejects small numbers as IDs.
+//! - `MIN_EMBEDDED_LEN` in [`search`] is the shortest ID that is reported inside binary data.
+//! - `MIN_UNIQUE_LEN` in [`aliases`] is the shortest ID that matches without word boundaries.
 
 mod aliases;
 mod co_occurrence;
@@ -97,7 +98,7 @@ pub(crate) struct PendingCorrelation {
     pub(crate) fallback_ids: Vec<IdCandidate>,
     /// Whether the messages are provisional.
     pub(crate) guessed: bool,
-    /// The maximum number of further messages.
+    /// The maximum number of additional messages that the hit may turn out to belong to.
     pub(crate) max_extra: usize,
 }
 
@@ -161,7 +162,7 @@ impl Correlator {
         self.aliases.messages_of_values(values)
     }
 
-    /// Applies rules 1 and 2 only.
+    /// Correlates a subject by its own and inherited IDs only (rules 1 and 2 in the module docs).
     pub(crate) fn messages_of_subject(&self, subject: &Subject) -> BTreeSet<MessageName> {
         self.aliases.messages_of_subject(subject)
     }
@@ -205,7 +206,7 @@ impl Correlator {
         self.bodies.get(message)
     }
 
-    /// Resolves the deferred records that have an ID that became known.
+    /// Resolves the deferred records whose IDs became known.
     pub(crate) fn resolve(
         &mut self,
         terminal_stages: &mut TerminalStages,
@@ -291,7 +292,7 @@ impl Correlator {
                 .saturating_sub(messages.len().max(1)),
             Effect::Applied | Effect::Unreported(_) => usize::MAX,
         };
-        // A guess uses up one candidate message and one unknown ID.
+        // A guess already has its own entry, so it needs no extra one.
         let max_extra = others
             .min(ids.len())
             .saturating_sub(usize::from(guessed))
@@ -672,7 +673,7 @@ impl Correlator {
             ..
         } = &deferred.kind
         {
-            // The row already existed, so the insert hit a conflict.
+            // The message has already finished, so assume that this insert hit a conflict.
             if *rows_unknown && terminal_stages.has_finished(stage, message) {
                 return None;
             }
@@ -755,7 +756,7 @@ impl Correlator {
         is_new
     }
 
-    /// Applies rules 4 to 6.
+    /// Presumes a message by co-occurrence or elimination (rules 4 to 6 in the module docs).
     pub(super) fn presume(
         &self,
         caller: &Caller,

@@ -17,7 +17,7 @@ use super::occurrences::occurrences;
 const MAX_DEPTH: usize = 8;
 /// The maximum number of values to inspect in one piece of content.
 const MAX_VALUES: usize = 20_000;
-/// Shorter IDs can appear in binary data by chance.
+/// The minimum length of an ID inside other data. Shorter ones can appear by chance.
 const MIN_EMBEDDED_LEN: usize = 6;
 
 /// The message that each known ID identifies.

@@ -166,8 +166,9 @@ pub(crate) struct TrafficSummary {
 }
 
 impl TrafficSummary {
-    /// Returns whether this makes the verdict an error. Deliveries and writes without a job ID
-    /// always do. Other traffic does only if a known ID was found in an unexpected place.
+    /// Returns whether the traffic is an ambiguous observation, which makes the verdict an error.
+    /// Deliveries and writes without a job ID always are. Other traffic is ambiguous only if a
+    /// known ID was found in an unexpected place.
     pub(super) fn is_ambiguous(&self) -> bool {
         match self.kind {
             TrafficKind::Delivered { .. } => true,

@@ -50,7 +50,7 @@ pub struct EnvironmentOptions {
     pub env: Variables,
     /// The path of the harness's executable, which also runs the embedded queue server.
     pub program: PathBuf,
-    /// The way to start that executable as the run's watchdog.
+    /// The command that starts the executable as the run's watchdog.
     pub watchdog: WatchdogCommand,
     /// Overrides the manifest's driver.
     pub driver: Option<DriverKind>,

@@ -28,7 +28,7 @@ impl Injector for Processes {
                 return Err(format!("{incarnation} had already exited"));
             };
             if signal == Signal::SIGKILL {
-                // No byte may pass between the decision and the signal.
+                // Close the gate first, so that no traffic gets through before the signal arrives.
                 processes
                     .0
                     .coordinator

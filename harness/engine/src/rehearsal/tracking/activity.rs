@@ -1,6 +1,8 @@
-//! The most recent activity of each process. Readiness and idleness are derived from it.
+//! The most recent activity of each process, used to decide whether it is ready or idle. An
+//! *effect* is an event that changes the state of a message: a queue operation, a stage hit or a
+//! durable write. A *tick* is one run of a background timer.
 //!
-//! Nothing in a SQL statement marks it as a poll of a table queue. A statement counts as a poll if
+//! Nothing in an SQL statement marks it as a poll of a table queue. A statement counts as a poll if
 //! it has claimed rows before, or if its caller repeats it with no effect in between.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -301,7 +303,8 @@ pub(crate) struct Receive {
     pub(crate) is_empty: bool,
 }
 
-/// Limits memory use, because every statement with inline values has a different text.
+/// The maximum number of statements to remember. A limit is needed because every statement with
+/// inline values has a different text.
 const MAX_TEXTS: usize = 4_096;
 
 /// The digest of the SQL of a call.

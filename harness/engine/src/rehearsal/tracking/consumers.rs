@@ -37,7 +37,7 @@ impl Consumers {
         server_name: &str,
     ) {
         let mut queues = self.queues.iter();
-        let of_manifest = queues.find(|((of, _), name)| of == dependency && *name == server_name);
+        let of_manifest = queues.find(|((owner, _), name)| owner == dependency && *name == server_name);
         if let Some(((_, queue), _)) = of_manifest {
             let poller = (role.clone(), dependency.clone(), queue.clone());
             self.pollers.insert(poller);
@@ -54,7 +54,7 @@ impl Consumers {
             .iter()
             .map(|queue_ref| (queue_ref.clone(), true))
             .collect();
-        for (_, dependency, queue) in self.pollers.iter().filter(|(of, ..)| of == role) {
+        for (_, dependency, queue) in self.pollers.iter().filter(|(poller, ..)| poller == role) {
             let queue_ref = (dependency.clone(), queue.clone());
             if !declared.contains(&queue_ref) && !self.is_polled_by_timer(role, dependency) {
                 all.push((queue_ref, false));
@@ -84,7 +84,7 @@ impl Consumers {
             .chain(
                 self.pollers
                     .iter()
-                    .map(|(_, of, queue)| (of.clone(), queue.clone())),
+                    .map(|(_, dependency, queue)| (dependency.clone(), queue.clone())),
             )
             .collect();
         manifest
@@ -106,10 +106,10 @@ impl Consumers {
         for (role, process) in &self.manifest.processes {
             let all = self.consumed(role);
             let queue_names = |declared: bool| -> Vec<String> {
-                let of = all
+                let matching = all
                     .iter()
                     .filter(|(_, is_declared)| *is_declared == declared);
-                of.map(|((dependency, queue), _)| format!("`{dependency}/{queue}`"))
+                matching.map(|((dependency, queue), _)| format!("`{dependency}/{queue}`"))
                     .collect()
             };
             let observed_queues = queue_names(false);
@@ -119,10 +119,10 @@ impl Consumers {
             // Consumers are tracked here only for polled and pushed queues.
             let is_polled = |(dependency, queue): &QueueRef| {
                 let poller = (role.clone(), dependency.clone(), queue.clone());
-                let of = self.manifest.dependencies.get(dependency);
-                let is_tracked = of.is_some_and(|of| {
+                let declared = self.manifest.dependencies.get(dependency);
+                let is_tracked = declared.is_some_and(|declared| {
                     matches!(
-                        of.protocol.receive_mode(),
+                        declared.protocol.receive_mode(),
                         Some(ReceiveMode::Polled | ReceiveMode::Pushed)
                     )
                 });
@@ -156,8 +156,8 @@ impl Consumers {
     /// Describes the queues that are declared `consumed: false` but were polled.
     fn unexpected_polls(&self) -> Vec<String> {
         let pollers = self.pollers.iter().filter(|(role, dependency, queue)| {
-            let of = self.manifest.dependencies.get(dependency);
-            of.is_some_and(|of| of.config.is_unconsumed(queue))
+            let declared = self.manifest.dependencies.get(dependency);
+            declared.is_some_and(|declared| declared.config.is_unconsumed(queue))
                 && !self.is_polled_by_timer(role, dependency)
         });
         pollers

@@ -90,8 +90,8 @@ impl TerminalStages {
                     self.journal
                         .record_ambiguous_once(&unknown_rows_message(stage, sql));
                 }
-                // If the row already existed, assume that the insert hit a conflict. Otherwise the
-                // reported total will show the second row.
+                // If the message has already finished, assume that this insert hit a conflict. If
+                // that is wrong, the reported total reveals the duplicate row.
                 self.not_yet_at(&candidates, |terminal| terminal == stage)
             }
             Effect::Rows(rows) => self.exclude_conflicts(stage, *rows, candidates),
@@ -122,8 +122,8 @@ impl TerminalStages {
         })
     }
 
-    /// Returns the unfinished messages if a statement lists more messages than it wrote rows. The
-    /// others are assumed to have hit a conflict.
+    /// Removes the candidates that probably hit a conflict. If a statement lists more messages than
+    /// its row count, those that had already finished are assumed to be the unwritten ones.
     fn exclude_conflicts(
         &self,
         stage: &StageName,
@@ -189,9 +189,9 @@ impl TerminalStages {
         }
     }
 
-    /// Records an ambiguous observation for a terminal write that only the system could confirm,
-    /// unless the manifest asks it to. This covers rows that are deleted later, conditional
-    /// inserts, and tables in an unknown schema.
+    /// Records an ambiguous observation for a terminal write that the traffic alone cannot confirm,
+    /// unless the manifest has an `observation` or a `reported` query for it. This covers rows that
+    /// are deleted later, conditional inserts, and tables in an unknown schema.
     pub(crate) fn check_unverified_writes(
         &mut self,
         reply: &Reply,
@@ -267,8 +267,8 @@ impl TerminalStages {
     }
 }
 
-/// Returns whether an insert of this stage is conditional. Its values then do not show which rows
-/// it wrote.
+/// Returns whether an insert of this stage is conditional. The values of such an insert do not show
+/// which rows it wrote.
 fn is_conditional_insert(stage: &Stage, statement: &dyn DurableStatement) -> bool {
     let Some(text) = text_of(stage) else {
         return false;

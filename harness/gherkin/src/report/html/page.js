@@ -94,6 +94,8 @@ function applyFilter() {
 function evidence(item, index) {
   const scenario = index === null ? null : run.scenarios[index];
   const step = scenario && item.step !== undefined && scenario.steps[item.step];
+  const idOf = (other) => other.rule || other.finding;
+  const isFirstWithId = idOf(item) && (scenario || run).evidence.find((other) => idOf(other) === idOf(item)) === item;
   const rows = (item.rows || []).map((row) => make("tr", { class: row.expected === row.actual ? null : "mismatch" },
     make("td", {}, row.name), make("td", { class: "number" }, row.expected), make("td", { class: "number" }, row.actual)));
   const links = (item.entries || []).map((seq) => [" ", make("a", { href: `#s${index}/e${seq}` }, String(seq))]);
@@ -102,6 +104,7 @@ function evidence(item, index) {
     make("pre", {}, item.message),
     rows.length ? make("table", {}, make("thead", {}, make("tr", {}, make("th", {}, "total"), make("th", {}, "expected"), make("th", {}, "actual"))), make("tbody", {}, rows)) : null,
     item.help ? make("div", {}, `help: ${item.help}`) : null,
+    isFirstWithId ? make("div", {}, "help: run ", make("code", {}, `rehearse explain ${idOf(item)}`)) : null,
     links.length && index !== null ? make("div", {}, "history entries:", links) : null);
 }
 

@@ -17,7 +17,7 @@ const LOCATIONS = {
   "dead-letters": ["in dead-letter queue", ""], parked: ["parked", "(not in any queue)"], finished: ["finished as", ""], lost: ["lost", "(deleted before finishing)"], external: ["written to", ""],
 };
 
-function draw(name, attributes, ...children) {
+function makeSvg(name, attributes, ...children) {
   const element = document.createElementNS(SVG, name);
   for (const [key, value] of Object.entries(attributes)) {
     if (value === null || value === false) continue;
@@ -27,7 +27,7 @@ function draw(name, attributes, ...children) {
   element.append(...children.filter(Boolean));
   return element;
 }
-const clock = (us) => `${(us / 1e6).toFixed(3)} s`;
+const formatTime = (us) => `${(us / 1e6).toFixed(3)} s`;
 
 function timeline(index, scenario, record, container) {
   const cited = new Set(scenario.evidence.flatMap((item) => item.entries || []));
@@ -97,7 +97,7 @@ function selectMessage(view, at) {
 function zoomControls(view) {
   const zoomBy = (factor) => () => { view.zoom = Math.max(1, Math.min(256, view.zoom * factor)); renderLanes(view); };
   return make("p", { class: "chips" }, make("button", { type: "button", onclick: zoomBy(2), "aria-label": "zoom in" }, "+"),
-    make("button", { type: "button", onclick: zoomBy(0.5), "aria-label": "zoom out" }, "−"), make("span", { class: "hint" }, `total duration: ${clock(view.record.took_us)}`));
+    make("button", { type: "button", onclick: zoomBy(0.5), "aria-label": "zoom out" }, "−"), make("span", { class: "hint" }, `total duration: ${formatTime(view.record.took_us)}`));
 }
 
 // Stacks the overlapping spans of each lane into tracks. Returns each span's track and the lane heights.
@@ -128,15 +128,15 @@ function renderLanes(view) {
   view.chart.replaceChildren(names, scroll);
   const width = Math.round(Math.max(240, scroll.clientWidth) * view.zoom), height = tops.at(-1) + 4;
   const x = (us) => 6 + (us / Math.max(1, record.took_us)) * (width - 12);
-  const svg = draw("svg", { width, height, role: "img", "aria-label": `timeline with ${record.lanes.length} lanes; the table below lists the same entries` }, hatches());
+  const svg = makeSvg("svg", { width, height, role: "img", "aria-label": `timeline with ${record.lanes.length} lanes; the table below lists the same entries` }, hatches());
   const ticks = Math.max(1, Math.floor(width / 130));
   for (let tick = 0; tick <= ticks; tick++) {
     const us = (record.took_us * tick) / ticks;
-    svg.append(draw("text", { class: "axis", x: x(us), y: 11, "text-anchor": tick === 0 ? "start" : tick === ticks ? "end" : "middle" }, clock(us)));
+    svg.append(makeSvg("text", { class: "axis", x: x(us), y: 11, "text-anchor": tick === 0 ? "start" : tick === ticks ? "end" : "middle" }, formatTime(us)));
   }
-  for (const top of tops.slice(1)) svg.append(draw("line", { class: "rule", x1: 0, x2: width, y1: top, y2: top }));
-  for (const item of record.marks) if (item[KIND] === "step") svg.append(draw("line", { class: "step", x1: x(item[TIME]), x2: x(item[TIME]), y1: 16, y2: height }, draw("title", {}, item[TEXT])));
-  const groups = record.lanes.map((lane) => draw("g", { "data-lane": lane.name }));
+  for (const top of tops.slice(1)) svg.append(makeSvg("line", { class: "rule", x1: 0, x2: width, y1: top, y2: top }));
+  for (const item of record.marks) if (item[KIND] === "step") svg.append(makeSvg("line", { class: "step", x1: x(item[TIME]), x2: x(item[TIME]), y1: 16, y2: height }, makeSvg("title", {}, item[TEXT])));
+  const groups = record.lanes.map((lane) => makeSvg("g", { "data-lane": lane.name }));
   for (const span of record.spans) groups[span[SPAN_LANE]].append(drawSpan(view, span, x, tops, heights, track));
   view.marks = new Map();
   for (const item of record.marks) {
@@ -154,9 +154,9 @@ function renderLanes(view) {
 }
 
 function hatches() {
-  const hatch = (name, color, angle) => draw("pattern", { id: `hatch-${name}`, width: 6, height: 6, patternUnits: "userSpaceOnUse", patternTransform: `rotate(${angle})` },
-    draw("rect", { width: 6, height: 6, fill: color, "fill-opacity": .15 }), draw("rect", { width: 2, height: 6, fill: color, "fill-opacity": .6 }));
-  return draw("defs", {}, hatch("held", "var(--held)", 45), hatch("outage", "var(--outage)", -45), hatch("suspended", "var(--suspended)", 90));
+  const hatch = (name, color, angle) => makeSvg("pattern", { id: `hatch-${name}`, width: 6, height: 6, patternUnits: "userSpaceOnUse", patternTransform: `rotate(${angle})` },
+    makeSvg("rect", { width: 6, height: 6, fill: color, "fill-opacity": .15 }), makeSvg("rect", { width: 2, height: 6, fill: color, "fill-opacity": .6 }));
+  return makeSvg("defs", {}, hatch("held", "var(--held)", 45), hatch("outage", "var(--outage)", -45), hatch("suspended", "var(--suspended)", 90));
 }
 
 function drawSpan(view, span, x, tops, heights, track) {
@@ -164,19 +164,19 @@ function drawSpan(view, span, x, tops, heights, track) {
   const width = Math.max(1.5, x(until) - x(from));
   const slot = track.has(span) ? tops[lane] + 5 + track.get(span) * TRACK_HEIGHT + 2 : tops[lane] + 3;
   const height = track.has(span) ? TRACK_HEIGHT - 4 : heights[lane] - 6;
-  const rect = draw("rect", { class: kind, x: x(from), y: slot, width, height, rx: 2 }, draw("title", {}, `${text}, ${clock(from)} to ${clock(until)}`));
+  const rect = makeSvg("rect", { class: kind, x: x(from), y: slot, width, height, rx: 2 }, makeSvg("title", {}, `${text}, ${formatTime(from)} to ${formatTime(until)}`));
   const label = kind === "mode" ? text : messages.map((at) => view.names[at]).join(", ");
   const fits = ["in-flight", "waiting", "mode"].includes(kind) && !view.crowded.has(span) && label.length * 6.5 < width;
-  const caption = fits ? draw("text", { class: "span-label", x: x(from) + 3, y: slot + 11 }, label) : null;
-  if (!messages.length) return draw("g", { "data-span": kind }, rect, caption);
-  return draw("g", { hue: hueOf(messages[0]), "data-messages": messages.join(" "), "data-span": kind }, rect, caption);
+  const caption = fits ? makeSvg("text", { class: "span-label", x: x(from) + 3, y: slot + 11 }, label) : null;
+  if (!messages.length) return makeSvg("g", { "data-span": kind }, rect, caption);
+  return makeSvg("g", { hue: hueOf(messages[0]), "data-messages": messages.join(" "), "data-span": kind }, rect, caption);
 }
 
 function drawMark(view, item, x, y) {
   const path = SHAPES[item[KIND]] || "M-.8,-3H.8V3H-.8Z";
   const classes = ["mark", item[CRITICAL] ? "critical" : "", item[MESSAGES].length ? "has-message" : "", view.cited.has(item[SEQ]) ? "cited" : ""].join(" ");
-  const mark = draw("g", { class: classes, transform: `translate(${x},${y})`, "data-seq": item[SEQ], "data-kind": item[KIND], "data-messages": item[MESSAGES].join(" "), hue: item[MESSAGES].length ? hueOf(item[MESSAGES][0]) : null },
-    draw("circle", { class: "ring", r: 8, fill: "none" }), view.cited.has(item[SEQ]) ? draw("circle", { r: 9 }) : null, draw("path", { d: path }), draw("title", {}, `${item[SEQ]}  ${clock(item[TIME])}  ${item[TEXT]}`));
+  const mark = makeSvg("g", { class: classes, transform: `translate(${x},${y})`, "data-seq": item[SEQ], "data-kind": item[KIND], "data-messages": item[MESSAGES].join(" "), hue: item[MESSAGES].length ? hueOf(item[MESSAGES][0]) : null },
+    makeSvg("circle", { class: "ring", r: 8, fill: "none" }), view.cited.has(item[SEQ]) ? makeSvg("circle", { r: 9 }) : null, makeSvg("path", { d: path }), makeSvg("title", {}, `${item[SEQ]}  ${formatTime(item[TIME])}  ${item[TEXT]}`));
   if (!item[MESSAGES].length) mark.dataset.always = "";
   mark.addEventListener("click", () => highlight(view, item[SEQ], true));
   return mark;
@@ -189,7 +189,7 @@ function renderEntries(view) {
   const shown = record.marks.filter((item) => isShown(view, item));
   const body = make("tbody", {}, shown.map((item) => make("tr", { id: `s${view.index}e${item[SEQ]}`, "data-seq": item[SEQ], "data-lane": record.lanes[item[LANE]].name, onclick: () => highlight(view, item[SEQ]),
     class: [item[CRITICAL] ? "critical" : "", view.cited.has(item[SEQ]) ? "cited" : "", item[KIND] === "step" ? "step-row" : "", view.current === item[SEQ] ? "current" : ""].join(" ") },
-  make("td", { class: "number" }, make("a", { href: `#s${view.index}/e${item[SEQ]}` }, String(item[SEQ])), view.cited.has(item[SEQ]) ? " ▶" : ""), make("td", { class: "number" }, clock(item[TIME])), make("td", {}, record.lanes[item[LANE]].name),
+  make("td", { class: "number" }, make("a", { href: `#s${view.index}/e${item[SEQ]}` }, String(item[SEQ])), view.cited.has(item[SEQ]) ? " ▶" : ""), make("td", { class: "number" }, formatTime(item[TIME])), make("td", {}, record.lanes[item[LANE]].name),
   make("td", {}, item[MESSAGES].map((at) => make("span", { class: "message-tag", hue: hueOf(at) }, view.names[at]))), make("td", { class: "description" }, item[TEXT]))));
   const head = make("thead", {}, make("tr", {}, ["entry", "time", "actor", "message", "event"].map((name) => make("th", { scope: "col" }, name))));
   view.shown = shown.filter((item) => view.marks.has(item[SEQ])).map((item) => item[SEQ]);
@@ -209,7 +209,7 @@ function highlight(view, seq, scrolls) {
   const row = document.getElementById(`s${view.index}e${seq}`);
   if (row) row.classList.add("current");
   if (row && scrolls) view.entries.scrollTop = row.offsetTop - view.entries.clientHeight / 2;
-  view.detail.textContent = item ? `${seq}, at ${clock(item[TIME])}, ${view.record.lanes[item[LANE]].name}${item[MESSAGES].length ? `, ${item[MESSAGES].map((at) => view.names[at]).join(", ")}` : ""}: ${item[TEXT]}` : `Entry ${seq} is not shown in this timeline. See the full history.`;
+  view.detail.textContent = item ? `${seq}, at ${formatTime(item[TIME])}, ${view.record.lanes[item[LANE]].name}${item[MESSAGES].length ? `, ${item[MESSAGES].map((at) => view.names[at]).join(", ")}` : ""}: ${item[TEXT]}` : `Entry ${seq} is not shown in this timeline. See the full history.`;
 }
 
 function handleTimelineKey(view, event) {
@@ -231,7 +231,7 @@ function selectByFragment(view, part) {
 }
 
 function legend() {
-  const items = Object.entries(LEGEND).map(([kind, text]) => make("li", {}, draw("svg", { width: 14, height: 14, viewBox: "-7 -7 14 14", "aria-hidden": "true" }, draw("path", { d: SHAPES[kind], fill: "currentcolor" })), ` ${text}`));
+  const items = Object.entries(LEGEND).map(([kind, text]) => make("li", {}, makeSvg("svg", { width: 14, height: 14, viewBox: "-7 -7 14 14", "aria-hidden": "true" }, makeSvg("path", { d: SHAPES[kind], fill: "currentcolor" })), ` ${text}`));
   const bands = [["in flight", "solid bar"], ["in a queue", "pale bar"], ["held call, outage or suspension", "hatched"]].map(([meaning, style]) => make("li", {}, `${style}: ${meaning}`));
   return make("ul", { class: "legend" }, items, bands);
 }

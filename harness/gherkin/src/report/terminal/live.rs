@@ -155,7 +155,7 @@ impl Live {
             self.not_passed.push(info.selector());
         }
         self.overall.inc(1);
-        // Give the freed line to a hidden scenario.
+        // Use the freed line for a running scenario that did not fit before.
         let free = self
             .running
             .values()

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use super::super::rerun_command::RerunCommand;
+use super::super::scenario_hints;
 use super::color::{Painter, symbol};
 use super::table;
 use crate::{Exit, RunResult, ScenarioInfo, ScenarioOutcome};
@@ -57,6 +58,7 @@ pub fn format_scenario(
         }
         lines.extend(evidence.help.iter().map(|help| format!("help: {help}")));
     }
+    lines.extend(scenario_hints(outcome));
     if !outcome.excerpt.is_empty() {
         lines.push(rehearsal_core::excerpt::LEGEND.to_owned());
         lines.extend(outcome.excerpt.iter().map(|line| format!("  {line}")));
@@ -127,7 +129,7 @@ pub(super) fn format_run(result: &RunResult, painter: Painter) -> String {
             .iter()
             .map(|run_warning| painter.dim(run_warning)),
     );
-    // A single scenario's result is directly above, so it needs no list.
+    // Skip the list of failures if there is only one scenario, because its result was just printed.
     if result.scenarios.len() > 1 {
         let failures = table::not_passed(result);
         if !failures.is_empty() {

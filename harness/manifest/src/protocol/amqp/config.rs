@@ -43,6 +43,7 @@ pub struct AmqpQueue {
     pub dead_letter: Option<String>,
     /// Whether the queue is marked `consumed: false`.
     pub unconsumed: bool,
-    /// Whether the harness declares the queue instead of the system.
+    /// Whether the harness declares the queue on the broker, rather than leaving that to the
+    /// system.
     pub declare: bool,
 }

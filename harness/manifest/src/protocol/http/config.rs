@@ -19,8 +19,8 @@ pub struct Route {
     pub method: String,
     /// The path pattern. `{message}` matches a message name, `{job}` a job ID, and `*` any segment.
     pub path: String,
-    /// Whether a request counts as an external write. If unset, [`Route::writes`] decides by its
-    /// method.
+    /// Whether a request counts as an external write. If unset, [`Route::is_write`] decides based
+    /// on the request's method.
     pub write: Option<bool>,
     /// Whether the stub acts as a key-value store for this route.
     pub store: bool,

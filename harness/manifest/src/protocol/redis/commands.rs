@@ -236,7 +236,7 @@ pub const RECEIVES: &[&str] = &[
     "XAUTOCLAIM",
 ];
 
-/// Other command names that identify a call in a step as a Redis command.
+/// Additional command names, used to recognize a call pattern in a step as a Redis command.
 const NAMES: &[&str] = &[
     "APPEND",
     "BITFIELD",

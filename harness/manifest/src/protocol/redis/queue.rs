@@ -52,7 +52,7 @@ impl RedisQueue {
         }
     }
 
-    /// Returns whether Redis itself tracks how long an element stays claimed.
+    /// Returns whether a claim on an element can time out, like an SQS visibility timeout.
     pub fn has_visibility(&self) -> bool {
         matches!(
             self.kind,

@@ -10,7 +10,7 @@ use crate::reader::table::Table;
 use crate::reader::value::number;
 use crate::yaml::node::{Node, Value};
 
-/// The kind of dependency that can have a `management_port`, as error messages name it.
+/// Describes, for error messages, the only kind of dependency that accepts `management_port`.
 pub(super) const EXTERNAL_BROKER: &str = "an external AMQP broker";
 
 pub(super) fn read_amqp<'n>(

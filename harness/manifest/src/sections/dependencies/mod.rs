@@ -71,7 +71,7 @@ pub enum Provide {
         port: u16,
         environment: BTreeMap<String, String>,
     },
-    /// One of the system's listening processes is the service.
+    /// One of the system's own listening processes provides the service.
     Process { process: RoleName },
     /// The server is already running.
     External { url: String },
@@ -341,7 +341,8 @@ fn read_queues<'n, T>(
     queues.into_iter().collect()
 }
 
-/// Returns the dead-letter queue of `queue` if it is another queue of the same dependency.
+/// Checks that `target` is a valid dead-letter queue for `queue`: a different queue of the same
+/// dependency.
 fn check_dead_letter(
     cx: &mut Context<'_>,
     queue: &str,

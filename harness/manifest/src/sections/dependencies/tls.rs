@@ -20,7 +20,7 @@ use crate::yaml::source::Span;
 pub struct TlsOptions {
     /// Whether the proxies accept TLS connections from the system.
     pub offered: bool,
-    /// The way the server's certificate is verified, or `None` if the server does not use TLS.
+    /// How the server's certificate is verified, or `None` if the server does not use TLS.
     pub verification: Option<Verification>,
     /// The AWS region to sign requests for.
     pub region: Option<String>,

@@ -61,7 +61,8 @@ fn may_be_reclaimed(queue: &TableQueue, tracked: &TrackedRow, current: &Row) -> 
 }
 
 /// Returns whether an in-flight row was claimed again. If the queue has a `claim` expression, its
-/// value must have changed. Otherwise, a writing call must have returned the row without naming it.
+/// value must have changed. Otherwise, a write must have returned the row although its SQL did not
+/// contain the row's ID.
 fn is_claimed_again(
     queue: &TableQueue,
     tracked: &TrackedRow,
@@ -75,8 +76,8 @@ fn is_claimed_again(
                 && !actor.evidence.names_row(queue, &tracked.row_id)))
 }
 
-/// Applies a change to the tracked rows and returns its effects. A new row that another call has
-/// already claimed stays waiting until that call is processed.
+/// Applies a change to the tracked rows and returns its effects. If a new row was already claimed
+/// by another call, it is tracked as waiting until that call is processed.
 pub(super) fn apply(
     (name, queue): (&str, &TableQueue),
     rows: &mut TrackedRows,

@@ -57,7 +57,7 @@ struct QueueEvidence {
 }
 
 impl QueueEvidence {
-    /// Returns whether `queue` looks the same as this queue in SQL traffic.
+    /// Returns whether `queue` is indistinguishable from this queue in SQL traffic.
     fn matches(&self, queue: &TableQueue) -> bool {
         let other = &self.queue;
         other.table == queue.table && other.id == queue.id && other.calls == queue.calls
@@ -165,7 +165,8 @@ fn is_plain_insert(statement: &Statement) -> bool {
     text.starts_with("insert ") && !text.contains(" for update")
 }
 
-/// Returns whether a statement may write or lock rows, based on its text. Any function call may.
+/// Returns whether a statement may write or lock rows, based on its text. Any function call counts
+/// as a possible write.
 pub(super) fn may_write(statement: &Statement) -> bool {
     let text = statement.sql.trim_start().to_lowercase();
     let plain = [

@@ -78,7 +78,8 @@ impl Mirror {
             if change::is_unchanged(queue, tracked, current) {
                 return false;
             }
-            // The scan returns such a row anyway once its transaction ends.
+            // A locked row needs no forced read, because the scan returns it once its transaction
+            // ends.
             let is_taken = tracked
                 .is_some_and(|tracked| matches!(tracked.state, RowState::Locked(..)))
                 && current.is_some_and(|current| current.holder.is_some());

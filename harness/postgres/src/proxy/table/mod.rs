@@ -1,10 +1,10 @@
 //! Tracks tables that serve as queues.
 //!
-//! **The table shows what happened, and the SQL traffic shows who did it.** After each call that
-//! may have written, the harness scans the waiting and in-flight rows on its own connection and
-//! compares them with the previous scan. It does this after the transaction has ended and before
-//! the reply is delivered. Changes made by functions and triggers are therefore seen too, and the
-//! manifest does not need to describe any statements.
+//! **The table shows what changed, and the SQL traffic shows which call changed it.** After each
+//! call that may have written, the harness scans the waiting and in-flight rows on its own
+//! connection and compares them with the previous scan. It does this after the transaction has
+//! ended and before the reply is delivered. Changes made by functions and triggers are therefore
+//! seen too, and the manifest does not need to describe any statements.
 //!
 //! A change is attributed to the call whose values or reply contain the row's ID. Failing that, it
 //! is attributed to the calls that were in flight.
@@ -49,15 +49,15 @@ pub(crate) fn is_mentioned_in(queue: &TableQueue, statement: &Statement) -> bool
     text.contains(&table) || names.any(|name| text.contains(&name))
 }
 
-/// Returns the query that scans a queue. It selects the queue's unfinished rows, and the rows in
-/// its table that belong to none of `all` queues.
+/// Returns the query that scans a queue. It selects the queue's unfinished rows, plus any rows in
+/// the same table that belong to none of the queues in `all`.
 ///
 /// Only buckets that differ from `$1` (bucket numbers) and `$2` (their digests) are returned. Each
 /// of them also gets a result row with a null `mark`, because it may now be empty.
 ///
-/// A row's `mark` is a fingerprint of everything that is read except its content. Conditions can
-/// depend on the time or on other tables, so they are evaluated for every row, even if it was not
-/// written.
+/// A row's `mark` is a fingerprint of all selected columns except the row's content. The queue's
+/// conditions can depend on the time or on other tables, so they are evaluated for every row,
+/// including rows that were not written.
 pub(crate) fn scan_sql<'q>(
     queue: &TableQueue,
     all: impl Iterator<Item = &'q TableQueue>,
@@ -75,7 +75,7 @@ pub(crate) fn scan_sql<'q>(
     let part = format!("coalesce(hashtext(({id})::text collate \"C\"), 0) & {last}");
     let columns = format!(
         "{part} as part, ({id})::text as id, ({in_flight}) is true as in_flight, \
-             ({claim})::text as turn, queued.xmin::text as version, \
+             ({claim})::text as claim, queued.xmin::text as version, \
              case when queued.xmax::text <> '0' then \
              ((select jsonb_object_agg(backend_xid::text, pid) from pg_stat_activity \
              where backend_xid is not null) ->> queued.xmax::text)::int end as holder, \
@@ -85,7 +85,7 @@ pub(crate) fn scan_sql<'q>(
         "from {table} queued \
              where (({only}) or ({declared}) is not true) and (({waiting}) or ({in_flight}))"
     );
-    let mark = "convert_to(row(id, in_flight, turn, version, holder, own)::text, 'UTF8')";
+    let mark = "convert_to(row(id, in_flight, claim, version, holder, own)::text, 'UTF8')";
     // `offset 0` stops the planner from evaluating each column twice.
     format!(
         "with rehearsal_changed as materialized (select part from \

@@ -75,7 +75,7 @@ impl ShortLivedRows {
         vec![(first.call, vec![sent]), (call, vec![delivered, deleted])]
     }
 
-    /// Drops the mentions that no call in flight can complete.
+    /// Drops the mentions that can no longer be paired with a call in flight.
     pub(super) fn prune(&mut self, in_flight: &HashSet<CallId>) {
         let before = self.mentions.len();
         self.mentions

@@ -66,7 +66,7 @@ impl WatcherState {
 struct UnattributedChange {
     /// The calls that were in flight when the change was first seen, and still are.
     suspects: HashSet<CallId>,
-    /// The callers of finished calls that may also have made the change.
+    /// The callers whose calls have finished and may also have made the change.
     others: Vec<Caller>,
 }
 
@@ -120,8 +120,8 @@ impl TableWatcher {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reports the rows that belong to no queue. Holding the lock makes other replies wait until
-    /// they are reported.
+    /// Reports the rows that belong to no queue. The lock is held throughout, so that other replies
+    /// wait until these rows are reported.
     pub(crate) fn report_unrelated_rows(&self, interceptor: &dyn Interceptor) {
         for row in self.unrelated_rows().drain(..) {
             interceptor.on_unrelated_id(row);
@@ -223,7 +223,8 @@ impl TableWatcher {
         open.unwrap_or_else(|| Evidence::new(self.queues.values()))
     }
 
-    /// Marks the rows that a call's open transaction has locked and received as delivered.
+    /// Marks rows as delivered if the call's open transaction has both locked them and returned
+    /// them in a reply.
     fn deliver_locked_rows(
         &self,
         state: &mut WatcherState,
@@ -565,8 +566,8 @@ impl TableWatcher {
     }
 }
 
-/// Returns the candidate that the traffic links to a change. Either the call mentions the row, or
-/// its caller had the row in flight and no longer does.
+/// Returns the index of the candidate that most likely made a change. That is a call that mentions
+/// the row or, if the row is no longer in flight, a call from the caller that had claimed it.
 fn find_by_evidence(
     possible: &[Candidate<'_>],
     queue: &TableQueue,
@@ -605,7 +606,8 @@ fn may_affect_tables(request: &PgRequest) -> bool {
     request.commits || request.statements.iter().any(may_write)
 }
 
-/// Sorts sends first, so that a row that moves between queues arrives before it leaves.
+/// Moves `Sent` effects to the front, so that a row that moves between queues enters the new queue
+/// before it leaves the old one.
 fn sends_first(mut changes: CallEffects) -> CallEffects {
     changes.sort_by_key(|(_, effects)| !matches!(effects.first(), Some(QueueEffect::Sent(_))));
     changes
@@ -627,7 +629,7 @@ fn parse_scan(
         if line.try_get::<bool, _>("own")? {
             let row = Row {
                 in_flight: line.try_get("in_flight")?,
-                claim: line.try_get("turn")?,
+                claim: line.try_get("claim")?,
                 version: line.try_get("version")?,
                 text: line.try_get("text")?,
                 holder: line.try_get("holder")?,

@@ -33,8 +33,8 @@ impl ObservedService {
 
     /// Returns the outcome of a request that got `status`.
     ///
-    /// Returns `None` for an error status. Also returns `None` for a request that matches no route
-    /// if it only reads, or if the service is a process of the system and declares no routes.
+    /// Returns `None` for an error status. A request that matches no route is also ignored if it is
+    /// read-only, or if the service is part of the system under test and declares no routes.
     fn observe(&self, request: &HttpRequest, status: u16) -> Option<HandledRequest> {
         if status >= 400 {
             return None;

@@ -252,7 +252,7 @@ impl Routes {
         (message, job): (Option<&str>, Option<&str>),
     ) -> Option<ResponseMessage> {
         let key = store::key(&route.path, &request.path, job);
-        // Content that is stored under a job ID can only come from the system under test.
+        // If the system under test stores content under this job ID, there is no initial content.
         let is_written_by_system = message.is_none()
             && self.routes.iter().any(|StubRoute { route: other, .. }| {
                 matches!(other.method.as_str(), "PUT" | "POST" | "PATCH" | "*")

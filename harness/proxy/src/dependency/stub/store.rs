@@ -1,5 +1,6 @@
-//! A stub's key-value store, which `PUT`, `POST` and `DELETE` requests modify. The content of a
-//! declared message is present from the start, unless the system itself stores it by job ID.
+//! A stub's key-value store, which `PUT`, `POST` and `DELETE` requests modify. It initially holds
+//! the content of each declared message, except on routes where the system under test stores
+//! content by job ID.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

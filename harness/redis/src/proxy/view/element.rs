@@ -49,7 +49,7 @@ pub(super) enum Location {
 pub(crate) enum OrphanAction {
     /// Do nothing, because the system can recover the element itself.
     Stays,
-    /// The element is lost, because this call popped it.
+    /// The element is lost. The call with this ID popped it.
     Lost(CallId),
     /// Run this command to make the element visible, as a timeout eventually would.
     RunCommand(Vec<Bytes>),

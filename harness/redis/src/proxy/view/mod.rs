@@ -9,9 +9,9 @@
 //!               └──────────── pushed back ◀────────────┘
 //! ```
 //!
-//! Pushes and moves are recorded before they are forwarded, because their replies can be overtaken.
-//! For example, a blocked pop in another process returns as soon as the element arrives, possibly
-//! before the proxy sees the reply to the push.
+//! Pushes and moves are recorded before they are forwarded, because the reply to a later call can
+//! overtake their reply. For example, a blocked pop in another process returns as soon as the
+//! element arrives, possibly before the proxy sees the reply to the push.
 
 mod element;
 mod removed;
@@ -161,8 +161,8 @@ impl QueueView {
         self.state().orphan(receipt)
     }
 
-    /// Finishes the elements that a caller popped earlier when it receives again on the same
-    /// connection without having stored them.
+    /// Finishes the elements that a caller popped but never stored in a processing key. They count
+    /// as finished once the caller receives again on the same connection.
     fn finish_popped(
         &self,
         state: &mut ViewState,
@@ -210,7 +210,7 @@ impl QueueView {
         self.queues.values().filter(is_match).collect()
     }
 
-    /// Returns the queue that uses `key` as a claim, and the ID in the key.
+    /// Returns the queue whose claim pattern matches `key`, and the ID that the key contains.
     fn claimed_by(&self, key: &[u8]) -> Option<(&RedisQueue, String)> {
         let key = String::from_utf8_lossy(key);
         self.queues.values().find_map(|queue| match &queue.kind {
@@ -248,7 +248,7 @@ impl QueueView {
             .collect()
     }
 
-    /// Returns the effects of a move that was already applied because another reply overtook it.
+    /// Returns the effects of a move that was already inferred from another call's reply.
     fn take_overtaken(
         state: &mut ViewState,
         call: CallId,
@@ -266,8 +266,8 @@ impl QueueView {
         })
     }
 
-    /// Infers the element that a pending move must have put in this processing key, given that
-    /// another call has taken it from there. The element now counts as waiting.
+    /// Handles an element that another call took from a processing key before the reply to the move
+    /// that put it there. Infers that move's delivery, and leaves the element waiting.
     fn infer_delivery(&self, state: &mut ViewState, key: &Bytes, text: &Bytes) -> Option<u64> {
         let (at, number, queue) =
             state
@@ -386,8 +386,8 @@ impl QueueView {
         effects
     }
 
-    /// Attaches bodies to the elements that a script pushed. An element may be just a reference, in
-    /// which case its body is the script argument that mentions it.
+    /// Attaches bodies to the elements that a script pushed. An element may be just an ID, in which
+    /// case its body is the script argument that contains that ID.
     fn attach_bodies(&self, call: CallId, script: &Command) {
         let values = LazyCell::new(|| TextIndex::from_texts(script.values()));
         let elements = &mut self.state().elements;
@@ -414,8 +414,8 @@ impl QueueView {
 
     /// Translates the difference between two snapshots into plain commands.
     ///
-    /// Returns `None` if an element was taken and an unrelated value was stored in a processing
-    /// key, because the two cannot be matched.
+    /// Returns `None` if the script removed an element and also stored an unrelated value in a
+    /// processing key, because that value may or may not represent the element.
     fn diff_to_commands(
         &self,
         caller: &Caller,
@@ -464,7 +464,7 @@ impl QueueView {
                     }
                     steps.push(taking(&[b"LPOP", last.key().as_bytes()]));
                 }
-                // The element is taken over from another worker.
+                // The script took over the element from another worker.
                 (None, Some(to))
                     if is_processing(&member)
                         && (is_in_reply || !self.is_owned_by(caller, member)) =>
@@ -964,8 +964,9 @@ impl ViewState {
 
     /// Records a push before it is forwarded.
     ///
-    /// The push returns an existing element if the caller has it in flight, if its owner is gone,
-    /// or if the same call removes it elsewhere. Otherwise it creates a new element.
+    /// The push requeues an existing element if the caller has that element in flight, if its owner
+    /// is gone, or if the same call removes it from another key. Otherwise it creates a new
+    /// element.
     fn push(
         &mut self,
         queue: &RedisQueue,
@@ -1084,8 +1085,8 @@ impl ViewState {
         self.overtaken.retain(|overtaken| overtaken.call != call);
     }
 
-    /// Infers the element that a pending move must have put in this queue, given that another call
-    /// has taken it from there.
+    /// Handles an element that another call took from a queue before the reply to the move that put
+    /// it there. Infers the effect of that move, and returns the element.
     fn infer_move(&mut self, queue: &RedisQueue, text: &Bytes) -> Option<u64> {
         let (at, number) = self
             .pending_moves
@@ -1168,7 +1169,8 @@ impl ViewState {
         item
     }
 
-    /// Adds an entry to all groups if any group has seen it, even before the reply to its `XADD`.
+    /// Adds an entry to all groups once any group has seen it, which can happen before the reply to
+    /// its `XADD`.
     fn add_to_all_groups(&mut self, groups: &[&RedisQueue], entry: &Bytes) {
         let (known, unknown): (Vec<&RedisQueue>, Vec<_>) = groups.iter().partition(|group| {
             let id = entry_id(&group.name(), entry);
@@ -1289,8 +1291,8 @@ impl ViewState {
             .first([IndexKey::ProcessingWithName(key.clone(), handle.clone())])
     }
 
-    /// Removes an element from a processing key, under one name or under all of them. The element
-    /// is finished once it is in no key.
+    /// Removes one member name of an element from a processing key, or all of its names if none is
+    /// given. The element is finished once no key contains it.
     fn leave_key(
         &mut self,
         number: u64,

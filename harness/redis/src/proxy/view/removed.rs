@@ -12,8 +12,8 @@ use super::removals;
 use super::table::{ElementTable, IndexKey};
 use super::text_index::{TextIndex, appears_in};
 
-/// The members that a request removes. It is valid only while the request's pushes are recorded,
-/// when nothing else changes the elements.
+/// The members that a request removes. This is only valid while the request's pushes are being
+/// recorded, because later changes to the elements make it stale.
 #[derive(Default)]
 pub(super) struct Removed {
     names: FxHashSet<Bytes>,

@@ -51,7 +51,7 @@ pub(super) struct TextIndex {
     /// The texts that are scanned linearly instead of being indexed by word.
     unindexed: BTreeSet<u64>,
     by_word: Index<u64, u64>,
-    /// Each text under a single word: the one that was rarest when the text was inserted.
+    /// Indexes each text under only one of its words: the rarest one at the time of insertion.
     by_rarest: Index<u64, u64>,
 }
 

@@ -12,7 +12,8 @@ pub(in crate::steps) fn check(
     let submits = |expression: &str| submissions.iter().any(|it| it == expression);
     let mut declared = false;
     for (step, (expression, arguments)) in steps.iter().enumerate() {
-        // A custom step may submit messages. The world verifies that at the end of the scenario.
+        // A custom step may submit messages, so `ScenarioWorld` does this check at the end of the
+        // scenario instead.
         if arguments.is_custom() {
             return Vec::new();
         }
