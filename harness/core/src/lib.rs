@@ -17,3 +17,4 @@ pub mod sql;
 pub mod text;
 pub mod timestamps;
 pub mod url;
+pub mod warning;

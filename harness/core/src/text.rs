@@ -32,6 +32,18 @@ pub fn plural<N: Copy + Display + PartialEq + From<u8>>(count: N, noun: &str) ->
     format!("{count} {noun}{suffix}")
 }
 
+/// Joins items with commas and cuts a long list, as in `a, b, c, d and 3 more`.
+pub fn short_list(items: impl IntoIterator<Item: Display>) -> String {
+    const MAX_ITEMS: usize = 4;
+    let mut items = items.into_iter();
+    let shown = items.by_ref().take(MAX_ITEMS).map(|item| item.to_string());
+    let shown = shown.collect::<Vec<_>>().join(", ");
+    match items.count() {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
+}
+
 pub fn hex(bytes: &[u8]) -> String {
     let digit = |nibble: u8| char::from(b"0123456789abcdef"[usize::from(nibble)]);
     let mut hex = String::with_capacity(bytes.len() * 2);

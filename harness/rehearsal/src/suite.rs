@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use nix::unistd::Uid;
+use rehearsal_core::text::short_list;
 use rehearsal_engine::rehearsal::{Environment, EnvironmentError, EnvironmentOptions};
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::{Interrupt, Notes, Project, RunInfo, Shared, StepError, StepLibrary};
@@ -225,9 +226,7 @@ impl Project for Suite {
         let driver = self.driver(run).ok()?;
         let tagged = |name: &&str| tags.iter().any(|tag| tag == name);
         let other = DriverKind::ALL.iter().copied().find(tagged)?;
-        (!tagged(&driver.name)).then(|| {
-            format!("it is tagged @{other}, but the driver is `{driver}`; use `--driver {other}`")
-        })
+        (!tagged(&driver.name)).then(|| format!("requires `--driver {other}`"))
     }
 
     async fn prepare(
@@ -264,9 +263,9 @@ impl Project for Suite {
             .map(|stage| stage.split_once(" (").map_or(&**stage, |(name, _)| name))
             .collect();
         warnings.push(format!(
-            "{stages} never reached: {}\n  \
-             help: check the stage patterns, or add a scenario that reaches them",
-            names.join(", ")
+            "{stages} never reached: {}; check the stage patterns, or add a scenario that reaches \
+             them",
+            short_list(names)
         ));
         warnings
     }

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::ids::{CallId, Caller, FaultId, Incarnation, MessageName};
+use rehearsal_core::normalized::Signature;
 use rehearsal_core::text::plural;
 use serde::{Deserialize, Serialize};
 
@@ -466,9 +467,15 @@ fn describe_call(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
             caller,
             dependency,
             summary,
+            normalized,
             messages,
             ..
         } => {
+            // A long statement's summary is truncated, often before it names the table.
+            let summary: &str = match normalized.as_ref().map(|it| &it.signature) {
+                Some(Signature::Statements(statements)) if summary.ends_with('…') => statements,
+                _ => summary,
+            };
             let reply = context.reply(*call);
             let reply = reply.map_or_else(String::new, |reply| format!(" → {reply}"));
             // Calls without a message are mostly polls and pings.

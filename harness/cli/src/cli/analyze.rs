@@ -10,17 +10,20 @@ use rehearsal_checker::history;
 use rehearsal_checker::history::{Entry, Event};
 use rehearsal_checker::model::Model;
 use rehearsal_core::redact::printable;
+use rehearsal_core::warning;
 use rehearsal_gherkin::Exit;
 use rehearsal_gherkin::report::explain_hints;
 use rehearsal_manifest::Manifest;
 
-use super::{CommandError, Console, ManifestArgument};
+use super::{CommandError, Console, ManifestArgument, VerboseArgument};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct AnalyzeArguments {
     /// Path to a scenario's `history.jsonl`
     #[arg(value_name = "HISTORY")]
     history: PathBuf,
+    #[command(flatten)]
+    verbose: VerboseArgument,
     #[command(flatten)]
     manifest: ManifestArgument,
 }
@@ -61,9 +64,10 @@ pub(super) fn analyze(
             check_result.verdict = Verdict::Inconclusive;
         }
     }
+    let text = printable(&describe_result(&entries, &check_result, &unfinished));
     console
         .out
-        .write_all(printable(&describe_result(&entries, &check_result, &unfinished)).as_bytes())
+        .write_all(arguments.verbose.sql().format_text(&text).as_bytes())
         .map_err(|error| CommandError::from_output_error(&error))?;
     Ok(match check_result.verdict {
         Verdict::Passed => Exit::Passed,
@@ -105,14 +109,10 @@ fn describe_result(entries: &[Entry], check_result: &CheckResult, unfinished: &[
         let _ = writeln!(text, "    at the last entry, {line}");
     }
     for warning in &check_result.warnings {
-        let seqs: Vec<String> = warning.evidence.iter().map(ToString::to_string).collect();
-        let _ = writeln!(
-            text,
-            "  warning: {}: {} (entries {})",
-            warning.rule,
-            warning.text,
-            seqs.join(", ")
-        );
+        let message = format!("{}: {}", warning.rule, warning.text);
+        for line in warning::format_with_entries(&message, &warning.evidence).lines() {
+            let _ = writeln!(text, "  {line}");
+        }
     }
     let rules = check_result.violations.iter().map(|it| it.rule.id());
     let findings = check_result.errors.iter().chain(&check_result.inconclusive);

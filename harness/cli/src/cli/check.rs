@@ -36,7 +36,7 @@ pub(super) fn check<A: Application>(
     };
     let plan = Plan::new(&scenarios, &library, 0).map_err(CommandError::invalid)?;
     for warning in plan.warnings() {
-        let _ = writeln!(console.err, "warning: {warning}");
+        let _ = writeln!(console.err, "{}", rehearsal_core::warning::format(warning));
     }
     let lint_errors = project.lint_errors();
     if !lint_errors.is_empty() {
@@ -65,7 +65,7 @@ pub(super) fn check<A: Application>(
     files.dedup();
     let steps: usize = scenarios.iter().map(|scenario| scenario.steps.len()).sum();
     for warning in project.warnings() {
-        console.print(&format!("warning: {warning}\n"));
+        console.print(&format!("{}\n", rehearsal_core::warning::format(&warning)));
     }
     if let QueryCheck::Skipped(reason) = &query_check {
         console.print(&format!(

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use rehearsal::internal::suite::Suite;
+use rehearsal_core::normalized::SqlDetail;
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::report::command_line;
 use rehearsal_gherkin::{
@@ -21,7 +22,7 @@ use rehearsal_manifest::Manifest;
 
 use self::scope::{Scope, build_request};
 use super::options::{Gate, GateArguments, SystemArguments, report_regressions};
-use super::{Application, CommandError, Console, with_environment};
+use super::{Application, CommandError, Console, VerboseArgument, with_environment};
 use crate::explore::gate::{self, PointKind};
 use crate::explore::{
     Exploration, ExploreError, Outcome, Progress, Request, Rerun, Summary, collect_reruns,
@@ -43,6 +44,8 @@ pub(super) struct ExploreArguments {
     /// Resume the interrupted run in this directory, using its original options
     #[arg(long, value_name = "RUN")]
     resume: Option<PathBuf>,
+    #[command(flatten)]
+    verbose: VerboseArgument,
     #[command(flatten)]
     gate: GateArguments,
 }
@@ -68,13 +71,17 @@ pub(super) fn explore<A: Application>(
     scope.save(&request.directory)?;
     console.print(&describe_request(&request, suite.manifest()));
     let suite = Arc::new(suite);
+    let sql = arguments.verbose.sql();
     let interrupt = console.interrupt.clone();
     let exploration = with_environment(&suite, &info, &interrupt, |environment| {
-        let mut on_progress = |progress: Progress<'_>| console.print(&describe_progress(&progress));
+        let mut on_progress = |progress: Progress<'_>| {
+            console.print(&sql.format_text(&describe_progress(&progress)));
+        };
         run(environment, &request, &interrupt, &mut on_progress)
-            .map_err(|error| to_command_error(&error))
+            .map_err(|error| to_command_error(&error, sql))
     })?;
-    let exploration = exploration.ok_or_else(|| to_command_error(&ExploreError::Interrupted))?;
+    let exploration =
+        exploration.ok_or_else(|| to_command_error(&ExploreError::Interrupted, sql))?;
     let rerun_time = Instant::now();
     let reruns = confirm_failures(arguments, &suite, &info, &request, &exploration, console)?;
     let rerun_time = rerun_time.elapsed();
@@ -83,7 +90,7 @@ pub(super) fn explore<A: Application>(
         outcomes: &exploration.outcomes,
         reruns,
     };
-    let mut text = write_report(&report, &exploration, rerun_time, &request)?;
+    let mut text = write_report(&report, &exploration, rerun_time, &request, sql)?;
     if exploration.interrupted {
         let command = resume_command(arguments, &request);
         let _ = writeln!(text, "interrupted; resume with `{command}`");
@@ -95,7 +102,7 @@ pub(super) fn explore<A: Application>(
     conclude(&gate, &scope, &report, request.shard, console)
 }
 
-fn to_command_error(error: &ExploreError) -> CommandError {
+fn to_command_error(error: &ExploreError, sql: SqlDetail) -> CommandError {
     let exit = match error {
         ExploreError::Rehearsal(_) | ExploreError::Results(_) => Exit::HarnessError,
         ExploreError::BaselineFailed { mark, .. } => mark.exit(),
@@ -115,9 +122,10 @@ fn to_command_error(error: &ExploreError) -> CommandError {
         ),
         _ => None,
     };
+    let message = sql.format_text(&error.to_string());
     let report = match help {
-        Some(help) => miette::miette!(help = help, "{error}"),
-        None => miette::miette!("{error}"),
+        Some(help) => miette::miette!(help = help, "{message}"),
+        None => miette::miette!("{message}"),
     };
     CommandError { exit, report }
 }
@@ -193,9 +201,10 @@ fn write_report(
     exploration: &Exploration,
     rerun_time: Duration,
     request: &Request,
+    sql: SqlDetail,
 ) -> Result<String, CommandError> {
-    let mut text = format!("\n{}{}\n", summary.tables(), summary.failures());
-    text += &summary.overview(exploration.tested, exploration.duration);
+    let results = |sql| format!("\n{}{}\n", summary.tables(sql), summary.failures(sql));
+    let mut text = summary.overview(exploration.tested, exploration.duration);
     let _ = writeln!(
         text,
         "time: baseline {:.2} s, tests {:.2} s, counterexamples {:.2} s",
@@ -204,7 +213,11 @@ fn write_report(
         rerun_time.as_secs_f64(),
     );
     text += &summary.limitations();
-    let full_report = format!("{text}\n{}", summary.describe_merges());
+    let full_report = format!(
+        "{}{text}\n{}",
+        results(SqlDetail::Full),
+        summary.describe_merges()
+    );
     let full_report = save_report(
         &request.directory,
         full_report.trim_start(),
@@ -213,7 +226,7 @@ fn write_report(
     .map_err(CommandError::harness_error)?;
     let _ = writeln!(text, "full report: {}", full_report.display());
     let _ = writeln!(text, "results: {}", request.directory.display());
-    Ok(text)
+    Ok(results(sql) + &text)
 }
 
 fn describe_progress(progress: &Progress<'_>) -> String {
@@ -313,6 +326,7 @@ fn conclude(
 pub(super) fn merge(
     runs: &[&Path],
     gate: &Gate<PointKind>,
+    sql: SqlDetail,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let merged = crate::explore::merge(runs).map_err(CommandError::invalid)?;
@@ -324,8 +338,8 @@ pub(super) fn merge(
     let duration = merged.outcomes.iter().map(|outcome| outcome.duration).sum();
     console.print(&format!(
         "{}{}\n{}{}",
-        report.tables(),
-        report.failures(),
+        report.tables(sql),
+        report.failures(sql),
         report.overview(merged.outcomes.len(), duration),
         report.limitations()
     ));

@@ -12,7 +12,7 @@ use rehearsal_gherkin::{Exit, RunResult, ScenarioId};
 
 use super::known_failures::KnownFailures;
 use super::options::{GateArguments, SystemArguments};
-use super::{CommandError, Console, explore, mutate};
+use super::{CommandError, Console, VerboseArgument, explore, mutate};
 use crate::accepted::FileError;
 use crate::shards::{Command, Shards};
 
@@ -24,6 +24,8 @@ pub(super) struct MergeArguments {
     runs: Vec<PathBuf>,
     #[command(flatten)]
     system: SystemArguments,
+    #[command(flatten)]
+    verbose: VerboseArgument,
     #[command(flatten)]
     gate: GateArguments,
     /// Update the results table in this Markdown file (requires --accept and shards of `mutate`)
@@ -41,7 +43,10 @@ pub(super) fn merge(
     match (shards.check_complete(), shards.command()) {
         (Ok(()), _) => {}
         // Only warn: `explore` reports the missing tests itself, and does not pass without them.
-        (Err(missing), Command::Explore) => console.print(&format!("{missing}\n")),
+        (Err(missing), Command::Explore) => console.print(&format!(
+            "{}\n",
+            rehearsal_core::warning::format(&missing.to_string())
+        )),
         (Err(missing), _) => return Err(CommandError::invalid(missing)),
     }
     let (runs, results_page) = (shards.directories(), arguments.results_page.as_deref());
@@ -50,7 +55,12 @@ pub(super) fn merge(
             miette::miette!("`--results-page` can only be used with shards of `mutate`"),
         )),
         Command::Run => merge_runs(&runs, system, gate, console),
-        Command::Explore => explore::merge(&runs, &gate.open(&system.manifest)?, console),
+        Command::Explore => explore::merge(
+            &runs,
+            &gate.open(&system.manifest)?,
+            arguments.verbose.sql(),
+            console,
+        ),
         Command::Mutate => mutate::merge(&runs, system, gate, results_page, console),
     }
 }

@@ -44,6 +44,7 @@ pub use self::console::Console;
 use self::profile::ParseError;
 pub use application::DefaultApplication;
 use rehearsal::internal::suite::Suite;
+use rehearsal_core::normalized::SqlDetail;
 use rehearsal_engine::rehearsal::Environment;
 use rehearsal_gherkin::{Evidence, Exit, Interrupt, Project, RunInfo, StepError, with_shared};
 use rehearsal_manifest::Manifest;
@@ -204,6 +205,20 @@ enum Command {
     Help(help::TopicArguments),
 }
 
+/// The `--verbose` option of the commands that print SQL.
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
+struct VerboseArgument {
+    /// Show SQL statements in full
+    #[arg(long, short)]
+    verbose: bool,
+}
+
+impl VerboseArgument {
+    fn sql(self) -> SqlDetail {
+        SqlDetail::from_verbose(self.verbose)
+    }
+}
+
 /// The `--manifest` option.
 #[derive(Clone, Debug, Default, clap::Args)]
 struct ManifestArgument {
@@ -351,7 +366,7 @@ pub fn main<A: Application>(
     let env = |name: &str| std::env::var_os(name);
     let rewritten = renamed::rewrite(&Arguments::command(), arguments, env);
     for warning in &rewritten.warnings {
-        console.eprint(&format!("warning: {warning}\n"));
+        console.eprint(&format!("{}\n", rehearsal_core::warning::format(warning)));
     }
     let color = if console.use_color_on_err() {
         ColorChoice::Always

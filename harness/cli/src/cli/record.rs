@@ -10,7 +10,9 @@ use rehearsal_gherkin::{Exit, RunInfo, new_run_id};
 use rehearsal_manifest::Manifest;
 
 use super::options::SystemArguments;
-use super::{Application, CommandError, Console, ManifestArgument, with_environment};
+use super::{
+    Application, CommandError, Console, ManifestArgument, VerboseArgument, with_environment,
+};
 use crate::record::{ObservedRun, Recording, Step, record_round, table};
 
 #[derive(Clone, Debug, Args)]
@@ -24,6 +26,8 @@ pub(super) struct RecordArguments {
     #[arg(long, value_name = "N",
         value_parser = super::number::parse_unsigned, default_value_t = 1)]
     seed: u64,
+    #[command(flatten)]
+    verbose: VerboseArgument,
 }
 
 impl RecordArguments {
@@ -38,6 +42,7 @@ impl RecordArguments {
             },
             write: true,
             seed: 1,
+            verbose: VerboseArgument::default(),
         }
     }
 }
@@ -57,7 +62,13 @@ pub(super) fn record<A: Application>(
     })?;
     let info = arguments.system.new_run("", arguments.seed);
     let (recording, manifest, runs) = record_rounds(application, &path, &text, &info, console)?;
-    console.print(&table(&manifest, &runs, &Recording::submitted(&manifest)));
+    let sql = arguments.verbose.sql();
+    console.print(&table(
+        &manifest,
+        &runs,
+        &Recording::submitted(&manifest),
+        sql,
+    ));
     let problems = recording.problems(&manifest, &runs);
     let mut output = String::new();
     if recording.added().is_empty() {
@@ -67,7 +78,7 @@ pub(super) fn record<A: Application>(
         let _ = writeln!(output, "+ {line}");
     }
     for problem in &problems {
-        let _ = writeln!(output, "? {problem}");
+        let _ = writeln!(output, "? {}", sql.format_text(problem));
     }
     if !recording.added().is_empty() {
         output += &save(arguments, &path, &text, &recording)?;

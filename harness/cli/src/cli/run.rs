@@ -66,7 +66,7 @@ pub(super) struct RunArguments {
     /// Output format for --list
     #[arg(long, value_name = "FORMAT", default_value = "text", requires = "list")]
     format: list::Format,
-    /// Also show the totals of passing scenarios
+    /// Show SQL statements in full, and the totals of passing scenarios
     #[arg(long, short)]
     verbose: bool,
     /// Show only the summary and the scenarios that did not pass
@@ -182,7 +182,7 @@ pub(super) fn run<A: Application>(
         ..RunOptions::new(arguments.jobs, project.limits())
     };
     for warning in plan.warnings() {
-        let _ = writeln!(console.err, "warning: {warning}");
+        let _ = writeln!(console.err, "{}", rehearsal_core::warning::format(warning));
     }
     check_writable(&reports_directory)?;
     if let Some(shard) = shard {

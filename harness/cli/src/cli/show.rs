@@ -18,7 +18,7 @@ use rehearsal_gherkin::report::terminal::color::Painter;
 use rehearsal_gherkin::{Exit, ScenarioOutcome};
 use rehearsal_manifest::{Manifest, nearest};
 
-use super::{CommandError, Console, ManifestArgument};
+use super::{CommandError, Console, ManifestArgument, VerboseArgument};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ShowArguments {
@@ -37,6 +37,8 @@ pub(super) struct ShowArguments {
     /// Include calls, connections, polls and other details
     #[arg(long)]
     all: bool,
+    #[command(flatten)]
+    verbose: VerboseArgument,
     #[command(flatten)]
     manifest: ManifestArgument,
 }
@@ -119,7 +121,7 @@ fn render_run(
             let _ = writeln!(text, "    full timeline: rehearse show {dir}");
         }
     }
-    Ok(printable(&text))
+    Ok(arguments.verbose.sql().format_text(&printable(&text)))
 }
 
 fn render_timeline(
@@ -147,7 +149,7 @@ fn render_timeline(
         text += &printable(&format!("{scenario} ({location}), run {run}, {count}\n"));
     }
     let painted = |mark, line: &str| {
-        let line = printable(line);
+        let line = arguments.verbose.sql().format_text(&printable(line));
         match mark {
             Highlight::Cited => paint.bold(&paint.failure(&line)),
             Highlight::Critical => paint.failure(&line),

@@ -8,6 +8,7 @@ use comfy_table::Table;
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use rehearsal_core::excerpt::LEGEND;
 use rehearsal_core::ids::RoleName;
+use rehearsal_core::normalized::SqlDetail;
 use rehearsal_gherkin::report::{command_line, explain_hints};
 use rehearsal_gherkin::{Exit, Shard};
 
@@ -52,7 +53,7 @@ impl Summary<'_> {
     }
 
     /// Renders one table per process, with its crash points in call order.
-    pub fn tables(&self) -> String {
+    pub fn tables(&self, sql: SqlDetail) -> String {
         let mut text = String::new();
         let mut roles: Vec<&RoleName> = Vec::new();
         for point in &self.plan.points {
@@ -75,7 +76,11 @@ impl Summary<'_> {
                 let cells = fault_kinds
                     .iter()
                     .map(|fault| marks.get(fault).cloned().unwrap_or_else(|| "·".to_owned()));
-                table.add_row(std::iter::once(truncate(&location)).chain(cells));
+                let location = match sql {
+                    SqlDetail::Short => truncate(&sql.format_text(&location)),
+                    SqlDetail::Full => location,
+                };
+                table.add_row(std::iter::once(location).chain(cells));
             }
             let _ = writeln!(text, "{table}");
         }
@@ -137,7 +142,7 @@ impl Summary<'_> {
     }
 
     /// Describes the failures, grouped by cause, with their counterexamples.
-    pub fn failures(&self) -> String {
+    pub fn failures(&self, sql: SqlDetail) -> String {
         let mut text = String::new();
         for group in self.groups() {
             let Some(first) = group.first() else { continue };
@@ -188,7 +193,7 @@ impl Summary<'_> {
                 }
             }
         }
-        text
+        sql.format_text(&text)
     }
 
     /// Groups the outcomes that did not pass. Outcomes with the same process, mark and reasons are

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use comfy_table::Table;
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use rehearsal_core::ids::{MessageName, RoleName};
-use rehearsal_core::normalized::NormalizedCall;
+use rehearsal_core::normalized::{NormalizedCall, SqlDetail};
 use rehearsal_manifest::Manifest;
 
 use super::observed::{IdLocation, ObservedRun};
@@ -16,10 +16,15 @@ const MAX_WIDTH: usize = 72;
 
 /// Renders one table per process, with its calls, their number per message and the location of the
 /// ID.
-pub fn table(manifest: &Manifest, runs: &[ObservedRun], messages: &[MessageName]) -> String {
+pub fn table(
+    manifest: &Manifest,
+    runs: &[ObservedRun],
+    messages: &[MessageName],
+    sql: SqlDetail,
+) -> String {
     let mut text = String::new();
     for role in manifest.processes.keys() {
-        let rows = rows(role, runs, messages);
+        let rows = rows(role, runs, messages, sql);
         if rows.is_empty() {
             let _ = writeln!(text, "{role} made no calls");
             continue;
@@ -35,7 +40,12 @@ pub fn table(manifest: &Manifest, runs: &[ObservedRun], messages: &[MessageName]
     text
 }
 
-fn rows(role: &RoleName, runs: &[ObservedRun], messages: &[MessageName]) -> Vec<[String; 3]> {
+fn rows(
+    role: &RoleName,
+    runs: &[ObservedRun],
+    messages: &[MessageName],
+    sql: SqlDetail,
+) -> Vec<[String; 3]> {
     let mut distinct_calls: Vec<&NormalizedCall> = Vec::new();
     for recorded in runs.iter().flat_map(|run| &run.calls) {
         let own =
@@ -71,8 +81,13 @@ fn rows(role: &RoleName, runs: &[ObservedRun], messages: &[MessageName]) -> Vec<
             (Some(min), Some(max)) => format!("{min} to {max} ×"),
         };
         let locations: Vec<String> = locations.into_iter().collect();
+        let call = sql.format_call(&normalized.to_string());
         [
-            truncate(&normalized.to_string()),
+            if sql == SqlDetail::Full {
+                call
+            } else {
+                truncate(&call)
+            },
             frequency,
             locations.join(", "),
         ]

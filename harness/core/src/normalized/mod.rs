@@ -16,6 +16,7 @@ pub mod commands;
 pub mod path;
 mod pattern;
 pub mod statement;
+mod summary;
 mod tokenize;
 
 use std::fmt;
@@ -26,6 +27,7 @@ use self::tokenize::tokens;
 use crate::ids::DependencyName;
 
 pub use self::pattern::SignaturePattern;
+pub use self::summary::SqlDetail;
 
 /// A call without the data that differs between messages.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -148,7 +148,7 @@ fn describe_details(manifest: &Manifest, index: &HistoryIndex<'_>, reason: &Reas
             {
                 let _ = write!(
                     details,
-                    "; its last failed call was {call}, with the result {reply} (history: {seq})"
+                    "; its last failed call was `{call}`, with the result {reply} (history: {seq})"
                 );
             }
             details

@@ -12,6 +12,7 @@ use std::time::Duration;
 use indexmap::IndexMap;
 use rehearsal_core::ids::{DependencyName, RoleName, StageName};
 use rehearsal_core::redact::Redactor;
+use rehearsal_core::text::short_list;
 use rehearsal_core::url::match_path;
 
 use self::load::{read_file, read_manifest, read_mutants_file};
@@ -217,7 +218,7 @@ impl Manifest {
             format!(
                 "terminal state `{name}` accepts a write to any of {}; list the required routes \
                  under `writes`",
-                writes.join(", ")
+                short_list(&writes)
             )
         })
         .collect()

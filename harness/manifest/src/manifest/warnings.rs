@@ -132,8 +132,8 @@ pub(crate) fn subscriber_mismatches<'n>(
             let other = other.filter(|_| !is_consumed(declared))?;
             let SourceLocation { line, column, .. } = cx.source.locate(span);
             Some(format!(
-                "{}:{line}:{column}: terminal state `{name}` has subscriber `{}`, but the process \
-             that reaches it consumes `{}`; check its `subscriber` key",
+                "{}:{line}:{column}: terminal state `{name}` may have the wrong subscriber; its \
+                 `subscriber` is `{}`, but the process that reaches it consumes `{}`",
                 manifest.path.display(),
                 declared.name,
                 other.name

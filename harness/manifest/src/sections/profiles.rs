@@ -77,7 +77,7 @@ keys! {
     }
     /// The seed for the random number generator.
     SEED("seed") { shape: Integer, default: Literal("1"), example: "42" }
-    /// Also shows the totals of scenarios that passed.
+    /// Shows SQL statements in full, and the totals of scenarios that passed.
     VERBOSE("verbose") { shape: Flag, default: Literal("false"), example: "true" }
     /// Shows only scenarios that did not pass.
     QUIET("quiet") { shape: Flag, default: Literal("false"), example: "true" }

@@ -221,7 +221,7 @@ fn warn_once(warning: &str) {
     static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
     if printed.insert(warning.to_owned()) {
-        let _ = writeln!(io::stderr(), "warning: {warning}");
+        let _ = writeln!(io::stderr(), "{}", rehearsal_core::warning::format(warning));
     }
 }
 

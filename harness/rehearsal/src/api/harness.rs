@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use cucumber::codegen::WorldInventory;
 use miette::{IntoDiagnostic as _, Report, miette};
+use rehearsal_core::normalized::SqlDetail;
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::report::RerunCommand;
 use rehearsal_gherkin::report::diagnostic::diagnostic;
@@ -280,5 +281,5 @@ fn describe(result: &RunResult, repeat: &RerunCommand) -> String {
             repeat,
         ));
     }
-    text
+    SqlDetail::Short.format_text(&text)
 }

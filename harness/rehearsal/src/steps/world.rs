@@ -250,7 +250,9 @@ impl ScenarioWorld {
             );
             let rehearsal = started.await.map_err(StepError::harness_error)?;
             for warning in rehearsal.warnings() {
-                self.notes.send(format!("warning: {warning}"));
+                // A note has room for only one line.
+                let (problem, _) = rehearsal_core::warning::split(&warning);
+                self.notes.send(format!("warning: {problem}"));
             }
             self.rehearsal = Some(rehearsal);
             self.notes.send("running");

@@ -173,7 +173,7 @@ fn try_run<P: Project>(
     let plan = Plan::new(&running, &vocabulary, target.seed)
         .map_err(|problems| invalid(problems.into()))?;
     for warning in plan.warnings() {
-        writeln!(err, "warning: {warning}").map_err(write_error)?;
+        writeln!(err, "{}", rehearsal_core::warning::format(warning)).map_err(write_error)?;
     }
     let run = new_run(
         target,

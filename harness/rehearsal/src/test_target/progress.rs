@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Instant;
 
+use rehearsal_core::normalized::SqlDetail;
 use rehearsal_gherkin::report::RerunCommand;
 use rehearsal_gherkin::report::terminal::color::Painter;
 use rehearsal_gherkin::report::terminal::results::format_scenario;
@@ -118,6 +119,7 @@ impl<'a> Progress<'a> {
             for (number, outcome) in &self.failures {
                 let plain = Painter { color: false };
                 let text = format_scenario(&self.infos[*number], outcome, plain, &self.repeat);
+                let text = SqlDetail::Short.format_text(&text);
                 writeln!(
                     self.out,
                     "---- {} stdout ----\n{text}\n",

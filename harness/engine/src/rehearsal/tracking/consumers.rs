@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rehearsal_core::ids::{DependencyName, RoleName};
+use rehearsal_core::text::short_list;
 use rehearsal_manifest::protocol::ReceiveMode;
 use rehearsal_manifest::{Binding, Manifest, Pattern};
 
@@ -37,7 +38,8 @@ impl Consumers {
         server_name: &str,
     ) {
         let mut queues = self.queues.iter();
-        let of_manifest = queues.find(|((owner, _), name)| owner == dependency && *name == server_name);
+        let of_manifest =
+            queues.find(|((owner, _), name)| owner == dependency && *name == server_name);
         if let Some(((_, queue), _)) = of_manifest {
             let poller = (role.clone(), dependency.clone(), queue.clone());
             self.pollers.insert(poller);
@@ -109,7 +111,8 @@ impl Consumers {
                 let matching = all
                     .iter()
                     .filter(|(_, is_declared)| *is_declared == declared);
-                matching.map(|((dependency, queue), _)| format!("`{dependency}/{queue}`"))
+                matching
+                    .map(|((dependency, queue), _)| format!("`{dependency}/{queue}`"))
                     .collect()
             };
             let observed_queues = queue_names(false);
@@ -128,16 +131,17 @@ impl Consumers {
                 });
                 !is_tracked || self.pollers.contains(&poller)
             };
-            let declared = queue_names(true).join(" and ");
-            let observed_queues = observed_queues.join(" and ");
+            let declared = short_list(queue_names(true));
+            let observed_queues = short_list(observed_queues);
             if process.consumes.is_empty() {
                 inferred.push(format!(
-                        "the {role} polls {observed_queues} but has no `consumes`; treating it as a consumer"
-                    ));
+                    "the {role} polls {observed_queues}, so it is treated as a consumer; add \
+                     `consumes` to the process"
+                ));
             } else if process.consumes.iter().any(is_polled) {
                 inferred.push(format!(
-                        "the {role} also polls {observed_queues}, but its `consumes` lists only {declared}; \
-                         treating it as a consumer of both"
+                        "the {role} also polls {observed_queues}, so it is treated as a consumer; update \
+                     its `consumes`, which lists only {declared}"
                     ));
             } else {
                 ambiguities.push(format!(
@@ -189,8 +193,8 @@ impl Consumers {
             .filter(|database| !manifest.messages.correlate.contains_key(*database))
             .map(|database| {
                 format!(
-                    "`messages.correlate` has no entry for `{database}`; matching IDs against \
-                     every bind value, as with `{database}: any-bind`"
+                    "`messages.correlate` has no entry for `{database}`, so every bind value is \
+                     searched; add `{database}: any-bind` if you intend that"
                 )
             })
             .collect()

@@ -212,9 +212,8 @@ impl TerminalStages {
                 |statement: &&dyn DurableStatement| is_conditional_insert(stage, *statement);
             let conditional = reply.durable_statements().find(conditional);
             if manifest.is_reported(terminal) {
-                if let Some(statement) = conditional {
-                    let uncertain = count_only_message(terminal, statement.sql());
-                    self.uncertain.insert(uncertain);
+                if conditional.is_some() {
+                    self.uncertain.insert(count_only_message(terminal));
                 }
                 continue;
             }
@@ -311,37 +310,25 @@ fn deletion_of(stage: &Stage) -> Option<Sql> {
 }
 
 fn unknown_schema_message(stage: &StageName, sql: &str) -> String {
-    let excerpt = truncate_sql(sql);
     format!(
-        "cannot tell which schema `{excerpt}` writes to for the terminal stage `{stage}`, because \
+        "cannot tell which schema `{sql}` writes to for the terminal stage `{stage}`, because \
          the session sets its own search_path; qualify the table name in the stage, or add a \
          `reported` query to a total that counts this stage"
     )
 }
 
 fn unknown_rows_message(stage: &StageName, sql: &str) -> String {
-    let excerpt = truncate_sql(sql);
     format!(
-        "cannot tell which rows `{excerpt}` wrote, if any, for the terminal stage `{stage}`; add \
+        "cannot tell which rows `{sql}` wrote, if any, for the terminal stage `{stage}`; add \
          an `observation` to the terminal state, add a `reported` query to a total that counts \
          this stage, or bind the stage to a plain write statement"
     )
 }
 
 /// Explains that a matching row count does not show which messages the rows belong to.
-fn count_only_message(stage: &StageName, sql: &str) -> String {
-    let excerpt = truncate_sql(sql);
+fn count_only_message(stage: &StageName) -> String {
     format!(
-        "`{excerpt}` writes rows conditionally for the terminal stage `{stage}`, and the \
-         `reported` query counts them without identifying their messages; add an `observation` \
-         to the terminal state"
+        "the terminal stage `{stage}` inserts rows conditionally, and only their count is checked; \
+         add an `observation` to the terminal state to check which messages have a row"
     )
-}
-
-fn truncate_sql(sql: &str) -> String {
-    let mut excerpt: String = sql.chars().take(120).collect();
-    if excerpt.len() < sql.len() {
-        excerpt.push('…');
-    }
-    excerpt
 }

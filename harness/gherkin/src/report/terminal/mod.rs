@@ -13,6 +13,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rehearsal_core::normalized::SqlDetail;
+
 use self::color::Painter;
 use self::live::Live;
 use self::screen::Screen;
@@ -30,7 +32,7 @@ pub struct TerminalOptions {
     pub live: bool,
     /// Returns the current terminal width, which can change during a run.
     pub width: fn() -> Option<usize>,
-    /// Whether to also show the totals of passed scenarios.
+    /// Whether to show SQL in full, and the totals of passed scenarios.
     pub verbose: bool,
     /// Whether to hide passed scenarios and progress messages.
     pub quiet: bool,
@@ -71,6 +73,7 @@ impl<W: Write + Send + 'static> Terminal<W> {
 
     /// Prints permanent output above the live display.
     fn print(&mut self, text: &str) -> io::Result<()> {
+        let text = SqlDetail::from_verbose(self.options.verbose).format_text(text);
         let mut screen = self.screen.clone();
         let mut write = || writeln!(screen, "{text}").and_then(|()| Write::flush(&mut screen));
         match &self.live {

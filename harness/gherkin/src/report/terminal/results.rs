@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use rehearsal_core::warning;
+
 use super::super::rerun_command::RerunCommand;
 use super::super::scenario_hints;
 use super::color::{Painter, symbol};
@@ -28,9 +30,8 @@ pub fn format_scenario(
         )),
     )];
     let warnings = outcome.warnings.iter().map(|warning| {
-        let entries: Vec<String> = warning.entries.iter().map(u64::to_string).collect();
-        let text = format!("{} (history: {})", warning.message, entries.join(", "));
-        painter.warning(&format!("warning: {text}"))
+        let text = warning::format_with_entries(&warning.message, &warning.entries);
+        painter.warning(&text.replace('\n', "\n    "))
     });
     lines.extend(warnings);
     if outcome.verdict == Exit::Passed {
@@ -127,7 +128,7 @@ pub(super) fn format_run(result: &RunResult, painter: Painter) -> String {
         result
             .warnings
             .iter()
-            .map(|run_warning| painter.dim(run_warning)),
+            .map(|text| painter.warning(&warning::format(text))),
     );
     // Skip the list of failures if there is only one scenario, because its result was just printed.
     if result.scenarios.len() > 1 {
