@@ -1,4 +1,6 @@
 //! The settings of each role, read from flags or environment variables.
+//!
+//! The *fleet* is the set of all workers. See `store::fleet` for its modes.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -24,7 +26,7 @@ pub(crate) struct Database {
     /// Maximum delay between retries while the database is unavailable.
     #[arg(id = "database_retry", long = "database-retry", env = "DATABASE_RETRY", default_value = "1s", value_parser = duration::parse)]
     pub(crate) max_retry_delay: Duration,
-    /// Ping a pooled connection before use if it has been idle for this long.
+    /// Idle time after which a pooled connection is pinged before use.
     #[arg(id = "database_ping_after", long = "database-ping-after", env = "DATABASE_PING_AFTER", default_value = "1s", value_parser = duration::parse)]
     pub(crate) ping_after: Duration,
 }
@@ -107,14 +109,14 @@ pub(crate) struct Publisher {
     pub(crate) backoff: Duration,
 }
 
-/// Limits on quarantine. Reaching one of them stops the fleet.
+/// Limits on quarantine. All workers stop when a limit is reached.
 #[derive(Args, Clone, Copy)]
 pub(crate) struct Quarantine {
-    /// Maximum number of open quarantine records. The fleet stops instead of exceeding it.
+    /// Maximum number of open quarantine records. Workers stop instead of adding more.
     #[arg(long, env = "QUARANTINE_CAPACITY", default_value_t = 1000)]
     pub(crate) quarantine_capacity: u32,
-    /// Stop the fleet if more than this percentage of the last 50 jobs was quarantined as `attempt
-    /// limit` or `timed out`. Use 100 to disable the check.
+    /// Stop all workers if more than this percentage of the last 50 jobs reached the attempt limit
+    /// or timed out. Use 100 to disable the check.
     #[arg(long, env = "QUARANTINE_SHARE", default_value_t = 20,
           value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) quarantine_share: u32,
@@ -139,14 +141,14 @@ pub(crate) struct Worker {
     /// Base URL of the external service, which is notified with `POST {url}/notifications`.
     #[arg(long, env = "EXTERNAL_URL")]
     pub(crate) external_url: String,
-    /// Header in which to send the job ID as an idempotency key. Setting it does not enable
-    /// retries.
+    /// Header in which to send the job ID as an idempotency key. A write with an unknown outcome is
+    /// never retried, even with this header.
     #[arg(long, env = "EXTERNAL_IDEMPOTENCY_HEADER", default_value = "")]
     pub(crate) external_idempotency_header: String,
     /// Timeout for the external service. After a timeout, the outcome of the write is unknown.
     #[arg(long, env = "EXTERNAL_TIMEOUT", default_value = "10s", value_parser = duration::parse)]
     pub(crate) external_timeout: Duration,
-    /// Status codes that guarantee that the external service did not perform the write.
+    /// Status codes with which the external service guarantees that it did not perform the write.
     #[arg(
         long,
         env = "EXTERNAL_NOT_PERFORMED",
@@ -162,7 +164,7 @@ pub(crate) struct Worker {
     #[arg(long, env = "CONCURRENCY", default_value_t = 1,
           value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) concurrency: u32,
-    /// Visibility timeout of a received message. It is extended while the job runs.
+    /// Visibility timeout of a received message. The worker extends it while the job runs.
     #[arg(long, env = "VISIBILITY_TIMEOUT", default_value = "30s", value_parser = duration::parse)]
     pub(crate) visibility_timeout: Duration,
     /// Long-poll wait for each receive (at most `20s`).
@@ -175,23 +177,23 @@ pub(crate) struct Worker {
     /// Time limit for reading a document and extracting its text.
     #[arg(long, env = "JOB_DEADLINE", default_value = "5m", value_parser = duration::parse)]
     pub(crate) job_deadline: Duration,
-    /// Number of messages in a row that must finish without a crash to end a trial. During a trial,
-    /// each worker takes one message at a time.
+    /// Length of a trial, in messages. After a crash with several messages in flight, each worker
+    /// takes one message at a time. The trial ends when this many in a row finish without a crash.
     #[arg(long, env = "TRIAL_LENGTH", default_value_t = 5,
           value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) trial_length: u32,
-    /// Declare an outage after this many different jobs fail against one dependency. The same
-    /// number of jobs crashing workers triggers a health check.
+    /// Declare an outage after calls to one dependency fail for this many different jobs. Also
+    /// check the health of all dependencies after this many different jobs crash a worker.
     #[arg(long, env = "OUTAGE_AFTER", default_value_t = 3,
           value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) outage_after: u32,
-    /// Time window in which crashes count toward a health check.
+    /// Only crashes within this period can trigger a health check.
     #[arg(long, env = "CRASH_WINDOW", default_value = "1m", value_parser = duration::parse)]
     pub(crate) crash_window: Duration,
     /// Path of the health endpoint on each dependency.
     #[arg(long, env = "PROBE_PATH", default_value = "/healthz")]
     pub(crate) probe_path: String,
-    /// How often to check the fleet's mode and probe dependencies while the worker cannot receive.
+    /// How often a paused or stopped worker checks whether it can resume.
     #[arg(long, env = "PROBE_INTERVAL", default_value = "1s", value_parser = duration::parse)]
     pub(crate) probe_interval: Duration,
     /// Timeout for a health probe.
@@ -202,11 +204,11 @@ pub(crate) struct Worker {
     pub(crate) outage_pause: Duration,
     #[command(flatten)]
     pub(crate) quarantine: Quarantine,
-    /// Expected number of receives per message that do not count as failures, such as shutdowns and
-    /// step-backs. Used only to warn if `maxReceiveCount` is too low.
+    /// Expected number of extra receives per message, for example because a worker shut down. Used
+    /// only to warn if `maxReceiveCount` is too low.
     #[arg(long, env = "EXPECTED_EXTRA_RECEIVES", default_value_t = 3)]
     pub(crate) expected_extra_receives: u32,
-    /// How long this process counts as alive after its last heartbeat, in database time.
+    /// How long this process counts as alive after its last heartbeat, by the database's clock.
     #[arg(long, env = "LEASE", default_value = "15s", value_parser = duration::parse)]
     pub(crate) lease: Duration,
     /// How long work in flight may continue after SIGTERM.
@@ -233,10 +235,10 @@ pub(crate) struct Reconciler {
     pub(crate) wait_time: Duration,
     #[command(flatten)]
     pub(crate) quarantine: Quarantine,
-    /// Delay before rechecking a dead letter if a worker can still commit its job.
+    /// Delay before checking a dead letter again, if a worker may still finish the job.
     #[arg(long, env = "RECONCILE_AGAIN", default_value = "30s", value_parser = duration::parse)]
     pub(crate) recheck_after: Duration,
-    /// How long this process counts as alive after its last heartbeat, in database time.
+    /// How long this process counts as alive after its last heartbeat, by the database's clock.
     #[arg(long, env = "LEASE", default_value = "15s", value_parser = duration::parse)]
     pub(crate) lease: Duration,
 }
@@ -268,7 +270,7 @@ pub(crate) enum OperatorCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Show a quarantine record with its attempts, content and evidence.
+    /// Show a quarantine record with its attempts, its content and any events reported later.
     Show {
         /// Job ID, or the SQS `MessageId` if the message has no job.
         subject: String,
@@ -294,7 +296,7 @@ pub(crate) enum OperatorCommand {
         #[arg(long, default_value = "")]
         checked: String,
     },
-    /// Enqueue a quarantined job again. Resets its attempt count and keeps its history.
+    /// Enqueue a quarantined job again. The attempt count is reset, but earlier attempts are kept.
     Replay {
         /// Job ID.
         subject: String,
@@ -307,7 +309,7 @@ pub(crate) enum OperatorCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Show the fleet's mode and the number of workers and jobs.
+    /// Show whether workers are running, paused or stopped, and count the workers and jobs.
     Status {
         /// Print JSON.
         #[arg(long)]
@@ -315,7 +317,7 @@ pub(crate) enum OperatorCommand {
     },
     /// Pause all workers until you run `resume`.
     Pause,
-    /// Resume a paused or stopped fleet.
+    /// Resume all paused or stopped workers.
     Resume,
     /// Show the outbox backlog.
     Outbox {

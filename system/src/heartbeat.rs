@@ -1,4 +1,4 @@
-//! Holds the incarnation's lock and renews its lease for as long as the process runs.
+//! Shows other processes that this one is alive, by holding a database lock and renewing a lease.
 
 use std::time::Duration;
 

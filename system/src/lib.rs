@@ -56,7 +56,7 @@ enum Role {
     Worker(Box<config::Worker>),
     /// Resolve the messages in the dead-letter queue.
     Reconciler(config::ReconcilerRole),
-    /// Inspect and manage quarantine, the fleet and the outbox.
+    /// Inspect and manage quarantined jobs, the workers and the outbox.
     Operator(config::Operator),
     /// Apply database migrations.
     Migrate(config::Database),

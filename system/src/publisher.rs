@@ -1,7 +1,7 @@
 //! The publisher, which sends outbox rows to the queue.
 //!
-//! A row is marked as delivered only after the queue accepts it. A crash between those two steps
-//! sends the row again, which is harmless.
+//! A row is marked as delivered only after the queue accepts its message. If the publisher crashes
+//! between those two steps, the message is sent again. Workers handle such duplicates.
 
 use std::time::Duration;
 

@@ -16,12 +16,13 @@ use crate::store::{Store, StoreError};
 pub(crate) enum QuarantineOutcome {
     /// The record is committed, possibly by another process.
     Done,
-    /// The document is temporarily unreadable. The record must contain it, so a later receive tries
-    /// again.
+    /// The document is temporarily unreadable, and the record needs a copy of it. Try again when
+    /// the message is next received.
     Deferred,
-    /// The fleet is stopped. The message stays in its queue.
+    /// All workers are stopped. The message stays in its queue.
     Stopped,
-    /// One of the job's failures no longer counts. The next receive makes a new decision.
+    /// One of the job's failures no longer counts toward the attempt limit. Decide again when the
+    /// message is next received.
     Stale,
 }
 
@@ -29,7 +30,7 @@ pub(crate) enum QuarantineOutcome {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Grounds {
     pub(crate) label: &'static str,
-    /// The number of counted failures that the decision was based on.
+    /// The job's failure count at the time of the decision.
     pub(crate) failures: i64,
 }
 
@@ -40,7 +41,7 @@ pub(crate) struct Quarantine<'a> {
     pub(crate) limits: config::Quarantine,
 }
 
-/// The number of times that writing a record may fail before the fleet stops.
+/// The maximum number of tries to write a record. If they all fail, all workers are stopped.
 const MAX_TRIES: u32 = 3;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -90,7 +91,7 @@ impl Quarantine<'_> {
 
     /// Writes a record, retrying on errors.
     ///
-    /// Stops the fleet if the write keeps failing while the database is reachable, because
+    /// Stops all workers if the write keeps failing while the database is reachable, because
     /// continuing would lose messages.
     async fn write_with_retry<F>(
         &self,

@@ -229,7 +229,7 @@ impl Queue {
             .map_err(|error| queue_error("delete a message", &error))
     }
 
-    /// Makes a message visible again `after` this delay.
+    /// Makes a message visible again when the delay `after` has passed.
     pub(crate) async fn set_visibility(
         &self,
         receipt: &str,

@@ -1,7 +1,7 @@
 //! The reconciler, which resolves the messages in the dead-letter queue.
 //!
-//! A dead letter shows only that a message was received too often. The reconciler looks up the job
-//! and commits its final state before it deletes the message.
+//! A dead letter shows only that a message was received too often, not what happened to its job.
+//! The reconciler therefore commits the job's final state before it deletes the message.
 
 use std::time::Duration;
 
@@ -88,8 +88,8 @@ pub(crate) async fn run(settings: config::ReconcilerRole) -> Result<(), Reconcil
 }
 
 impl Reconciler {
-    /// Starts a reconciler with its own incarnation, because only a live process may declare
-    /// another one dead.
+    /// Starts a reconciler and registers it as a live process. Only a live process may declare a
+    /// worker dead.
     pub(crate) async fn open(
         store: Store,
         settings: config::Reconciler,
@@ -203,7 +203,7 @@ impl Reconciler {
         })
     }
 
-    /// Returns the message's job ID, or the reason why it is unknown.
+    /// Returns the message's job ID, or the reason why the job is unknown.
     ///
     /// If a worker crashed while decoding the body, the body is not decoded again.
     async fn resolve_job(&self, delivery: &Delivery) -> Result<Result<Uuid, String>, StoreError> {

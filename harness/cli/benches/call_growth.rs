@@ -2,8 +2,8 @@
 //! `cargo bench --bench call_growth`.
 //!
 //! This program is also the worker under test. For each message, it makes 40 PostgreSQL calls that
-//! contain no job ID. At each milestone, it times 1,000 more calls. As a baseline for machine load,
-//! it alternates them with the same call made directly and through Toxiproxy.
+//! contain no job ID. At each of the three call counts, it times 1,000 more calls. To control for
+//! machine load, it interleaves the timed calls with direct calls and calls through Toxiproxy.
 
 #![allow(unreachable_pub)]
 #![expect(
@@ -151,7 +151,8 @@ fn client(endpoint: &str) -> aws_sdk_sqs::Client {
     aws_sdk_sqs::Client::from_conf(configuration.build())
 }
 
-/// Times each route and writes one line per route. The first route must be the direct one.
+/// Times the call over each route to the database, and writes one line per route. The first route
+/// must be the direct connection.
 fn measure(calls: usize, routes: &mut [(&str, impl FnMut())], results: &mut fs::File) {
     let mut times = vec![Vec::<Duration>::new(); routes.len()];
     for _ in 0..20 {

@@ -1,7 +1,7 @@
 //! Measures checker throughput on four kinds of history: `cargo bench --bench checker`.
 //!
-//! Each kind runs at two sizes. The two rates should be similar, because checking takes linear
-//! time.
+//! Each kind of history is checked at two sizes. The rate should be similar for both sizes, because
+//! checking takes linear time.
 
 #![expect(
     clippy::print_stdout,
@@ -52,7 +52,8 @@ fn main() {
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
     Typical,
-    /// About 50 calls per message, like the reference system. The other kinds have four to seven.
+    /// About 50 calls per message, like the reference system. The other histories have four to
+    /// seven calls per message.
     ManyCalls,
     Exhausted,
     /// No message is deleted, as with a consumer that prefetches without a limit.

@@ -35,7 +35,8 @@ fn main() {
     println!("route      in MiB/s  out MiB/s        memory growth");
     let all = routes.all();
     let mut measurements = vec![Measurements::default(); all.len()];
-    // Rotate the order of the routes, because the server is slowest when it creates new files.
+    // The server is slowest when it has to create new files. Rotate the order of the routes, so
+    // that this does not always affect the same route.
     for first in 0..all.len() {
         for index in (first..all.len()).chain(0..first) {
             measurements[index].measure_round(all[index].1, mib);

@@ -1,5 +1,5 @@
-//! Compares containers with host processes. Measures startup on warm servers, a complete rehearsal
-//! of five messages, and the time to kill and restart a process.
+//! Compares containers with host processes. Measures three durations: starting the system when the
+//! servers are already running, rehearsing five messages, and killing and restarting a process.
 //!
 //! Run `cargo build`, then `cargo bench --bench drivers`, from the repository root.
 

@@ -1,4 +1,4 @@
-//! Measures SQS proxy overhead on a receive of one message: `cargo bench --bench proxy_sqs`.
+//! Measures SQS proxy overhead when receiving one message: `cargo bench --bench proxy_sqs`.
 
 #[path = "round_trip/http.rs"]
 mod http;

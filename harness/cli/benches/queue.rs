@@ -1,5 +1,5 @@
-//! Measures the throughput of the embedded SQS server in send, receive and delete cycles per
-//! second: `cargo bench --bench queue`.
+//! Measures how many messages per second the embedded SQS server can send, receive and delete:
+//! `cargo bench --bench queue`.
 //!
 //! The client speaks raw HTTP over persistent connections and has its own thread, so SDK overhead
 //! does not affect the results.
@@ -79,8 +79,8 @@ const POLLED_QUEUES: usize = 10_000;
 const OPEN_POLLS: usize = 500;
 const SENDS: u32 = 2_000;
 
-/// Measures the cost of a send on an idle server, during and after long polls on other queues, and
-/// after those queues are deleted.
+/// Measures how long a send takes in four situations: on an idle server, while other queues have
+/// long polls open, after those polls, and after the polled queues are deleted.
 fn measure_with_long_polls(address: SocketAddr) -> Vec<(String, f64)> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -1,6 +1,8 @@
-//! Rehearses the reference system with 100, 1,000 and 10,000 messages. Measures the time until the
-//! totals are counted, the harness's memory and CPU time, and the size of the compressed history.
-//! As a baseline, it also runs the system without the harness, directly and through Toxiproxy.
+//! Rehearses the reference system with 100, 1,000 and 10,000 messages. Measures the run time, the
+//! harness's memory and CPU use, and the size of the compressed history. The run time ends when the
+//! harness has counted the totals.
+//!
+//! For comparison, the system also runs without the harness, both directly and through Toxiproxy.
 //!
 //! To choose the message counts and the concurrency, run
 //! `MESSAGES=100,1000 CONCURRENCY=10 cargo bench --bench scale`.
@@ -43,7 +45,7 @@ fn main() {
             concurrency.map(move |concurrency| Load { count, concurrency })
         });
     for load in loads {
-        // This runs first because it builds `program`.
+        // Run the rehearsal first, because it builds `program`.
         run(&root, load);
         for (route, proxied) in [("direct", false), ("toxiproxy", true)] {
             match runtime.block_on(baseline::measure(&program, load, proxied)) {

@@ -142,7 +142,8 @@ fn head(stream: &mut TcpStream) -> String {
     String::from_utf8(head).unwrap()
 }
 
-/// Parses the number that follows `after` in an HTTP head. Returns 0 if there is none.
+/// Parses the number that follows `prefix` in the request line or headers. Returns 0 if there is no
+/// such number.
 fn parse_number(head: &str, after: &str) -> u64 {
     let head = head.to_ascii_lowercase();
     let from = head.find(after).map_or(head.len(), |at| at + after.len());

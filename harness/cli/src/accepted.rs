@@ -1,5 +1,6 @@
-//! The accepted-results file: `--accept` saves results to it, and `--check` compares new results
-//! with it.
+//! Reads and writes accepted results: the known results of an earlier run. `--accept` saves them to
+//! a file, and `--check` compares new results with that file. The result of a single test is called
+//! its *mark*, such as `survived` or `caught`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,7 +20,7 @@ pub trait Subject: Clone + fmt::Debug + Serialize + DeserializeOwned {
     /// The default file, relative to the manifest's directory.
     const DEFAULT_FILE: &'static str;
 
-    /// Returns the exit status for `mark` if it is worse than `accepted`.
+    /// Returns an exit status if the new result `mark` is worse than the `accepted` result.
     fn regression(mark: Self::Mark, accepted: Option<Self::Mark>) -> Option<Exit>;
 }
 
@@ -32,7 +33,7 @@ pub struct Accepted<S: Subject> {
     pub manifest: Option<String>,
     /// The results by name.
     pub results: BTreeMap<String, Entry<S>>,
-    /// The durations of the last complete runs.
+    /// How long the latest complete runs took.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub timings: Vec<Timing<S>>,
 }
@@ -43,15 +44,15 @@ pub struct Accepted<S: Subject> {
 pub struct Entry<S: Subject> {
     pub kind: S,
     pub mark: S::Mark,
-    /// The rule or scenario that decided the mark.
+    /// The rule or scenario that determined the result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
-    /// A digest of the scenario that produced the mark.
+    /// A digest of the scenario that produced the result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<String>,
 }
 
-/// The duration of a run that tested everything of these kinds.
+/// The duration of a run that tested every entry in the categories listed in `kinds`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timing<S> {
     pub kinds: Vec<S>,
@@ -71,7 +72,8 @@ impl<S: Subject> Accepted<S> {
     /// Reads an accepted-results file.
     ///
     /// # Errors
-    /// If it cannot be read or holds something else, such as the results of another command.
+    /// If the file cannot be read or has another format, for example because a different command
+    /// wrote it.
     pub fn read(path: &Path) -> Result<Self, FileError> {
         read_json(path)
     }
@@ -84,8 +86,9 @@ impl<S: Subject> Accepted<S> {
         write_json(path, self)
     }
 
-    /// Lists the results in `found` that are worse than the accepted ones. An accepted result that
-    /// is missing from `found` is also a regression if `is_required` returns true for it.
+    /// Lists the entries in `current_results` that are worse than the accepted ones. An accepted
+    /// entry that is missing from `current_results` is also a regression if `is_required` returns
+    /// true for that entry.
     pub fn regressions(
         &self,
         found: &Self,
@@ -131,7 +134,7 @@ impl<S: Subject> FromIterator<(String, Entry<S>)> for Accepted<S> {
 }
 
 impl<S: Subject> Entry<S> {
-    /// Creates a result that does not depend on a scenario.
+    /// Creates an entry that is not tied to a scenario.
     pub fn new(kind: S, mark: S::Mark) -> Self {
         Self {
             kind,

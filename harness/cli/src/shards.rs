@@ -1,4 +1,5 @@
-//! `shard.json` identifies a shard, so that `rehearse merge` can check that shards belong together.
+//! Reads and writes `shard.json`. `rehearse merge` uses this file to check that all shards come
+//! from the same run.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -26,7 +27,7 @@ pub enum Command {
 pub struct ShardFile {
     command: Command,
     system: String,
-    /// A digest of the work that is divided among all shards.
+    /// A digest of the full list of scenarios, tests or mutants, before it is divided into shards.
     work: String,
     shard: Shard,
 }
@@ -56,8 +57,8 @@ pub enum MergeError {
 }
 
 impl ShardFile {
-    /// Describes a shard of `work`, which lists the items of all shards. A run without `--shard`
-    /// is shard 1/1.
+    /// Describes one shard. `work` lists the scenarios, tests or mutants of all shards together. A
+    /// run without `--shard` counts as shard 1/1.
     pub fn new(
         command: Command,
         system: &str,
@@ -95,7 +96,7 @@ impl ShardFile {
     }
 }
 
-/// Distinct shards of one run.
+/// The shards of one run, without duplicates.
 #[derive(Debug)]
 pub struct Shards {
     first: ShardFile,
@@ -131,7 +132,7 @@ impl Shards {
         Ok(Self { first, directories })
     }
 
-    /// The command that produced the shards.
+    /// Returns the command that produced the shards.
     pub fn command(&self) -> Command {
         self.first.command
     }

@@ -1,4 +1,4 @@
-//! A test target set up the way a user would, with one test per scenario.
+//! Runs each scenario as a separate test, with the same setup that a user's project would have.
 
 #[path = "it/gherkin_toy/mod.rs"]
 mod gherkin_toy;

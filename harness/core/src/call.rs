@@ -3,11 +3,11 @@
 /// The dependency name under which checkpoints are recorded as calls.
 pub const CHECKPOINT: &str = "checkpoint";
 
-/// The capture name for a job ID. A stage with this capture reveals the ID without waiting for the
-/// reply to the client.
+/// The name under which a stage captures a job ID. The harness then learns the ID from the stage
+/// and does not have to wait for the reply to the client.
 pub const JOB: &str = "job";
 
-/// The side of a call on which a fault or a stage applies.
+/// Whether a fault or a stage applies before or after a call.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
 )]
@@ -24,8 +24,8 @@ pub enum Side {
 #[serde(rename_all = "kebab-case")]
 pub enum Extent {
     Full,
-    /// An unknown number of bytes, possibly all. The write was in progress when the proxy's gate
-    /// closed or the connection broke.
+    /// An unknown number of bytes, possibly all. The proxy was still writing when it had to
+    /// stop forwarding, or when the connection broke.
     Partial,
     Nothing,
 }
@@ -33,10 +33,10 @@ pub enum Extent {
 /// The payload of a call.
 #[derive(Debug, Default)]
 pub struct Payload {
-    /// The SQL statements, one per line. If possible, the history stores them only once for all
-    /// calls of the same kind.
+    /// The SQL statements, one per line. If a call is repeated, the history stores its statements
+    /// only once.
     pub statements: Option<String>,
-    /// The body, or the bind values of each statement on one line each.
+    /// The body. For SQL, this has one line of bind values per statement.
     pub content: Vec<u8>,
 }
 

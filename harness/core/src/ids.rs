@@ -1,5 +1,5 @@
-//! Names and IDs. Each has its own type, so that a stage cannot be passed where a message is
-//! expected.
+//! Names and IDs. Each has its own type, so that a stage name cannot be passed where a message name
+//! is expected.
 
 use std::fmt;
 
@@ -57,7 +57,7 @@ macro_rules! name {
 
 name! {
     /// The ID of one invocation of `rehearse`. Every resource that the run creates is tagged with
-    /// it.
+    /// this ID.
     RunId
 }
 name! {
@@ -106,8 +106,8 @@ number! {
     FaultId, "fault-"
 }
 
-/// One start of one instance of a role. For example, `worker-1#2` is the second start of the first
-/// worker.
+/// One lifetime of a process, from start to exit. For example, `worker-1#2` is the first worker
+/// instance after its second start.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Incarnation {

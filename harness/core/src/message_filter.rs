@@ -4,18 +4,18 @@ use std::fmt;
 
 use crate::ids::MessageName;
 
-/// The maximum number of consecutive messages to list. More are shown as a range, because the list
-/// appears in every line about the fault.
+/// The maximum number of consecutive messages to list by name. A longer sequence is shown as a
+/// range, because the list appears in every line about the fault.
 const MAX_LISTED: usize = 20;
 
 /// The messages that a fault applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MessageFilter {
-    /// Any message, including unknown ones. Their stage hits are counted together.
+    /// Any message, including unknown messages. The fault keeps one count for all of them.
     Any,
-    /// Every message, each with its own count.
+    /// Every message. The fault keeps a separate count for each.
     Each,
-    /// The listed messages, each with its own count.
+    /// The listed messages. The fault keeps a separate count for each.
     Only(Vec<MessageName>),
 }
 

@@ -1,8 +1,8 @@
 //! Directories that other local users cannot change.
 //!
-//! The harness trusts its state, template and download directories: based on their contents, it
-//! kills processes, removes directories and runs programs. [`PrivateDir`] verifies such a directory
-//! before anything in it is read.
+//! The harness kills processes, removes directories and runs programs based on what it finds in its
+//! state, template and download directories. [`PrivateDir`] verifies that such a directory is safe
+//! before the harness reads from it.
 
 use std::fs::{self, DirBuilder, Metadata, Permissions};
 use std::io;
@@ -19,8 +19,8 @@ const OTHER_WRITE: u32 = 0o002;
 /// The kernel's limit on symbolic links in one path.
 const MAX_LINKS: usize = 40;
 
-/// A directory that belongs to the current user, is not a symbolic link, and cannot be written
-/// to or replaced by another user.
+/// A directory that belongs to the current user and is not a symbolic link. No other user can write
+/// to it or replace it.
 #[derive(Clone, Debug)]
 pub struct PrivateDir(PathBuf);
 
@@ -59,8 +59,8 @@ impl PrivateDir {
         Self::create_with(path, PRIVATE)
     }
 
-    /// Like [`create`](Self::create), but with mode 0711, so that a server that runs as
-    /// another user can reach the files inside.
+    /// Like [`create`](Self::create), but with mode 0711. This lets a server reach the files inside
+    /// even if it runs as another user.
     pub fn create_searchable(path: &Path) -> Result<Self, PrivateDirError> {
         Self::create_with(path, SEARCHABLE)
     }
@@ -120,7 +120,7 @@ fn io_error(path: &Path) -> impl FnOnce(io::Error) -> PrivateDirError {
     move |source| PrivateDirError::Io { path, source }
 }
 
-/// Finds a directory or link in `path` that another user controls.
+/// Finds a component of `path` that another user controls.
 fn unsafe_ancestor(path: &Path, links_left: usize) -> io::Result<Option<PathBuf>> {
     for ancestor in path.ancestors() {
         let metadata = fs::symlink_metadata(ancestor)?;
@@ -133,7 +133,8 @@ fn unsafe_ancestor(path: &Path, links_left: usize) -> io::Result<Option<PathBuf>
         }
         if metadata.is_symlink() {
             let parent = ancestor.parent().unwrap_or(ancestor);
-            // Collecting drops a trailing slash, which would make `lstat` follow a link.
+            // Collecting the components drops any trailing slash. With the slash, `lstat` would
+            // follow a link.
             let target: PathBuf = parent.join(fs::read_link(ancestor)?).components().collect();
             if let Some(found) = unsafe_ancestor(&target, links_left - 1)? {
                 return Ok(Some(found));
@@ -148,8 +149,8 @@ fn is_writable_by_others(metadata: &Metadata) -> bool {
         || (metadata.mode() & GROUP_WRITE != 0 && !is_personal_group(metadata.gid()))
 }
 
-/// Returns whether the group contains only the current user. Many distributions create such a group
-/// and set a umask of 002.
+/// Returns whether the group contains only the current user. Many distributions give each user such
+/// a group and make new files group-writable, which is safe.
 fn is_personal_group(gid: u32) -> bool {
     let user = User::from_uid(Uid::effective()).ok().flatten();
     let group = Group::from_gid(Gid::from_raw(gid)).ok().flatten();

@@ -3,12 +3,12 @@
 //! A [`Redactor`] replaces three things:
 //!
 //! - Registered secrets and the password of any URL become `***`.
-//! - Values of registered JSON members become digests.
-//! - Values that were seen in a registered member, column or header become digests wherever they
-//!   appear later.
+//! - If a JSON member name is registered, its values become digests.
+//! - Once a value has been seen in a registered member, column or header, it becomes a digest
+//!   wherever it appears.
 //!
-//! A digest is keyed with a random key that is never stored. Equal values have equal digests within
-//! one process, but a short value cannot be recovered by brute force.
+//! Digests use a random key that is never stored. Within one process, equal values have equal
+//! digests. Without the key, even a short value cannot be recovered by brute force.
 //!
 //! Only output is redacted. Traffic, correlation and the checker use the real values.
 
@@ -33,9 +33,11 @@ const ELLIPSIS: &[u8] = "…".as_bytes();
 const DOTS: &[u8] = b"...";
 /// The number of leading bytes that `State::filter` hashes. No pattern may be shorter.
 const MIN_PATTERN_LEN: usize = 3;
-/// The minimum length at which a value, or a truncated part of one, is masked without any context.
+/// The minimum length of a value that is masked wherever it appears. A shorter value is masked only
+/// in quotes or after its name. The same minimum applies to the start of a truncated value.
 const MIN_BARE_LEN: usize = 6;
-/// The same minimum for lowercase words and numbers, which are more likely to occur by chance.
+/// Like `MIN_BARE_LEN`, but for lowercase words and numbers, which are more likely to occur by
+/// chance.
 const MIN_BARE_WORD_LEN: usize = 12;
 /// The maximum number of bytes that a stream buffers while it waits for the rest of a match.
 const MAX_PENDING: usize = 64 * 1024;
@@ -57,7 +59,7 @@ pub fn printable(text: &str) -> String {
     crate::escape::terminal(&redactor().text(text)).into_owned()
 }
 
-/// The kind of name that marks a value as sensitive.
+/// The place that a sensitive value comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
     /// An environment variable. Its value is masked.
@@ -79,7 +81,8 @@ pub struct Redactor {
 
 struct State {
     patterns: BTreeMap<Vec<u8>, Rule>,
-    /// A bitset of the hashes of each pattern's first bytes. It rules out most positions quickly.
+    /// A bitset with one bit set for the first bytes of each pattern. It quickly rules out most
+    /// positions in the input.
     filter: Vec<u64>,
     names: BTreeMap<Source, BTreeSet<String>>,
 }
@@ -143,7 +146,7 @@ impl Redactor {
         let mut state = self.write();
         let member = match source {
             Source::Member => Some(name),
-            // Reports show rows as JSON.
+            // Reports show rows as JSON, so a column name appears as a member name.
             Source::Column => name.rsplit('.').next(),
             Source::Variable | Source::Header => None,
         };
@@ -179,7 +182,7 @@ impl Redactor {
         }
     }
 
-    /// Registers the value of a header if its name was declared.
+    /// Registers the value of a header, if the header was declared as sensitive.
     pub fn observe_header(&self, name: &str, value: &str) {
         let declared = self.names(Source::Header);
         if declared.iter().any(|it| it.eq_ignore_ascii_case(name)) {
@@ -239,9 +242,9 @@ impl Redactor {
         self.json_except(json, &[])
     }
 
-    /// Like [`json`](Self::json), but values of the top-level members in `identifiers` do not
-    /// become digests. Sensitive values are discovered during the run, so an ID could otherwise
-    /// change partway through a file.
+    /// Like [`json`](Self::json), but never replaces the top-level members in `identifiers` with
+    /// digests. The redactor discovers sensitive values during the run. Without this exception, an
+    /// ID could appear in plain text early in a file and as a digest later.
     pub fn json_except<'j>(&self, json: &'j str, identifiers: &[&str]) -> Cow<'j, str> {
         let bytes = json.as_bytes();
         if !self.read().may_match(bytes) {
@@ -278,8 +281,9 @@ impl Redactor {
         Cow::Owned(redacted + &json[copied..])
     }
 
-    /// Redacts the part of a stream that has arrived, and removes it from `pending`. Bytes that
-    /// may be the start of a secret stay in `pending` until `finished` is true.
+    /// Redacts the bytes of a stream that have arrived, and removes them from `pending`. Bytes that
+    /// may be the start of a secret stay in `pending` until more input arrives or `finished` is
+    /// true.
     pub fn drain(&self, pending: &mut Vec<u8>, finished: bool) -> Vec<u8> {
         let end = if finished { End::Truncated } else { End::Open };
         let (redacted, consumed) = self.scan(pending, end, true);
@@ -288,8 +292,8 @@ impl Redactor {
         redacted
     }
 
-    /// Registers a secret. A common word such as `postgres` would match ordinary text, so it is
-    /// masked only when it follows `name`.
+    /// Registers a secret. A common word such as `postgres` would match ordinary text, so such a
+    /// word is masked only when it follows `name`.
     fn add_secret(&self, name: &str, value: &str) {
         if value.is_empty() {
             return;
@@ -411,7 +415,8 @@ impl State {
         let pattern = pattern.into_bytes();
         let bit = filter_bit(&pattern);
         self.filter[bit / 64] |= 1 << (bit % 64);
-        // A value that happens to equal a member name or a password must not replace its rule.
+        // A sensitive value may happen to equal a member name or a password. Keep the existing rule
+        // in that case.
         if !matches!(rule, Rule::Digest(_)) || !self.patterns.contains_key(&pattern) {
             self.patterns.insert(pattern, rule);
         }
@@ -597,8 +602,8 @@ fn member_value(rest: &[u8], name_end: usize, end: End) -> Match<'static> {
     }
 }
 
-/// Returns the quote at the start of `bytes`, including the backslashes that escape it in nested
-/// JSON.
+/// Returns the quote at the start of `bytes`. In nested JSON, the result includes the backslashes
+/// before the quote.
 fn opening_quote(bytes: &[u8]) -> &[u8] {
     let backslashes = bytes.iter().take_while(|byte| **byte == b'\\').count();
     match bytes.get(backslashes) {

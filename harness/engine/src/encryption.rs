@@ -39,7 +39,7 @@ struct TlsDependency {
 }
 
 impl Encryption {
-    /// Verifies the certificate of each TLS dependency and opens a relay to it.
+    /// Verifies the certificate of each TLS dependency and opens a relay to that dependency.
     pub(crate) async fn open(
         manifest: &Manifest,
         registry: &Registry,
@@ -110,7 +110,8 @@ impl Encryption {
         relays
     }
 
-    /// Opens a TLS relay for the `prepare` commands if the database's proxies offer TLS.
+    /// Opens a TLS relay through which the `prepare` commands reach a database. Returns `None`
+    /// unless the database's proxies offer TLS.
     pub(crate) async fn open_prepare_relay(
         &self,
         name: &DependencyName,
@@ -196,7 +197,8 @@ impl TlsDependency {
     }
 }
 
-/// Opens a relay to an HTTPS service on another port of the host in `url`.
+/// Opens a relay to the HTTPS service at `address`. The service runs on the same host as `url`, but
+/// on a different port.
 async fn https_relay(
     name: &DependencyName,
     url: &str,
@@ -208,7 +210,8 @@ async fn https_relay(
     relay.map_err(ProvideError::TlsSetup)
 }
 
-/// Verifies a remote server with one handshake, and returns it with the context for a relay.
+/// Verifies a remote server with one TLS handshake. Returns the server and the context that is
+/// needed to open a relay to it.
 async fn verify_remote(
     name: &DependencyName,
     url: &str,

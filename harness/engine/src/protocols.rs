@@ -16,7 +16,7 @@ const BUILT_IN: &[&dyn ProtocolRuntime] = &[
 
 static REGISTERED: RwLock<Vec<&dyn ProtocolRuntime>> = RwLock::new(Vec::new());
 
-/// Adds a protocol to this process. Call it before you read a manifest.
+/// Registers a protocol for the whole process. Call this function before you read a manifest.
 ///
 /// # Errors
 /// Fails if another protocol has the same key.

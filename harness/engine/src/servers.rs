@@ -98,8 +98,8 @@ impl Servers {
         Ok(())
     }
 
-    /// Returns the embedded server of another dependency with the same protocol, so they can share
-    /// it.
+    /// Returns an embedded server that `name` can share with another dependency of the same
+    /// protocol.
     fn find_embedded(&self, name: &DependencyName) -> Option<Arc<dyn Server>> {
         let kind = |name: &DependencyName| {
             let dependency = &self.context.manifest.dependencies[name];
@@ -153,7 +153,8 @@ impl Servers {
         tenant: &Tenant,
     ) -> Result<ProvisionedDependency, ProvideError> {
         let site = self.site(name, Some(tenant.number));
-        // Use an embedded server instead of an external one, which must never be killed.
+        // A fault may kill a dedicated server. An external server must never be killed, so start an
+        // embedded one instead.
         let needs_dedicated =
             tenant.dedicated.contains(name) && self.providers[name].is_shared(&Provide::Embedded);
         let shared = self.shared.get(name).filter(|_| !needs_dedicated);
@@ -195,7 +196,8 @@ impl Servers {
         Ok(())
     }
 
-    /// Returns a handle to a dependency's template database on a server, if the protocol has one.
+    /// Returns the template database of dependency `name` on `server`, if the protocol uses
+    /// templates.
     pub(crate) fn template(
         &self,
         name: &DependencyName,
@@ -223,7 +225,7 @@ impl Servers {
 }
 
 impl ProvisionedDependency {
-    /// Returns the placeholder values for a client that connects to `at`.
+    /// Returns the placeholder values for a client that connects to the given address.
     pub(crate) fn values(&self, name: &DependencyName, at: SocketAddr) -> Vec<(String, String)> {
         placeholders(name, at, self.lease.placeholders(at))
     }
@@ -232,7 +234,8 @@ impl ProvisionedDependency {
         self.lease.client_ports(&*self.server).await
     }
 
-    /// Releases the lease and stops the server unless it is shared. Returns the cleanup errors.
+    /// Removes the rehearsal's database or queues, and stops the server unless it is shared.
+    /// Returns the cleanup errors.
     pub(crate) async fn release(&self, name: &DependencyName) -> Vec<String> {
         let mut errors = self.lease.release(name).await;
         if let Some(dedicated) = &self.dedicated {

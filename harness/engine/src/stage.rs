@@ -1,7 +1,8 @@
 //! Matches calls against the stages of the manifest.
 //!
-//! A stage is bound to one side of the calls that match a pattern. This module finds the stages
-//! that a call or its reply reaches, along with the IDs and captured values in it.
+//! The manifest defines most stages as the moment before or after a call that matches a pattern.
+//! This module finds the stages that a request or reply reaches, and extracts its IDs and captured
+//! values.
 
 pub use rehearsal_core::call::JOB;
 use rehearsal_core::call::Side;
@@ -16,12 +17,13 @@ use rehearsal_proxy::intercept::{Call, Reply};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StageHit {
     pub stage: StageName,
-    /// The IDs and captured values of the matching part of the call. A batch has one per entry.
+    /// The IDs and captured values in the call. A batch has one [`Subject`] per entry.
     pub subjects: Vec<Subject>,
 }
 
-/// Returns the selected stages that a call matches, regardless of the side that they are bound to.
-/// Matches the request alone if `reply` is `None`.
+/// Returns the stages whose pattern matches a call and for which `is_selected` is true. It does not
+/// matter whether a stage lies before or after the call. If `reply` is `None`, only the request is
+/// matched.
 pub fn hits(
     manifest: &Manifest,
     call: &Call,
@@ -50,7 +52,8 @@ pub fn hits(
         .collect()
 }
 
-/// Keeps the subjects whose captured values satisfy `when`. Returns `None` if `when` rejects all.
+/// Keeps the rows or batch entries that satisfy the stage's `when` condition. Returns `None` if the
+/// condition rejects them all.
 fn filter_by_when(stage: &Stage, mut subjects: Vec<Subject>) -> Option<Vec<Subject>> {
     for (name, expected) in &stage.when {
         // PostgreSQL formats booleans as `t` and `f`.
@@ -74,7 +77,7 @@ pub(crate) fn reads_columns(manifest: &Manifest, database: &DependencyName) -> b
     })
 }
 
-/// Returns the stage of this role that is bound to a checkpoint name.
+/// Returns the stage that a process reaches by sending this checkpoint name.
 pub fn checkpoint_stage<'m>(
     manifest: &'m Manifest,
     incarnation: &Incarnation,
@@ -172,7 +175,8 @@ pub fn explain_unknown_checkpoint(
 
 type BoundStage<'m> = (&'m StageName, &'m Stage, &'m Pattern);
 
-/// Returns the stages of the caller's role on the call's dependency, optionally for one side.
+/// Returns the stages that the caller can reach by calling this dependency. `only_side` limits the
+/// result to stages before the call or stages after it.
 fn bound_stages<'m>(
     manifest: &'m Manifest,
     call: &'m Call,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// The verdict of a scenario or a run, in ascending order of precedence.
 ///
-/// A run gets the highest-precedence verdict of any of its scenarios.
+/// The verdict of a run is the highest verdict among its scenarios.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Exit {

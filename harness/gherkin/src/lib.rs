@@ -12,9 +12,9 @@
 //!
 //! This crate uses the parser of `cucumber` but not its runner, for two reasons:
 //!
-//! - Its events hold the world and cannot be sent between threads. Here, each scenario runs on its
-//!   own thread, which is abandoned if it hangs.
-//! - Its steps are function pointers. Here, steps are closures that capture values.
+//! - In `cucumber`, events hold the world and cannot be sent between threads. Here, each scenario
+//!   runs on its own thread, which is abandoned if it hangs.
+//! - In `cucumber`, steps are function pointers. Here, steps are closures that capture values.
 
 mod error;
 mod exit;

@@ -57,7 +57,8 @@ impl FeatureText {
     }
 }
 
-/// The kind of a step. `And` and `But` take the kind of the previous step.
+/// The type of a step: `Given`, `When` or `Then`. `And` and `But` inherit the type of the previous
+/// step.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
 )]
@@ -97,8 +98,8 @@ pub struct Scenario {
     pub feature: String,
     /// The name of the enclosing Gherkin `Rule`.
     pub rule: Option<String>,
-    /// The name. For an example row, the row's values are appended unless the name has
-    /// placeholders.
+    /// The scenario's name. For an example row, placeholders in the name are filled in. If there
+    /// are none, the row's values are appended.
     pub name: String,
     /// The line of the scenario or example row.
     pub line: usize,
@@ -109,7 +110,7 @@ pub struct Scenario {
     pub(crate) extent: Extent,
 }
 
-/// The line ranges that select a scenario, from innermost to outermost.
+/// The line ranges within which `FILE:LINE` selects a scenario, from innermost to outermost.
 #[derive(Clone, Debug)]
 pub(crate) struct Extent {
     /// The `Examples` block that contains the scenario's row.
@@ -120,8 +121,10 @@ pub(crate) struct Extent {
 }
 
 impl Scenario {
-    /// Returns a modified copy of the scenario. Its name starts with `prefix`, and its steps are
-    /// `given` followed by the original steps that `keep_step` accepts.
+    /// Returns a modified copy of the scenario.
+    ///
+    /// Prepends `prefix` to the name, removes the steps that `keep_step` rejects, and inserts the
+    /// `given` steps at the start.
     #[must_use]
     pub fn altered(
         &self,
@@ -149,7 +152,7 @@ impl Scenario {
         }
     }
 
-    /// Returns the command-line selector, such as `features/a.feature:12`.
+    /// Returns the location in command-line form, such as `features/a.feature:12`.
     pub fn selector(&self) -> String {
         format!("{}:{}", self.text.path, self.line)
     }
@@ -184,7 +187,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// Returns the rows as pairs, or `None` unless the table has two columns.
+    /// Returns the rows as pairs, or `None` if the table does not have exactly two columns.
     pub fn pairs(&self) -> Option<Vec<(&str, &str)>> {
         self.rows
             .iter()
@@ -220,8 +223,8 @@ pub struct DocString {
 impl DocString {
     /// Reads the first doc string at or after the byte offset `start`.
     ///
-    /// The parser's value is not usable, because it includes the media type and the outer line
-    /// breaks, and loses indentation.
+    /// The parser's own value cannot be used. It includes the media type and the outer line breaks,
+    /// and it loses indentation.
     pub(crate) fn read(text: &str, start: usize) -> Option<Self> {
         let rest = &text[start..];
         // Search line by line. Searching the rest of the file for each delimiter would be

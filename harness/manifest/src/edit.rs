@@ -103,7 +103,8 @@ impl Editor {
         matches!(node.map(|node| &node.value), Some(Value::List(elements)) if elements.is_empty())
     }
 
-    /// Adds a key to the mapping at `path`. The comment is omitted if the mapping is in flow style.
+    /// Adds a key to the mapping at `path`. `comment` is omitted if the mapping is written in flow
+    /// style (`{ ... }`).
     ///
     /// # Errors
     /// Fails if `path` is not a mapping, or if the edit would change existing content.
@@ -223,7 +224,7 @@ impl Editor {
 
     /// Accepts the edited text if it keeps all old content and contains the new value.
     ///
-    /// The second check catches a value that was inserted inside a comment.
+    /// The new value can be missing if it was accidentally inserted into a YAML comment.
     fn commit(
         &mut self,
         text: String,
@@ -285,7 +286,8 @@ impl Editor {
         }
     }
 
-    /// Returns the offset of the end of the block whose key is at `from` and in column `parent`.
+    /// Returns the offset at which a block ends. `from` is the offset of the block's key, and
+    /// `parent` is that key's column.
     fn end_of_block(&self, from: usize, parent: Option<usize>) -> usize {
         // `...` marks the end of the YAML content.
         self.end_of(from, parent.is_some(), |column, line| match parent {
@@ -294,8 +296,8 @@ impl Editor {
         })
     }
 
-    /// Returns the offset of the end of a block list, whose dashes may be in the same column as its
-    /// key.
+    /// Returns the offset at which a block list ends. YAML allows the dashes to be in the same
+    /// column as the list's key.
     fn end_of_list(&self, from: usize, parent: usize, dash: usize) -> usize {
         self.end_of(from, true, |column, line| {
             column > parent || (column == dash && line.starts_with('-'))

@@ -1,12 +1,13 @@
 //! The types and the macro that declare manifest keys.
 //!
-//! Each key is declared once, with [`keys!`], next to the function that reads it. The check for
-//! unknown keys, literal defaults, allowed words, the JSON Schema and the key tables of the
-//! reference page all come from that declaration. After you change a declaration, run
-//! `UPDATE_DOCS=1 cargo test -p rehearsal-manifest` to regenerate the files in `docs/`.
+//! Each key is declared once, with [`keys!`], next to the function that reads it. That declaration
+//! drives validation and default values. It also generates the JSON Schema and the key tables on
+//! the reference page. After you change a declaration, run `UPDATE_DOCS=1 cargo test -p
+//! rehearsal-manifest` to regenerate the files in `docs/`.
 //!
-//! This is not a `serde` or `schemars` derive because the YAML does not mirror the validated
-//! types: one key can fill several fields, and the readers report every error with its span.
+//! A `serde` or `schemars` derive would not work here, for two reasons. One YAML key can fill
+//! several fields of the validated types, and all errors must be reported together with their
+//! spans.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use rehearsal_core::duration::parse_nonzero;
 
 use crate::suggestion::nearest;
 
-/// The keys of one kind of YAML table.
+/// The keys that one kind of table accepts. In this crate, *table* means a YAML mapping.
 pub(crate) struct Keys {
     /// The name of the table in the schema and on the reference page.
     pub(crate) table: &'static str,
@@ -67,8 +68,8 @@ pub(crate) enum DefaultValue {
     Required,
     /// The key has this YAML value.
     Literal(&'static str),
-    /// The section reader computes the default. The text describes it for the reference page, in
-    /// Markdown.
+    /// The code that reads the section computes the default. This Markdown text describes that
+    /// default on the reference page.
     Described(&'static str),
     /// There is no default, usually because the key is one of several alternatives.
     Unset,
@@ -128,8 +129,11 @@ impl ValueType {
 /// ```
 ///
 /// This defines `LimitsKeys::ALL`, which is a [`Keys`], and `LimitsKeys::STEP`, which is the name
-/// of the key. If several tables share a key and its reader, declare the name as a string in one
-/// table and refer to it in the others, as in `QUERY(QueryKeys::QUERY)`.
+/// of the key.
+///
+/// Sometimes one function reads the same key from several tables. In that case, write the key's
+/// name as a string in one table only. The other tables refer to that constant, as in
+/// `QUERY(QueryKeys::QUERY)`.
 macro_rules! keys {
     (
         $owner:ident: $table:literal, $title:literal;

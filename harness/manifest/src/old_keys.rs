@@ -1,4 +1,5 @@
-//! Accepts the old spellings in [`MANIFEST_KEYS`].
+//! Keeps manifests working after a key is renamed. The renamed keys are listed in
+//! [`MANIFEST_KEYS`].
 //!
 //! Old keys are replaced in the YAML tree before it is read, so the section readers only see
 //! current names.
@@ -35,14 +36,15 @@ impl OldKey {
     }
 }
 
-/// Replaces the old spellings in a file's tree and returns them in file order.
+/// Replaces the old spellings in a parsed file, and returns the replaced keys in file order.
 ///
-/// `scope` is the manifest path that the root of the file corresponds to. If a mapping has both
-/// spellings of a key, the old one is removed.
+/// `scope` says which part of a manifest the file corresponds to. For example, a mutants file
+/// corresponds to `mutants.named`. If a mapping has both spellings of a key, the old spelling is
+/// removed.
 pub(crate) fn upgrade(root: &mut Node, scope: &[&str]) -> Vec<OldKey> {
     let mut found = Vec::new();
     visit(root, scope, &mut found);
-    // A YAML alias can make one key appear at several paths.
+    // A YAML alias can make the same key appear at several paths, so remove duplicates.
     found.sort_by_key(|key| (key.span, key.rename.old, key.conflict.is_none()));
     found.dedup_by_key(|key| (key.span, key.rename.old));
     found

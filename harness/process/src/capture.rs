@@ -21,8 +21,8 @@ static PIPES: Mutex<Vec<Weak<LogPipe>>> = Mutex::new(Vec::new());
 /// An unmasked copy of a process's output, in memory.
 pub(crate) type RawOutput = Arc<Mutex<Vec<u8>>>;
 
-/// Appends to a log. Bytes that may be the start of a secret are held back until the next
-/// write, or until the writer is dropped.
+/// A writer that appends to a log and masks secrets. If a write ends with what may be the start of
+/// a secret, those bytes are buffered until the next write or until the writer is dropped.
 #[derive(Debug)]
 pub(crate) struct LogWriter {
     file: File,
@@ -65,7 +65,7 @@ impl Drop for LogWriter {
     }
 }
 
-/// A pipe from a host process to its log. A thread drains it until all writers have exited.
+/// A pipe from a host process to its log. A thread drains the pipe until all writers have exited.
 #[derive(Debug)]
 pub(crate) struct LogPipe {
     path: PathBuf,
@@ -74,7 +74,7 @@ pub(crate) struct LogPipe {
 }
 
 impl LogPipe {
-    /// Creates the pipe and starts draining it. Also returns the write end, for the process.
+    /// Creates the pipe and starts draining it. Also returns the write end to give to the process.
     pub(crate) fn open(path: &Path, writer: LogWriter) -> io::Result<(Arc<Self>, File)> {
         let (reader, input) = io::pipe()?;
         fcntl(&reader, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
@@ -131,7 +131,7 @@ impl LogPipe {
     }
 }
 
-/// Writes all output that host processes have produced so far to the log.
+/// Writes any output that is still in a pipe to the log at `path`.
 pub fn flush_log(path: &Path) {
     let pipes: Vec<_> = lock(&PIPES).iter().filter_map(Weak::upgrade).collect();
     for pipe in pipes.iter().filter(|pipe| pipe.path == path) {

@@ -33,8 +33,8 @@ use crate::{Leftover, Registry, kill};
 pub struct ProcessSpec {
     /// The name used in errors, logs and records, such as `worker-1#2`.
     pub name: String,
-    /// The program. A path with a `/` is relative to `directory`. Otherwise it is looked up in
-    /// `PATH`.
+    /// The program. If the path contains a `/`, it is relative to `directory`. Otherwise, the
+    /// program is looked up in `PATH`.
     pub program: PathBuf,
     pub arguments: Vec<OsString>,
     /// Variables to set in addition to the few that are inherited from the harness.
@@ -42,13 +42,13 @@ pub struct ProcessSpec {
     /// The working directory.
     pub directory: PathBuf,
     pub logs: Logs,
-    /// The account to run as. Defaults to the harness's user.
+    /// The user and group to run as. Defaults to those of the harness.
     pub account: Option<Account>,
-    /// The memory limit in bytes. A container that exceeds it is killed. For a host process, the
-    /// allocation fails.
+    /// The memory limit in bytes. A container that exceeds the limit is killed. In a host process,
+    /// allocations beyond the limit fail.
     pub memory: Option<u64>,
-    /// Whether to run in a new PID namespace, if permitted. This is for servers whose children
-    /// leave their process group.
+    /// Whether to run in a new PID namespace, if permitted. Use this for servers whose child
+    /// processes leave the process group.
     ///
     /// Never set this for a process under test: as PID 1, it would ignore every signal that it does
     /// not handle.
@@ -56,7 +56,8 @@ pub struct ProcessSpec {
 }
 
 impl ProcessSpec {
-    /// Registers the secrets in the environment and arguments before the process can print them.
+    /// Registers the secrets in the environment and arguments, so that they are masked if the
+    /// process prints them.
     pub(crate) fn register_secrets(&self) {
         for (name, value) in &self.environment {
             redactor().observe_variable(&name.to_string_lossy(), &value.to_string_lossy());
@@ -129,8 +130,8 @@ pub enum SignalError {
     },
 }
 
-/// A handle to a started process. Clones refer to the same process, which is killed when the last
-/// one is dropped.
+/// A handle to a started process. Clones refer to the same process. Dropping the last clone kills
+/// the process.
 #[derive(Clone, Debug)]
 pub struct Child {
     shared: Arc<Shared>,
@@ -180,8 +181,8 @@ impl Child {
         &self.shared.name
     }
 
-    /// Returns the PID. It can be reused after the process exits, so only send signals through this
-    /// handle.
+    /// Returns the PID. The kernel can reuse a PID after the process exits, so use [`Self::signal`]
+    /// instead of signaling the PID directly.
     pub fn pid(&self) -> Pid {
         self.shared.pid
     }
@@ -206,7 +207,7 @@ impl Child {
         }
     }
 
-    /// Sends a signal to the process only.
+    /// Sends a signal to the process, but not to the rest of its group.
     ///
     /// # Errors
     /// Fails if the process has exited or the signal cannot be delivered.
@@ -440,10 +441,11 @@ impl Shared {
         self.state.send_replace(ProcessState::Exited(outcome));
     }
 
-    /// Kills the rest of the process group and any descendants that left it. A surviving daemon
-    /// would keep doing the work of a process that is supposed to be dead.
+    /// Kills the rest of the process group, and any descendants that left the group. A surviving
+    /// daemon would keep doing the work of a process that is supposed to be dead.
     ///
-    /// The group leader has not been reaped yet, so its PID cannot have been reused.
+    /// The group ID is the PID of this process. It cannot have been reused, because this process
+    /// has not been reaped yet.
     fn kill_descendants(&self, marker: Option<Marker>) {
         let is_descendant = |pid| {
             // A process that started before this one cannot be its descendant.
@@ -491,7 +493,7 @@ fn open_pipes(logs: &Logs) -> Result<(Pipes, File, File), (PathBuf, io::Error)> 
     Ok((vec![out_pipe, err_pipe], stdout, stderr))
 }
 
-/// Starts a process from a dedicated thread, which then watches it until it exits.
+/// Starts a process from a dedicated thread. The thread then watches the process until it exits.
 async fn launch_watched(
     launch: Launch,
     name: String,
@@ -539,8 +541,8 @@ fn reason(error: &io::Error, program: &Path, directory: &Path) -> String {
             if !file.as_os_str().as_encoded_bytes().contains(&b'/') =>
         {
             format!(
-                "`{program}` was not found in `PATH`, or its `#!` interpreter is missing; use \
-                 `./{program}` for a file next to the manifest"
+                "`{program}` was not found in `PATH`, or its `#!` interpreter is missing; if \
+                 the file is next to the manifest, use `./{program}`"
             )
         }
         io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {

@@ -21,7 +21,7 @@ const KILL_TIMEOUT_MS: u16 = 10_000;
 pub struct Descendant {
     /// The PID on the host.
     pub pid: Pid,
-    /// The connections that only this process holds, which close when it exits.
+    /// The connections that no other process shares. They close when this process exits.
     pub connections: BTreeSet<Endpoints>,
     handle: OwnedFd,
 }
@@ -35,7 +35,7 @@ pub enum DescendantError {
     Shared(usize),
     #[error(
         "cannot find the child process that made the call: it has exited, or its /proc entry is \
-         not readable (containers require root and a local engine)"
+         not readable (with containers, this requires root and a local engine)"
     )]
     NotFound,
     #[error("cannot kill child process {0}: {1}")]
@@ -49,7 +49,8 @@ impl Descendant {
     /// Finds the descendant of `parent` that holds a connection. This call is blocking.
     ///
     /// # Errors
-    /// Fails unless exactly one descendant holds the connection and the parent does not.
+    /// Fails if `parent` itself holds the connection, or if the number of descendants that hold it
+    /// is not exactly one.
     pub fn find_by_connection(
         parent: &Child,
         connection: Endpoints,
@@ -72,7 +73,8 @@ impl Descendant {
         };
         let handle =
             kernel::open_process(pid).map_err(|error| DescendantError::Signal(pid, error))?;
-        // Check again with the handle open, because the PID may have been reused before that.
+        // Check again now that the handle is open, because the PID may have been reused since the
+        // first check.
         let mut own = sockets::socket_inodes(pid);
         if !own.contains(inode) {
             return Err(DescendantError::NotFound);

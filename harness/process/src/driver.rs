@@ -23,7 +23,7 @@ pub trait Driver: Send + Sync + 'static {
     /// Returns the host address at which the driver's processes can reach the proxies.
     fn host_address(&self) -> IpAddr;
 
-    /// Reserves a placement, which is released when it is dropped.
+    /// Reserves a [`Placement`] for one process instance. Dropping the placement releases it.
     fn placement(&self) -> BoxFuture<'_, Result<Arc<dyn Placement>, StartError>>;
 
     /// Removes the driver's resources. Call this after all its processes have exited.
@@ -32,8 +32,8 @@ pub trait Driver: Send + Sync + 'static {
     }
 }
 
-/// The place where one instance of a process runs: the host, or its own network namespace. The
-/// address stays the same when the process restarts.
+/// The place where one process instance runs: either the host or a separate network namespace. The
+/// instance keeps its address when it restarts.
 pub trait Placement: Debug + Send + Sync + 'static {
     /// Starts a process. A placement runs only one process at a time.
     fn start<'a>(
@@ -51,7 +51,7 @@ pub trait Placement: Debug + Send + Sync + 'static {
         true
     }
 
-    /// Silently drops all traffic to and from the process. It keeps its address.
+    /// Silently drops all traffic to and from the process. The process keeps its address.
     fn partition(&self) -> BoxFuture<'_, Result<(), PlacementError>> {
         Box::pin(async { Err(PlacementError::Host) })
     }
@@ -77,8 +77,8 @@ pub type DriverError = Box<dyn std::error::Error + Send + Sync>;
 #[derive(Debug, thiserror::Error)]
 pub enum PlacementError {
     #[error(
-        "cannot partition a host process; use `--driver containers`, or inject an outage of \
-         each dependency"
+        "cannot partition a process that runs on the host; use `--driver containers`, or inject \
+         an outage of each dependency instead"
     )]
     Host,
     #[error(transparent)]

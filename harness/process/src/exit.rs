@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 pub enum ExitOutcome {
     /// The process exited with this code.
     Code(i32),
-    /// The process was killed by this signal. It is a number because real-time signals have no
-    /// name.
+    /// The process was killed by this signal. The signal is stored as a number because real-time
+    /// signals have no name.
     Signal(i32),
     /// The status is unavailable, for example because SIGCHLD was ignored.
     Unknown,

@@ -1,7 +1,8 @@
 //! Linux-only system calls.
 //!
-//! On other platforms they return `ENOSYS`, so that the commands that only read files still build.
-//! A run is rejected there before it needs any of them.
+//! On other platforms, these functions return `ENOSYS`. This lets the crate build there for
+//! commands that only read files. Commands that start processes fail before they call any of these
+//! functions.
 
 #![expect(
     unsafe_code,
@@ -57,8 +58,8 @@ mod calls {
         unshare(CloneFlags::CLONE_NEWPID | CloneFlags::CLONE_NEWIPC)
     }
 
-    /// Starts a process that runs `child` on `stack`, and waits until it calls `exec` or exits. If
-    /// `child` returns, the process exits with code 127.
+    /// Starts a process that runs `child` on `stack`, and waits until that process calls `exec` or
+    /// exits. If `child` returns, the process exits with code 127.
     ///
     /// # Safety
     /// The calling thread must block all signals. `child` must be async-signal-safe and must not
@@ -119,7 +120,8 @@ mod calls {
         setrlimit(Resource::RLIMIT_RSS, soft, hard)
     }
 
-    /// Returns a process's hard `RLIMIT_RSS` limit in bytes, or `EPERM` if another user owns it.
+    /// Returns a process's hard `RLIMIT_RSS` limit in bytes, or `EPERM` if the process belongs to
+    /// another user.
     pub(crate) fn resident_limit(pid: Pid) -> nix::Result<u64> {
         let mut limit = libc::rlimit64 {
             rlim_cur: 0,

@@ -11,13 +11,14 @@ use nix::unistd::Pid;
 use super::procfs;
 use crate::kernel;
 
-/// The longest wait before scanning again, because a process may have forked in the meantime.
+/// The maximum time between two scans of the process list. Rescanning finds processes that were
+/// forked in the meantime.
 const RESCAN_INTERVAL: Duration = Duration::from_millis(50);
 /// The polling interval on kernels without pidfds (before Linux 5.3).
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Kills all matching processes and blocks until they have exited or the timeout expires. Calls
-/// `before_scan` before each scan.
+/// Kills all processes that match `is_target`, and blocks until they have exited or the timeout
+/// expires. Calls `before_scan` each time before it lists the processes.
 pub(crate) fn kill_all(
     timeout: Duration,
     is_target: impl Fn(Pid) -> bool,
@@ -38,7 +39,7 @@ pub(crate) fn kill_all(
     }
 }
 
-/// Blocks until all these processes have exited or it is time to scan again. Zombies count as
+/// Blocks until all of `pids` have exited, or for at most [`RESCAN_INTERVAL`]. Zombies count as
 /// exited.
 pub(crate) fn wait(pids: &[Pid]) {
     let started = Instant::now();

@@ -1,8 +1,8 @@
 //! Limits the size of a log by keeping its start and end and dropping the middle.
 //!
-//! The process keeps appending and must not be blocked, so the middle is freed by punching a hole
-//! in the file, which preserves offsets. The file is compacted after the run, once nothing writes
-//! to it.
+//! The process keeps appending and must not be blocked. While it runs, the middle is freed by
+//! punching a hole in the file, which leaves all offsets unchanged. The hole is removed after the
+//! run, when nothing writes to the file anymore.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -41,7 +41,7 @@ const BLOCK: u64 = 4096;
 pub(crate) struct LogLimiter(Arc<Mutex<BTreeSet<PathBuf>>>);
 
 impl LogLimiter {
-    /// Enforces the size limit on a process's logs until it exits.
+    /// Enforces the size limit on a process's logs until the process exits.
     pub(crate) fn watch(&self, logs: Logs, exited: impl Future + Send + 'static) {
         let limiter = self.clone();
         tokio::spawn(async move {
@@ -86,7 +86,7 @@ fn middle(length: u64, limit: LogLimit) -> (u64, u64) {
     (begin, end.max(begin))
 }
 
-/// Punches a hole in a log that is over the limit. Returns whether it did.
+/// Punches a hole in the log if it is over the limit. Returns whether a hole was punched.
 fn cut(path: &Path, limit: LogLimit) -> io::Result<bool> {
     let file = OpenOptions::new().write(true).open(path)?;
     let metadata = file.metadata()?;

@@ -2,8 +2,8 @@
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// The target limit. It is capped because child processes inherit it, and some allocate tables of
-/// that size.
+/// The limit to request. It is not higher because child processes inherit the limit, and some
+/// programs allocate a table of that size.
 const TARGET_LIMIT: u64 = 65_536;
 
 /// Raises the soft limit on open files as far as permitted, ignoring errors. Each proxied

@@ -44,8 +44,8 @@ impl Logs {
         }
     }
 
-    /// Returns the unmasked standard output so far. It is empty unless created by
-    /// [`Logs::capturing`].
+    /// Returns the unmasked standard output so far. The result is empty unless the logs were
+    /// created with [`Logs::capturing`].
     pub fn captured(&self) -> Vec<u8> {
         flush_log(&self.stdout);
         let raw = self.raw_stdout.as_ref();
@@ -79,7 +79,7 @@ impl Logs {
             .collect()
     }
 
-    /// Waits for a complete line that contains `text` in either file, and returns it.
+    /// Waits until either file has a complete line that contains `text`, and returns that line.
     ///
     /// # Errors
     /// Fails if a log cannot be read.

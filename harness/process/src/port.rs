@@ -1,8 +1,8 @@
 //! Allocates ports for processes to listen on.
 //!
-//! The kernel can assign an ephemeral port to another socket before the process binds it. This
-//! module therefore picks ports below the ephemeral range, which another program can only take by
-//! asking for that exact number.
+//! If the harness chose an ephemeral port, the kernel could assign it to another socket before the
+//! process binds it. This module therefore picks ports below the ephemeral range. Another program
+//! can only take such a port by asking for that exact number.
 
 use std::fs;
 use std::io;

@@ -1,5 +1,5 @@
-//! Reads process information from `/proc`, to find processes that left their group and to detect
-//! PID reuse.
+//! Reads process information from `/proc`. The harness uses it to detect PID reuse and to find
+//! processes that left their process group.
 
 use std::fs;
 use std::io;
@@ -102,7 +102,8 @@ pub fn processes() -> Vec<(Pid, Stat)> {
     pids().into_iter().filter_map(with_stat).collect()
 }
 
-/// Returns the PID of every visible process, without reading its files.
+/// Returns the PID of every visible process. This only lists `/proc`, so it is cheaper than
+/// [`processes`].
 pub(crate) fn pids() -> Vec<Pid> {
     let entries = fs::read_dir("/proc").into_iter().flatten();
     let numbers = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());

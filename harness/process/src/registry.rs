@@ -1,5 +1,7 @@
-//! The on-disk list of a run's resources, which allows another process to clean up if the harness
-//! is killed.
+//! The on-disk list of a run's resources, called the run's *record*.
+//!
+//! If the harness is killed, another process uses the record to clean up. A *sweep* cleans up after
+//! all runs whose harness has exited.
 //!
 //! Directories are recorded before they are created, and processes right after they start.
 //!
@@ -40,15 +42,15 @@ pub enum Leftover {
         /// The start time, which guards against PID reuse.
         started: StartTime,
     },
-    /// All processes that run this program in this directory. This covers servers whose processes
-    /// leave their group and overwrite their environment.
+    /// All processes that run this program in this directory. Some servers can only be found this
+    /// way, because their processes leave the process group and overwrite their environment.
     Server {
         name: String,
         program: PathBuf,
         directory: PathBuf,
     },
-    /// All containers, networks and volumes that have the run's label. Recorded before any is
-    /// created.
+    /// All containers, networks and volumes that have the run's label. This entry is written before
+    /// the first of them is created.
     Engine {
         /// The engine's address, such as `unix:///var/run/docker.sock`.
         host: String,
@@ -109,21 +111,23 @@ impl Registry {
         &self.0.run
     }
 
-    /// Returns the directory that holds the run's record, which is removed when the run ends.
+    /// Returns the directory that holds the run's record. The directory is removed when the run
+    /// ends.
     pub fn directory(&self) -> &Path {
         &self.0.directory
     }
 
-    /// Returns the directory of certificates that the run's processes trust, if any. It is mounted
-    /// at the same path in containers.
+    /// Returns the directory that holds the certificates for the run's processes to trust, if it
+    /// exists. Containers mount the directory at the same path.
     pub(crate) fn certificates(&self) -> Option<PathBuf> {
         let certificates = self.0.certificates.lock();
         certificates.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Creates the directory for [`certificates`](Self::certificates) if it does not exist yet. It
-    /// is outside the private state directory, so that a process can still reach it after dropping
-    /// privileges.
+    /// Creates the directory for [`certificates`](Self::certificates) if it does not exist yet.
+    ///
+    /// The directory is outside the private state directory, so that a process can still read it
+    /// after dropping privileges.
     pub fn create_certificates(&self) -> io::Result<PathBuf> {
         let certificates = self.0.certificates.lock();
         let mut certificates = certificates.unwrap_or_else(PoisonError::into_inner);
@@ -142,7 +146,7 @@ impl Registry {
         &self.0.log_limiter
     }
 
-    /// Returns the harness's environment, before the allow list is applied.
+    /// Returns the harness's full environment, including variables that processes do not inherit.
     pub fn environment(&self) -> &Variables {
         &self.0.environment
     }
@@ -199,8 +203,8 @@ pub(crate) fn belongs_to_run(path: &Path, run: &RunId) -> bool {
         && name.is_some_and(|name| name.starts_with(&format!("rehearse-{run}-")))
 }
 
-/// The identity of the harness process. Liveness is determined by the file lock, not by these
-/// fields.
+/// The identity of the harness process. To check whether the harness is alive, use the file lock
+/// instead of these fields.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Harness {
     pub(crate) pid: i32,

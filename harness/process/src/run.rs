@@ -1,4 +1,7 @@
-//! The lifetime of a run on this machine, from creating its record to the final cleanup.
+//! Sets up a run on this machine and cleans up after it.
+//!
+//! Each run has a *record*: a directory that lists the resources to clean up. A *sweep* uses the
+//! records to clean up after runs whose harness has exited.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -19,8 +22,8 @@ use crate::watchdog::{Watchdog, WatchdogCommand};
 #[derive(Clone, Debug)]
 pub struct RunOptions {
     pub run: RunId,
-    /// The directory with one record per run, created if missing. All runs of a user must share it
-    /// so that a sweep can find them.
+    /// The directory that contains the record of each run. It is created if missing. All runs of a
+    /// user must use the same directory, so that a sweep can find them.
     pub state_root: PathBuf,
     /// The harness's environment. Processes inherit only the variables on the allow list.
     pub environment: Variables,
@@ -33,8 +36,8 @@ pub struct RunOptions {
 pub enum RunError {
     /// Precise kills and reliable cleanup depend on Linux.
     #[error(
-        "running a system requires Linux; use a container or a virtual machine (`check`, \
-         `steps`, `analyze`, `show` and `report` work on any platform)"
+        "running a system requires Linux; use a container or a virtual machine. The `check`, \
+         `steps`, `analyze`, `show` and `report` commands work on any platform"
     )]
     NotLinux,
     #[error("cannot start run `{run}`: cannot create {}: {source}; check that the parent directory is \
@@ -65,7 +68,8 @@ pub enum RunError {
 /// A guard that cleans up a run's resources. Call [`RunGuard::finish`] to get the result. Dropping
 /// the guard also cleans up, but ignores errors.
 ///
-/// If the harness is killed, the watchdog cleans up. If that is also killed, the next sweep does.
+/// If the harness is killed, a separate watchdog process cleans up. If the watchdog is also killed,
+/// the next sweep cleans up.
 #[must_use = "dropping it ends the run"]
 #[derive(Debug)]
 pub struct RunGuard {

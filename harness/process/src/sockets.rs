@@ -36,7 +36,7 @@ pub fn listening(root: Pid) -> BTreeSet<SocketAddr> {
 
 /// Returns the inode of each connection in a process's network namespace.
 pub(crate) fn connections(pid: Pid) -> BTreeMap<Endpoints, u64> {
-    // Read the table twice, because the kernel can skip a row if it changes during a read.
+    // Read the table twice, because the kernel can skip a row if the table changes during a read.
     table(pid)
         .chain(table(pid))
         .filter(|socket| !socket.is_listening && socket.inode != 0)
@@ -49,8 +49,8 @@ pub(crate) fn connections(pid: Pid) -> BTreeMap<Endpoints, u64> {
         .collect()
 }
 
-/// Returns whether a client belongs to the current user, to a descendant of this process, or to a
-/// container. This call is blocking.
+/// Returns whether a connection comes from a trusted process: one that runs as the current user,
+/// descends from this process, or runs in a container. This call is blocking.
 pub fn is_trusted(client: Endpoints) -> bool {
     // An address that cannot be bound here is in the network namespace of a container.
     let bound = UdpSocket::bind((client.0.ip(), 0));

@@ -1,4 +1,6 @@
-//! Cleans up the resources of runs whose harness has exited.
+//! Cleans up the resources of runs whose harness has exited. This is called a *sweep*.
+//!
+//! Each run lists its resources in a *record*, which is a subdirectory of `state_root`.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
@@ -88,8 +90,8 @@ pub fn sweep(state_root: &Path) -> io::Result<SweepReport> {
 
 enum Claim {
     Alive,
-    /// The harness has exited. The locked file keeps other sweeps out, and is `None` if the harness
-    /// never created it.
+    /// The harness has exited. Holding the locked file prevents other sweeps from cleaning up the
+    /// same run. It is `None` if the harness never created the file.
     Dead(Option<File>),
 }
 
@@ -106,7 +108,7 @@ fn claim(directory: &Path) -> io::Result<Claim> {
     }
 }
 
-/// Takes the lock that serializes starting runs and scanning for dead ones.
+/// Takes the lock that prevents a run from starting while a sweep looks for dead runs.
 pub(crate) fn lock_root(state_root: &Path) -> io::Result<File> {
     let file = OpenOptions::new()
         .create(true)
@@ -126,10 +128,10 @@ fn run_id(directory: &Path) -> RunId {
     )
 }
 
-/// Kills and removes a run's resources, and finally its record.
+/// Kills a run's processes, removes its other resources, and then removes its record.
 ///
-/// The caller must have exclusive access, and must either be the run's harness or know that it has
-/// exited.
+/// The caller must have exclusive access to the record. Unless the caller is the run's harness,
+/// that harness must have exited.
 pub(crate) fn clean(directory: &Path) -> SweptRun {
     let run = run_id(directory);
     let mut swept = SweptRun {
@@ -177,8 +179,10 @@ fn remove_containers(leftovers: &[Leftover], directory: &Path, swept: &mut Swept
     }
 }
 
-/// Lists container resources whose run no longer has a record in `state_root`, each with the
-/// command that removes it. Returns nothing if there is no engine. This call is blocking.
+/// Lists container resources whose run no longer has a record in `state_root`. Each entry includes
+/// the command that removes the resource.
+///
+/// The list is empty if there is no container engine. This call is blocking.
 pub fn unrecorded(state_root: &Path, environment: &Variables) -> Vec<String> {
     let host = container::host(environment);
     let socket = host.strip_prefix("unix://");
@@ -193,8 +197,8 @@ fn read(path: &Path) -> (Vec<Leftover>, Vec<String>) {
         return (Vec::new(), Vec::new());
     };
     let (mut leftovers, mut problems) = (Vec::new(), Vec::new());
-    // Ignore an incomplete last line from a killed harness. Its resource either does not exist yet,
-    // or is a process that can be found by its run ID.
+    // A killed harness can leave an incomplete last line, which is safe to ignore. Either the
+    // resource was not created yet, or it is a process that can be found by its run ID.
     let complete_lines = text.rfind('\n').map_or("", |end| &text[..end]);
     for line in complete_lines.lines() {
         match serde_json::from_str(line) {
@@ -306,8 +310,8 @@ pub fn kill_server(program: &Path, directory: &Path) {
     remove_shared_memory(&directory);
 }
 
-/// Removes the System V segment that PostgreSQL leaks if it is killed outside its own IPC
-/// namespace.
+/// Removes the System V shared memory segment of a killed PostgreSQL server. The segment leaks
+/// unless the server had its own IPC namespace.
 ///
 /// The segment's key and ID are in the server's lock file. The segment is only removed if no
 /// process is attached to it.
@@ -328,7 +332,7 @@ fn remove_shared_memory(data: &Path) {
         fields.first() == Some(&key) && fields.get(1) == Some(&id) && fields.get(6) == Some(&"0")
     });
     if abandoned {
-        // Without `ipcrm`, the 56-byte segment remains until the next reboot.
+        // If `ipcrm` is not installed, the 56-byte segment remains until the next reboot.
         let mut remove = Command::new("ipcrm");
         remove
             .args(["-m", id])

@@ -36,8 +36,8 @@ pub fn is_allowed(name: &OsStr) -> bool {
         .is_some_and(|name| ALLOWED.contains(&name) || name.starts_with("LC_"))
 }
 
-/// Merges the allowed inherited variables, the configured variables and the run ID. Later ones take
-/// precedence.
+/// Merges the allowed inherited variables, the configured variables and the run ID, in increasing
+/// order of precedence.
 pub(crate) fn compose(
     inherited: impl IntoIterator<Item = (OsString, OsString)>,
     configured: &Variables,

@@ -1,5 +1,6 @@
-//! A helper process that cleans up if the harness is killed. It waits on a pipe, which closes no
-//! matter how the harness exits.
+//! The watchdog: a helper process that cleans up if the harness is killed.
+//!
+//! The watchdog waits on a pipe from the harness. The pipe closes no matter how the harness exits.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -24,7 +25,7 @@ pub struct WatchdogCommand {
 }
 
 /// Runs the watchdog: waits until the `harness` pipe closes, and then cleans up the run. Returns
-/// `None` if it was already cleaned up.
+/// `None` if the run was already cleaned up.
 ///
 /// # Errors
 /// Fails if the run's lock cannot be taken.
@@ -37,7 +38,7 @@ pub fn run_watchdog(mut harness: impl Read, run_directory: &Path) -> io::Result<
         Err(error) => return Err(error),
     };
     lock.lock()?;
-    // A sweep may have cleaned up in the meantime.
+    // Another harness may have cleaned up this run in the meantime.
     Ok(run_directory.is_dir().then(|| sweep::clean(run_directory)))
 }
 
@@ -54,7 +55,8 @@ impl Watchdog {
         let mut arguments = command.arguments.clone();
         arguments.push(run_directory.into());
         let (stdin, pipe) = io::pipe()?;
-        // The watchdog gets no run ID or marker, because cleanup kills every process that has one.
+        // Do not tag the watchdog with the run ID or a `Marker`, because cleanup kills every tagged
+        // process.
         let launch = Launch {
             program: command.program.clone(),
             arguments,

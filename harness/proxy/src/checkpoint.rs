@@ -1,17 +1,20 @@
-//! Checkpoints: stages that a process announces itself because they cause no network traffic.
+//! Checkpoints are stages that cause no network traffic of their own, so the process must announce
+//! them.
 //!
 //! A process announces a stage with `POST $REHEARSE_CHECKPOINT_URL/STAGE`. It can identify its
 //! current work in query parameters or in a JSON body: `{"job": "...", "message_id": "..."}`. The
-//! 204 response is delayed while the interceptor holds the call, so the process waits at the stage
-//! until it is released or killed.
+//! response has status 204. The interceptor can hold the call to delay that response, which pauses
+//! the process at the stage.
 //!
 //! The interceptor sees an announcement as a call to a dependency named `checkpoint`. The proxy
 //! calls `before`, and then `on_forwarded` once the stage counts as reached. It never calls
 //! `after`, because an announcement has no further effect.
 //!
-//! The token in the URL stops other programs on the machine from announcing stages. It is left out
-//! of the recorded path, and a wrong token gets a 403. Every invalid announcement is reported to
-//! the interceptor, because a fault at that stage would otherwise silently never trigger.
+//! The URL contains a token, so that other programs on the machine cannot announce stages. The
+//! token is left out of the recorded path, and a wrong token gets a 403 response.
+//!
+//! Every invalid announcement is reported to the interceptor. Otherwise a fault at that stage would
+//! never trigger, and the user would not know why.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -89,13 +92,13 @@ impl Checkpoint {
         format!("http://{}/{}", self.proxy.address(), self.token)
     }
 
-    /// Stops accepting and waits until every connection has ended. Call this after the process has
-    /// exited.
+    /// Stops accepting connections and waits until the existing ones have ended. Call this after
+    /// the process has exited.
     pub async fn drain(&self) {
         self.proxy.drain().await;
     }
 
-    /// Stops accepting and closes every connection.
+    /// Stops accepting connections and closes the existing ones.
     pub async fn close(&self) {
         self.proxy.close().await;
     }
@@ -150,8 +153,8 @@ async fn serve_announcements(
     }
 }
 
-/// Validates an announcement and strips the token from its path. The error is the status and body
-/// of the response.
+/// Validates an announcement and strips the token from its path. On failure, returns the status and
+/// body of the error response.
 fn parse_announcement(request: &RequestMessage, token: &str) -> Result<HttpRequest, (u16, String)> {
     let recorded = request.to_recorded();
     let after_token = recorded

@@ -1,5 +1,6 @@
-//! The protocol-independent part of a proxy: listeners, gates, TLS and the traits that a protocol
-//! implements. It also has the HTTP proxy, which checkpoints, stubs and the SQS proxy build on.
+//! The protocol-independent parts of a proxy: listening, intercepting calls, TLS, and the traits
+//! that a protocol implements. This crate also contains the HTTP proxy. Checkpoints, stubs and the
+//! SQS proxy reuse its HTTP code.
 
 pub mod call;
 pub mod checkpoint;

@@ -1,9 +1,9 @@
-//! Runs the current program as a helper process (the watchdog or the embedded queue server) if its
-//! arguments ask for that.
+//! Runs the current program as a helper process if its arguments ask for that.
 //!
-//! The harness starts both helpers by re-executing its own binary. That may be a test binary whose
-//! `main` belongs to libtest, so the arguments are checked before `main`, in every program that
-//! links this crate.
+//! There are two helpers: the embedded queue server, and the watchdog that cleans up if the harness
+//! is killed. The harness starts both by running its own binary again. In a test binary, libtest
+//! owns `main`. The arguments are therefore checked before `main`, in every program that links this
+//! crate.
 
 use std::error::Error;
 use std::ffi::{OsStr, OsString};

@@ -14,10 +14,10 @@ pub struct ServeQueue {
     /// Port to listen on, or 0 to pick a free one
     #[arg(long, default_value_t = 9324)]
     pub port: u16,
-    /// Listen on all addresses; use only in a container on a private network
+    /// Listen on all addresses. Use this only in a container on a private network
     #[arg(long)]
     pub in_container: bool,
-    /// Journal acknowledged calls in this directory so that they survive a crash
+    /// Persist queue state in this directory so that it survives a crash
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
     /// Twelve-digit account ID for queue URLs and ARNs

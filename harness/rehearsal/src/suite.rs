@@ -26,7 +26,7 @@ const NO_BUILD_VARIABLE: &str = "REHEARSE_NO_BUILD";
 pub struct Machine {
     /// The harness's environment variables. Processes inherit only those on the allow-list.
     pub variables: Variables,
-    /// The directory for the state of all of this user's runs.
+    /// The directory in which every run records what it started, so that leftovers can be removed.
     pub state_root: PathBuf,
     /// The harness executable, which is re-executed to start helper processes.
     pub program: PathBuf,
@@ -42,7 +42,7 @@ impl Machine {
         }
     }
 
-    /// Returns the command that starts the watchdog.
+    /// Returns the command that starts the watchdog, which cleans up if the harness is killed.
     pub fn watchdog(&self) -> WatchdogCommand {
         let arguments = vec![OsString::from(WATCHDOG)];
         WatchdogCommand {
@@ -213,15 +213,15 @@ impl Project for Suite {
         gherkin::Limits {
             step: limits.step,
             scenario: limits.scenario,
-            // Allow extra time, because closing a passing scenario waits for the system to become
-            // idle again.
+            // Allow extra time, because a passing scenario waits for the system to become idle once
+            // more before it ends.
             close: 2 * limits.idle + gherkin::Limits::default().close,
             ..gherkin::Limits::default()
         }
     }
 
     fn skip_reason(&self, run: &RunInfo, tags: &[String]) -> Option<String> {
-        // `prepare` reports an invalid driver name.
+        // Ignore an invalid driver name here, because `prepare` reports it.
         let driver = self.driver(run).ok()?;
         let tagged = |name: &&str| tags.iter().any(|tag| tag == name);
         let other = DriverKind::ALL.iter().copied().find(tagged)?;

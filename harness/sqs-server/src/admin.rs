@@ -29,7 +29,7 @@ pub const PREFIX: &str = "/_rehearsal/";
 /// `deleted`, `gone` or `kept`. SQS reports all three as success.
 pub const DELETIONS: &str = "x-rehearsal-deletions";
 
-/// The client ports that called a queue, excluding the harness's own.
+/// The client ports from which a queue was accessed, excluding the harness's own ports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ports {
     pub ports: BTreeSet<u16>,

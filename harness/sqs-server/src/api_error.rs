@@ -113,7 +113,7 @@ impl ErrorCode {
         }
     }
 
-    /// Returns the protocol's name for the party at fault.
+    /// Returns `Sender` for a client error and `Receiver` for a server error.
     pub(crate) fn fault_type(self) -> &'static str {
         match self {
             Self::InternalFailure => "Receiver",

@@ -1,8 +1,8 @@
 //! Runs the state machine behind one lock, writes the journal, and wakes long polls.
 //!
-//! A long poll receives messages in its own task, and first checks that its client is still
-//! connected. A client that disconnects therefore takes no messages with it, unless the response is
-//! already being sent.
+//! Before a long poll takes any messages, it checks that its client is still connected. A client
+//! that disconnects therefore does not make messages invisible, unless the response is already
+//! being sent.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,7 +20,8 @@ use super::time::{Clock, Timestamp};
 pub(crate) struct Broker {
     inner: Mutex<BrokerState>,
     clock: Clock,
-    /// Wakes the timer task when an event is scheduled before the task's current deadline.
+    /// Wakes the [`Self::run_timer`] task when an event is scheduled before that task's current
+    /// deadline.
     timer_wakeup: Notify,
 }
 
@@ -28,7 +29,7 @@ pub(crate) struct Broker {
 struct BrokerState {
     state: QueueStore,
     journal: Option<Journal>,
-    /// The long polls of each queue that has any, by queue number.
+    /// The waiting long polls, by queue number. Queues without long polls have no entry.
     wait_lists: BTreeMap<u64, WaitList>,
     /// The timer task's next deadline.
     next_deadline: Option<Timestamp>,
@@ -40,7 +41,7 @@ struct WaitList {
     queue: String,
     notify: Arc<Notify>,
     waiting: usize,
-    /// The number of times that the long polls were released early.
+    /// The number of times that [`Broker::release`] ended these long polls early.
     releases: u64,
 }
 
@@ -60,7 +61,7 @@ struct Waiter<'b> {
     broker: &'b Broker,
     number: u64,
     notify: Arc<Notify>,
-    /// The wait list's release count when this poll registered.
+    /// The value of [`WaitList::releases`] when this poll registered.
     releases: u64,
 }
 
@@ -105,7 +106,8 @@ impl Broker {
         value
     }
 
-    /// Changes the state, and writes the change to the journal before the caller can respond.
+    /// Changes the state and writes the change to the journal. The caller responds to the client
+    /// only after this returns.
     pub(crate) fn update<T>(
         &self,
         operation: impl FnOnce(&mut QueueStore, Timestamp) -> Result<(T, Option<Record>), ApiError>,
@@ -295,8 +297,8 @@ impl BrokerState {
         Ok(received.deliveries)
     }
 
-    /// Registers a long poll in a queue's wait list, unless it is already registered, and returns
-    /// the list's notifier.
+    /// Adds a long poll to its queue's wait list if it is not there yet. Returns the list's
+    /// notifier.
     fn register<'b>(
         &mut self,
         broker: &'b Broker,
@@ -322,7 +324,7 @@ impl BrokerState {
         Arc::clone(&wait_list.notify)
     }
 
-    /// Returns `true` if the queue's long polls were released since this one registered.
+    /// Returns `true` if [`Broker::release`] was called for the queue after `waiter` registered.
     fn has_released(&self, waiter: &Waiter<'_>) -> bool {
         let wait_list = self.wait_lists.get(&waiter.number);
         wait_list.is_some_and(|wait_list| wait_list.releases > waiter.releases)

@@ -1,5 +1,6 @@
-//! Records the client ports that called each queue, except the harness's own. The harness uses them
-//! to detect connections that bypassed the proxies.
+//! Records the client ports from which each queue was accessed, excluding the harness's own ports.
+//!
+//! The harness uses these ports to detect connections that bypassed the proxies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
@@ -19,7 +20,7 @@ tokio::task_local! {
 
 const FILE: &str = "queue-callers";
 
-/// The client ports that called each queue, by queue name.
+/// The client ports from which each queue was accessed, by queue name.
 #[derive(Debug, Default)]
 pub(crate) struct Callers(Mutex<CallerLog>);
 
@@ -54,7 +55,7 @@ impl Callers {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             Err(error) => return Err(error),
         };
-        // An unterminated line belongs to a call that never got a response.
+        // Ignore an incomplete last line. The server was killed before it responded to that call.
         let complete = text.rfind('\n').map_or("", |end| &text[..=end]);
         for line in complete.lines() {
             if let Some((port, queue)) = line.split_once(' ')
@@ -87,15 +88,15 @@ impl Callers {
         }
     }
 
-    /// Forgets a queue if the harness itself deleted it, because the harness will not ask about it
-    /// again.
+    /// Forgets a deleted queue's ports, but only if the harness deleted the queue. If the system
+    /// deleted it, the harness still needs the ports.
     pub(crate) fn forget(&self, queue: &str) {
         if matches!(CALLER.try_with(|caller| *caller), Ok(None)) {
             self.log().ports.remove(queue);
         }
     }
 
-    /// Returns the ports that called a queue.
+    /// Returns the client ports from which `queue` was accessed.
     ///
     /// # Errors
     /// Fails if an earlier write failed, because the log may be incomplete.

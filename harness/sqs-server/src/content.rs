@@ -22,7 +22,7 @@ pub(crate) struct Content {
     pub(crate) attributes: BTreeMap<String, Attribute>,
     /// `AWSTraceHeader`, the only system attribute that a sender may set.
     pub(crate) trace: Option<String>,
-    /// `MessageGroupId`. On a standard queue, it only requests fair delivery.
+    /// `MessageGroupId`. On a standard queue, it enables fair delivery but does not affect order.
     pub(crate) group: Option<String>,
 }
 
@@ -140,7 +140,9 @@ fn check_name(name: &str) -> Result<(), ApiError> {
     Err(ApiError::new(
         ErrorCode::InvalidParameterValue,
         format!(
-            "Message (user) attribute name '{name}' is invalid: 1 to 256 of A-Z, a-z, 0-9, underscore, hyphen and period; no period first, last or twice in a row; not starting with AWS. or Amazon."
+            "Message (user) attribute name '{name}' is invalid. A name must have 1 to 256 \
+             letters, digits, underscores, hyphens or periods. It must not start or end with a \
+             period, contain two periods in a row, or start with 'AWS.' or 'Amazon.'."
         ),
     ))
 }
@@ -183,8 +185,8 @@ fn check_attribute(name: &str, attribute: &Attribute) -> Result<(), ApiError> {
     }
 }
 
-/// Returns `true` for a number with up to 38 digits that is zero or has a magnitude from 1e-128 to
-/// 1e126.
+/// Returns `true` if `text` is a valid SQS number. It may have up to 38 digits, and must be zero or
+/// have a magnitude from 1e-128 to 1e126.
 fn is_number(text: &str) -> bool {
     let text = text.strip_prefix(['+', '-']).unwrap_or(text);
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
@@ -237,7 +239,7 @@ pub(crate) fn body_md5(bytes: &[u8]) -> String {
 /// Returns the MD5 digest of message attributes, as SQS computes it.
 ///
 /// Attributes are hashed in name order. The name, type and value are each prefixed with their
-/// length, and one byte for the transport type precedes the value.
+/// length. One more byte before the value says whether it is text or binary.
 pub(crate) fn attributes_md5<'a>(
     attributes: impl IntoIterator<Item = (&'a str, &'a Attribute)>,
 ) -> Option<String> {

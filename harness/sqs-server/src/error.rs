@@ -26,7 +26,8 @@ pub enum QueueError {
     )]
     InUse { directory: PathBuf },
     #[error(
-        "cannot replay the journal in {directory}: {reason}; move it elsewhere to start with empty queues"
+        "cannot replay the journal in {directory}: {reason}; move the directory elsewhere to \
+         start with empty queues"
     )]
     Damaged {
         directory: PathBuf,

@@ -18,7 +18,7 @@ use crate::context::{Probe, Shared};
 use crate::json;
 use crate::query;
 
-/// The maximum request size. It fits a 1 MiB message that grows sixfold through JSON escaping.
+/// The maximum request size. JSON escaping can make a 1 MiB message up to six times larger.
 const MAX_REQUEST_LEN: usize = 8 << 20;
 
 /// Handles one request. This never fails, because errors become HTTP responses.
@@ -91,8 +91,8 @@ pub(crate) async fn handle(
     Ok(json_response(result))
 }
 
-/// Returns the base for queue URLs. It uses the `Host` header, so that a client that came through a
-/// proxy keeps using it.
+/// Returns the base for queue URLs. The base comes from the `Host` header, so that a client that
+/// connected through a proxy keeps using that proxy.
 fn base(host: Option<&HeaderValue>, shared: &Shared) -> String {
     match host.and_then(|host| host.to_str().ok()) {
         Some(host) if !host.is_empty() => format!("http://{host}"),

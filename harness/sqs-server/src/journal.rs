@@ -1,11 +1,11 @@
-//! The on-disk journal. Every call that changes the state is appended before it gets a response, so
+//! The on-disk journal. The server appends every call that changes the state before it responds, so
 //! replaying the journal restores the state.
 //!
 //! The first line is a snapshot, and each further line is a call. Once the calls take much more
 //! space than the snapshot, the file is replaced with a new snapshot.
 //!
-//! The file is never synced. The page cache survives a process crash, which is all that rehearsals
-//! need, but not a machine crash.
+//! The file is never synced, so it survives a process crash but not a machine crash. That is enough
+//! for rehearsals.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -88,7 +88,7 @@ pub(crate) enum Record {
 }
 
 impl Record {
-    /// Applies the call again. Errors are ignored, because they are the same as the first time.
+    /// Applies the call again. Errors are ignored, because the original call had the same errors.
     fn replay(self, state: &mut QueueStore, now: Timestamp) {
         match self {
             Self::Create {
@@ -180,7 +180,7 @@ pub(crate) struct Journal {
     appended_len: u64,
     /// The size of the snapshot in bytes.
     snapshot_len: u64,
-    /// Whether a write failed, so that the file no longer matches the state in memory.
+    /// Whether a write has failed. After that, the file no longer matches the state in memory.
     has_failed: bool,
 }
 
@@ -196,8 +196,10 @@ pub(crate) enum JournalError {
 }
 
 impl Journal {
-    /// Opens the journal in a directory. Returns it with the restored state, updated to use
-    /// `config`, and the time of the last record.
+    /// Opens the journal in a directory. Returns the journal, the restored state and the time of
+    /// the last record.
+    ///
+    /// `config` replaces the configuration that was saved with the state.
     pub(crate) fn open(
         directory: &Path,
         config: ServerConfig,
@@ -228,7 +230,7 @@ impl Journal {
         Ok((journal, state, last))
     }
 
-    /// Appends a call that `state` already reflects.
+    /// Appends a call. `state` must already include the call's changes.
     pub(crate) fn append(
         &mut self,
         record: &Record,
@@ -302,7 +304,7 @@ fn read(path: &Path) -> Result<(QueueStore, Timestamp), JournalError> {
     for number in 2.. {
         line.clear();
         reader.read_until(b'\n', &mut line)?;
-        // An unterminated line belongs to a call that never got a response.
+        // Ignore an incomplete last line. The server was killed before it responded to that call.
         if line.pop() != Some(b'\n') {
             break;
         }

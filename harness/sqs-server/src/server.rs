@@ -24,8 +24,8 @@ use crate::time::Timestamp;
 /// The options for starting a queue server.
 #[derive(Clone, Debug)]
 pub struct QueueOptions {
-    /// The address to listen on. Port 0 picks a free port. It must be a loopback address unless
-    /// [`QueueOptions::in_container`] is set.
+    /// The address to listen on. It must be a loopback address unless
+    /// [`QueueOptions::in_container`] is set. Port 0 picks a free port.
     pub listen: SocketAddr,
     /// Whether non-loopback addresses are allowed. This is safe in a container that only the
     /// harness can reach.
@@ -62,8 +62,8 @@ impl Default for QueueOptions {
     }
 }
 
-/// A running queue server. Dropping it aborts the server immediately. [`QueueServer::stop`] also
-/// waits until all connections are closed.
+/// A running queue server. Dropping it aborts the server immediately. Use [`QueueServer::stop`] to
+/// wait until all connections are closed.
 #[derive(Debug)]
 pub struct QueueServer {
     address: SocketAddr,
@@ -72,11 +72,14 @@ pub struct QueueServer {
 }
 
 impl QueueServer {
-    /// Starts a server on the current Tokio runtime. It is ready for requests when this returns.
+    /// Starts a server on the current Tokio runtime. The server accepts requests as soon as this
+    /// returns.
     ///
     /// # Errors
-    /// Fails if the address is in use or not a loopback address, if the account ID is invalid, or
-    /// if the journal is in use, unreadable or corrupt.
+    /// Fails if:
+    /// - the address is in use or is not a loopback address
+    /// - the account ID is invalid
+    /// - the journal is in use, unreadable or corrupt
     pub async fn start(options: QueueOptions) -> Result<Self, QueueError> {
         if !options.in_container && !options.listen.ip().is_loopback() {
             return Err(QueueError::NotLoopback {
@@ -177,8 +180,8 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>, mut stopped: oneshot:
                 Ok((stream, _)) => {
                     tasks.spawn(connection(stream, Arc::clone(&shared)));
                 }
-                // The process is probably out of file descriptors. Nothing signals when one is
-                // free, so retry after a pause.
+                // The process is probably out of file descriptors. There is no way to wait for a
+                // free one, so retry after a pause.
                 Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
             }
         }

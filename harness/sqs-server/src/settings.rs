@@ -52,8 +52,8 @@ pub(crate) struct FifoSettings {
     pub(crate) content_based: bool,
     /// `DeduplicationScope`: IDs are only compared within a message group.
     pub(crate) scope_is_group: bool,
-    /// `FifoThroughputLimit`: this server does not enforce it, but it must be consistent with the
-    /// scope.
+    /// `FifoThroughputLimit`: this server does not enforce the limit, but checks that it is
+    /// consistent with `DeduplicationScope`.
     limit_is_per_group: bool,
 }
 

@@ -1,5 +1,7 @@
-//! The server's clock. It is monotonic, so timeouts are reliable, but it starts at the wall-clock
-//! time, so timestamps look real.
+//! The server's clock.
+//!
+//! The clock is monotonic, which makes timeouts reliable. It starts at the wall-clock time, so that
+//! timestamps look real.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 

@@ -50,7 +50,7 @@ pub(crate) struct QueueService {
     client: aws_sdk_sqs::Client,
     /// The queues, by their names in the manifest.
     queues: IndexMap<String, LeasedQueue>,
-    /// The mapping between the system's queue names and the server's.
+    /// The mapping between the queue names that the system uses and the names on the server.
     names: Arc<QueueNames>,
     /// The signer, if the server requires signed requests.
     signer: Option<Arc<Signer>>,
@@ -238,8 +238,8 @@ impl QueueService {
         let source = attribute(MessageSystemAttributeName::DeadLetterQueueSourceArn);
         let Some(source) = source.and_then(|arn| self.by_server_name(arn.rsplit(':').next()?))
         else {
-            let reason = "a message has no source queue in the manifest; only messages that a redrive policy \
-             moved here can be redriven";
+            let reason = "cannot redrive a message because its source queue is unknown; only messages that a \
+             redrive policy moved from a queue in the manifest can be redriven";
             return Err(QueueFailure::during("redrive")(reason));
         };
         let send_request = self
@@ -274,8 +274,8 @@ impl QueueService {
         Ok(())
     }
 
-    /// Sends an admin request to the harness's own server. Returns `false` if the target was not
-    /// found.
+    /// Sends an admin request to the embedded server. Returns `false` if the message or queue was
+    /// not found.
     async fn admin_request(
         &self,
         action: &str,
@@ -292,7 +292,7 @@ impl QueueService {
         }
     }
 
-    /// Returns the client ports that called a queue on the harness's own server.
+    /// Returns the client ports from which `queue` was accessed. This requires the embedded server.
     async fn callers(&self, queue: &str) -> Result<BTreeSet<u16>, reqwest::Error> {
         let url = format!(
             "http://{}{}callers?queue={queue}",
@@ -528,7 +528,7 @@ impl Queues for QueueService {
     fn undeclared_queues(&self, dependency: &DependencyName) -> Vec<UndeclaredQueue> {
         let unlisted = |(server_name, Undeclared { received }): (String, _)| {
             let queue = self.names.system_name(&server_name).unwrap_or(server_name);
-            let help = format!("declare it under `queues` of `{dependency}`");
+            let help = format!("add the queue to `dependencies.{dependency}.queues`");
             let message = if received > 0 {
                 format!(
                     "the system received {received} messages from queue `{queue}`, which is not in \
@@ -601,5 +601,5 @@ fn sdk_failure<E: std::error::Error>(action: &'static str) -> impl FnOnce(E) -> 
 }
 
 fn admin_failure(reason: impl Display) -> QueueFailure {
-    QueueFailure::during("ending a timer early")(reason)
+    QueueFailure::during("fast-forwarding time")(reason)
 }

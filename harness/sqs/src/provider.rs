@@ -1,4 +1,5 @@
-//! Provides SQS to a rehearsal: runs the embedded server as a process and leases queues on it.
+//! Provides SQS to a rehearsal: runs the embedded server as a process and creates the rehearsal's
+//! queues on it.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -45,7 +46,8 @@ impl Provider for SqsProvider {
             .map(|_| site.resources.logs.join(site.label()));
         let launcher = Launcher {
             program: site.resources.program.clone(),
-            // The journal holds unmasked bodies, so it stays out of the reports.
+            // The journal contains message bodies with unmasked secrets, so keep it out of the
+            // report directory.
             journal: log_directory.is_some().then(|| {
                 site.resources
                     .registry

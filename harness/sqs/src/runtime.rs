@@ -45,7 +45,8 @@ impl ProtocolRuntime for Runtime {
         dependency: &Dependency,
         registry: &Registry,
     ) -> BoxFuture<'static, io::Result<Proxy>> {
-        // Like the system's proxies, the relay can only reach the queues of this run.
+        // The relay is the local proxy through which the harness reaches a remote server over TLS.
+        // Restrict it to this run's queues.
         let names = Arc::new(QueueNames::with_prefix(registry.run().as_str()));
         let signer = Signer::for_dependency(dependency, registry).unwrap_or_default();
         Box::pin(open_signing(context, names, signer))

@@ -16,14 +16,14 @@ const MAX_KEY_LEN: usize = 255;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Request {
-    /// The document's reference in the document store.
+    /// The name under which the document is kept in the document store.
     document: String,
     /// Arbitrary client data, returned with the job's status.
     #[serde(default)]
     metadata: Option<Value>,
 }
 
-/// Creates a job and returns its ID once it is committed.
+/// Creates a job and returns the job ID after the transaction commits.
 ///
 /// Repeating a request with the same idempotency key returns the same job.
 pub(super) async fn submit(

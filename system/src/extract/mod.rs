@@ -1,7 +1,7 @@
 //! Extracts text from documents.
 //!
-//! Third-party parsers run on untrusted input here, so they can crash the process. Such a crash
-//! must not count against other messages.
+//! The third-party parsers run on untrusted input, so they can crash the process. Such a crash must
+//! not count as a failed attempt for other messages in flight.
 
 mod html;
 mod pdf;

@@ -1,7 +1,7 @@
 //! Extracts the text of a PDF.
 //!
-//! The parser has no recursion limit. A form that draws itself overflows the stack, which kills the
-//! process.
+//! The parser has no recursion limit. If a PDF contains a form object that refers to itself, the
+//! parser overflows the stack and the process dies.
 
 use super::ExtractError;
 

@@ -1,4 +1,6 @@
-//! The `attempts` table, which gets one row per receive before the message is processed.
+//! The `attempts` table. A worker adds a row each time it receives a message, before processing it.
+//!
+//! That worker is the attempt's *owner*. The attempt is *open* until its outcome is recorded.
 
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -21,12 +23,12 @@ pub(crate) struct Received<'a> {
     pub(crate) receive_count: Option<i32>,
 }
 
-/// The result of a step that requires an open attempt with a live owner.
+/// The result of a database update that applies only if the attempt is open and its owner is alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StepOutcome {
-    /// The step is committed.
+    /// The update is committed.
     Applied,
-    /// The lock or lease was lost, but the attempt is still open.
+    /// The owner lost its lock or lease, but the attempt is still open.
     LeaseLost,
     /// The attempt has already been closed.
     Superseded,
@@ -84,7 +86,7 @@ impl Store {
 
     /// Records that the document was read and the parser is about to run.
     ///
-    /// Also marks the document store as healthy if it was failing.
+    /// Also marks the document store as healthy if earlier reads had failed.
     pub(crate) async fn enter_processing(
         &self,
         attempt: &AttemptKey,
@@ -152,7 +154,7 @@ impl Store {
         .context("end an attempt")
     }
 
-    /// Determines whether a step was rejected because of a lost lease or a closed attempt.
+    /// Determines why an update was rejected: the owner lost its lease, or the attempt is closed.
     pub(super) async fn diagnose_rejection(
         &self,
         attempt: &AttemptKey,

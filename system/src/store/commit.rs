@@ -1,4 +1,4 @@
-//! Commits a job's result, its state and its attempt's state in one transaction.
+//! Commits a job's result and updates the job and its attempt, all in one transaction.
 
 use uuid::Uuid;
 
@@ -6,10 +6,10 @@ use super::attempts::{AttemptKey, StepOutcome, replace_nul};
 use super::{Context, Store, StoreError};
 
 impl Store {
-    /// Commits the result if the job is pending, the attempt is open and its owner is alive.
+    /// Commits the result. The job must be pending, the attempt open and the worker's lease valid.
     ///
-    /// If `is_retry` is set, first checks whether an earlier commit succeeded and only its reply
-    /// was lost.
+    /// If `is_retry` is set, an earlier commit may have succeeded even though its reply was lost,
+    /// so this checks for that case first.
     pub(crate) async fn commit_result(
         &self,
         attempt: &AttemptKey,

@@ -1,7 +1,7 @@
-//! Closes the attempts of dead workers, and decides whether each crash counts against its message.
+//! Closes the attempts of dead workers, and decides whether each crash counts as a failed attempt.
 //!
-//! Callers must lock the job's row first. This prevents an attempt from being both closed here and
-//! committed by its owner.
+//! Callers must lock the job's row first. Otherwise this module could close an attempt while its
+//! *owner*, the worker that runs it, commits a result.
 
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -10,7 +10,7 @@ use super::attempts::AttemptKey;
 
 /// The circumstances in which an attempt's owner died.
 struct Crash {
-    /// Whether the attempt recorded the intent of an external write, but no response.
+    /// Whether the attempt was about to make an external write or was waiting for the response.
     has_pending_write: bool,
     /// Whether the owner had been asked to stop.
     stop_requested: bool,
@@ -19,7 +19,8 @@ struct Crash {
 }
 
 impl Crash {
-    /// Returns the attempt's final state, whether it counts, and the reason.
+    /// Returns the attempt's final state, whether it counts toward the attempt limit, and the
+    /// reason.
     fn outcome(&self) -> (&'static str, bool, &'static str) {
         let attributed = self.in_flight <= 1 && !self.stop_requested;
         if self.has_pending_write {
@@ -55,7 +56,7 @@ struct OpenAttempt {
 
 from_row!(OpenAttempt: message_id, number, incarnation, has_pending_write, stop_requested, dead);
 
-/// Sets the job on every attempt of this message that does not have one yet.
+/// Fills in the job ID on all attempts of this message that lack one.
 pub(super) async fn link_attempts_to_job(
     connection: &mut PgConnection,
     message_id: &str,
@@ -78,7 +79,7 @@ pub(super) async fn link_attempts_to_job(
 pub(super) struct Sweep {
     /// Whether a live worker still has an open attempt.
     pub(super) has_live_owner: bool,
-    /// Whether this check counted a crash against the job.
+    /// Whether the check found a crash that counts as a failed attempt.
     pub(super) crash_counted: bool,
 }
 
@@ -125,8 +126,8 @@ pub(super) async fn close_dead_attempts(
     Ok(sweep)
 }
 
-/// Closes an attempt whose owner died before linking it to a job. Returns whether the crash counts
-/// against the message.
+/// Closes an attempt whose owner died before it recorded the job ID. Returns whether the crash
+/// counts as a failed attempt.
 pub(super) async fn close_undecoded_attempt(
     connection: &mut PgConnection,
     message_id: &str,
@@ -176,8 +177,8 @@ async fn close_attempt(
     .map(|_| ())
 }
 
-/// Marks a pending external write as `unknown`. Returns `false` if its response has just been
-/// recorded.
+/// Marks a pending external write as `unknown`. Returns `false` if the response was recorded in the
+/// meantime.
 async fn mark_write_unknown(connection: &mut PgConnection, job: Uuid) -> Result<bool, sqlx::Error> {
     let updated = sqlx::query(
         "update external_writes set state = 'unknown', answer = 'none: the worker crashed'
@@ -191,9 +192,11 @@ async fn mark_write_unknown(connection: &mut PgConnection, job: Uuid) -> Result<
 
 /// Declares `owner` dead and returns how many attempts it had open.
 ///
-/// The count is stored on the first call, because the attempts are then closed one at a time and
-/// must all see the same value. A crash with several open attempts starts a trial, and any crash
-/// restarts a running trial.
+/// The first call stores the count. The attempts are then closed one at a time, so counting again
+/// would give a lower number.
+///
+/// A crash with several open attempts starts a trial, in which each worker takes one message at a
+/// time. Any crash during a trial restarts the trial.
 pub(super) async fn declare_dead(
     connection: &mut PgConnection,
     owner: Uuid,

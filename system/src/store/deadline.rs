@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use sqlx::{Connection as _, PgConnection};
 
-/// The timeout for operations on one pool. Clones share their state.
+/// The timeout for operations on one pool. Clones share the time of the latest timeout.
 #[derive(Clone)]
 pub(super) struct Deadline {
     timeout: Duration,
@@ -26,8 +26,8 @@ impl Deadline {
         &self,
         work: impl Future<Output = Result<T, sqlx::Error>>,
     ) -> Result<T, sqlx::Error> {
-        // Dropping the future returns its connection to the pool, so pin it here to record the
-        // timeout first.
+        // Keep the future alive until the timeout is recorded. Dropping the future returns its
+        // connection to the pool, and `ping_if_suspect` must know about the timeout by then.
         let mut work = pin!(work);
         let outcome = tokio::time::timeout(self.timeout, &mut work).await;
         outcome.unwrap_or_else(|_| {
@@ -38,8 +38,8 @@ impl Deadline {
 
     /// Pings a connection if any operation has timed out since the connection was opened.
     ///
-    /// The pool's own check on release has no timeout, so an unresponsive connection would occupy
-    /// its slot forever.
+    /// The pool also pings each returned connection, but without a timeout. An unresponsive
+    /// connection would then occupy a slot in the pool forever.
     pub(super) async fn ping_if_suspect(
         &self,
         connection: &mut PgConnection,

@@ -1,7 +1,8 @@
 //! Decides what to do with a received message.
 //!
-//! One transaction locks the job's row, closes the attempts of dead workers, counts the failures,
-//! and then starts the new attempt or steps back.
+//! One transaction locks the job's row, closes the attempts of dead workers and counts the
+//! failures. It then either starts the new attempt or *steps back*, which closes the attempt
+//! without doing any work.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use super::{Context, Store, StoreError};
 pub(crate) enum Decision {
     /// Process the job. The attempt is now started.
     Start {
-        /// The document's reference.
+        /// The document's name in the document store.
         document: String,
         /// Whether an earlier attempt already performed the external write.
         performed: bool,
@@ -31,16 +32,17 @@ pub(crate) enum Decision {
     /// Quarantine the job without starting an attempt.
     Quarantine {
         label: &'static str,
-        /// The document's reference.
+        /// The document's name in the document store.
         document: String,
-        /// The number of counted failures behind this decision, or 0 for an unknown outcome.
+        /// The job's failure count, or 0 if the job is quarantined because the outcome of its
+        /// external write is unknown.
         failures: i64,
     },
     /// Probe this dependency and decide again. The job is at the attempt limit, but its last
     /// failure may be due to an outage. The attempt stays in the `received` state.
     ProbeFirst(Dependency),
-    /// Release the message. Several jobs have recently crashed workers, so the fleet is paused for
-    /// a health check.
+    /// Release the message. Several jobs have recently crashed workers, so all workers are paused
+    /// until the dependencies have been probed.
     Pause,
     /// The message refers to a job that does not exist.
     UnknownJob,
@@ -51,7 +53,7 @@ pub(crate) enum Decision {
 pub(crate) struct Thresholds {
     /// The number of failed attempts after which a job is quarantined.
     pub(crate) attempt_limit: u32,
-    /// The number of different jobs that must crash workers to trigger a health check.
+    /// The number of different jobs that must each crash a worker to trigger a health check.
     pub(crate) crash_threshold: u32,
     /// The time window in which those crashes must occur.
     pub(crate) crash_window: Duration,
@@ -121,7 +123,7 @@ from_row!(JobRow: state, document, series);
 impl Store {
     /// Decides what to do with `attempt` and commits the decision.
     ///
-    /// Set `probed` if the dependency that failed last has passed a health probe.
+    /// Set `probed` if the dependency that caused the job's last failure has passed a health probe.
     pub(crate) async fn decide(
         &self,
         attempt: &AttemptKey,

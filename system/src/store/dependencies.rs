@@ -1,7 +1,7 @@
 //! Detects outages.
 //!
-//! If several jobs fail against one dependency with no success in between, the dependency is
-//! considered down and those failures do not count.
+//! A dependency is considered down if calls to it fail for several jobs, with no success in
+//! between. Those failures then do not count toward the attempt limit.
 
 use sqlx::PgConnection;
 
@@ -33,20 +33,20 @@ impl Dependency {
     }
 }
 
-/// The cause to which a failed dependency call is attributed.
+/// The presumed cause of a failed call to a dependency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Blame {
-    /// The message, because nothing indicates an outage.
+    /// The message is at fault, because nothing indicates an outage.
     Message,
-    /// An outage. The failure does not count.
+    /// The dependency is down. The failure does not count toward the attempt limit.
     Outage,
 }
 
 impl Store {
     /// Records a failed dependency call, and ends the attempt if `outcome` is given.
     ///
-    /// Declares an outage if a health probe has `confirmed` it, or if `threshold` different jobs
-    /// have failed since the dependency's last success.
+    /// Declares an outage if `confirmed` is set, which means that a health probe failed too. Also
+    /// declares one if `threshold` different jobs have failed since the dependency's last success.
     pub(crate) async fn record_dependency_failure(
         &self,
         attempt: &AttemptKey,
@@ -142,7 +142,8 @@ async fn record_failure(
     Ok(Blame::Outage)
 }
 
-/// Marks the dependency as down, stops counting its recent failures and pauses the fleet.
+/// Marks the dependency as down, excludes its recent failures from the attempt limit and pauses all
+/// workers.
 async fn declare(connection: &mut PgConnection, dependency: Dependency) -> Result<(), sqlx::Error> {
     sqlx::query("update dependencies set outage = true where name = $1")
         .bind(dependency.name())
@@ -158,8 +159,8 @@ async fn declare(connection: &mut PgConnection, dependency: Dependency) -> Resul
     .map(|_| ())
 }
 
-/// Stops counting the failures that occurred since the dependency's last success or that overlapped
-/// an outage.
+/// Excludes failed attempts from the attempt limit if they ended after the dependency's last
+/// success, or started before its last outage ended.
 async fn uncount_failures(
     connection: &mut PgConnection,
     dependency: Dependency,
@@ -178,7 +179,7 @@ async fn uncount_failures(
     .map(|_| ())
 }
 
-/// Marks the dependency as healthy. Writes nothing unless it was failing.
+/// Marks the dependency as healthy. Writes nothing if it is already healthy.
 pub(super) async fn record_success(
     connection: &mut PgConnection,
     dependency: Dependency,

@@ -1,4 +1,5 @@
-//! Records the intent and the outcome of each job's external write.
+//! Tracks each job's external write. A worker records its *intent* before it sends the request, and
+//! the outcome afterward.
 
 use uuid::Uuid;
 
@@ -23,10 +24,10 @@ impl KnownOutcome {
 }
 
 impl Store {
-    /// Records the intent to write, along with the extracted text, if the attempt is open and its
-    /// owner is alive.
+    /// Records the intent to write, along with the extracted text. The attempt must be open and the
+    /// worker's lease valid.
     ///
-    /// Send the request only if this step is applied.
+    /// Send the request only if this returns `Applied`.
     pub(crate) async fn record_intent(
         &self,
         attempt: &AttemptKey,
@@ -72,7 +73,7 @@ impl Store {
         .context("record the intent of an external write")
     }
 
-    /// Records the response to a write, if the attempt is open and its owner is alive.
+    /// Records the response to a write. The attempt must be open and the worker's lease valid.
     pub(crate) async fn record_response(
         &self,
         attempt: &AttemptKey,

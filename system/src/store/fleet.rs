@@ -1,4 +1,9 @@
-//! The mode shared by all workers: stopped, paused, trial or normal.
+//! The mode of the *fleet*, which is the set of all workers.
+//!
+//! - Stopped: workers take no messages until an operator resumes them.
+//! - Paused: workers take no messages, for example during an outage.
+//! - Trial: each worker takes one message at a time, to find out which message causes a crash.
+//! - Normal: each worker takes as many messages as its settings allow.
 
 use serde::Serialize;
 use sqlx::PgConnection;
@@ -66,8 +71,8 @@ from_row!(
 impl Store {
     /// Closes the open attempts of dead workers, then returns the fleet's mode.
     ///
-    /// Workers call this before every receive, so a crash affects the mode immediately. If no
-    /// worker has died, it runs a single statement.
+    /// Workers call this before every receive, so a crash affects the mode immediately. The call
+    /// needs only one SQL statement if no worker has died.
     pub(crate) async fn fleet(
         &self,
         observer: Uuid,
@@ -113,7 +118,7 @@ impl Store {
 
     /// Closes the open attempts of dead workers, even if their messages are never received again.
     ///
-    /// Each attempt gets its own transaction, so concurrent sweeps cannot deadlock.
+    /// Each attempt is closed in its own transaction, so concurrent calls cannot deadlock.
     async fn sweep(&self, observer: Uuid, thresholds: Thresholds) -> Result<(), sqlx::Error> {
         let open: Vec<(String, i32, Option<Uuid>)> = sqlx::query_as(
             "select a.message_id, a.number, a.job_id
@@ -145,8 +150,8 @@ impl Store {
         Ok(())
     }
 
-    /// Counts one message toward the trial, and ends the trial after the last one. Does nothing
-    /// while the fleet is paused or stopped.
+    /// Counts one finished message toward the trial, and ends the trial when enough have finished.
+    /// Does nothing while the fleet is paused or stopped.
     pub(crate) async fn advance_trial(&self) -> Result<(), StoreError> {
         self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
@@ -179,8 +184,8 @@ impl Store {
         .context("stop the fleet")
     }
 
-    /// Ends the pause if it has this `reason` and has lasted at least `min_seconds`. Returns
-    /// whether it ended.
+    /// Ends the pause if its reason is `reason` and it has lasted at least `min_seconds`. Returns
+    /// whether the pause ended.
     pub(crate) async fn end_pause(
         &self,
         reason: &str,
@@ -211,8 +216,8 @@ impl Store {
         .context("end a pause")
     }
 
-    /// Attributes the recent crashes to an outage of `dependency`, so that they no longer count.
-    /// The fleet stays paused until the dependency recovers.
+    /// Blames the recent crashes on an outage of `dependency`, so that they no longer count as
+    /// failed attempts. The fleet stays paused until the dependency recovers.
     pub(crate) async fn attribute_crashes_to(&self, dependency: &str) -> Result<(), StoreError> {
         self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
@@ -255,7 +260,7 @@ impl Store {
 
     /// Ends a stop or a pause at an operator's request.
     ///
-    /// This resets the window for the quarantine rate, but does not end a trial.
+    /// Jobs that finished earlier no longer count toward the quarantine rate. A trial continues.
     pub(crate) async fn resume_fleet(&self) -> Result<(), StoreError> {
         self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;
@@ -298,7 +303,7 @@ impl Store {
     }
 }
 
-/// Stops the fleet in the caller's transaction. Keeps the existing reason if it is already stopped.
+/// Stops the fleet in the caller's transaction. An already stopped fleet keeps its original reason.
 pub(super) async fn stop(connection: &mut PgConnection, reason: &str) -> Result<(), sqlx::Error> {
     sqlx::query(
         "update fleet set stopped_reason = $1, stopped_at = clock_timestamp()

@@ -1,5 +1,5 @@
-//! Tracks which processes are alive. Each has a row in `incarnations`, a lease and an advisory
-//! lock.
+//! Tracks which processes are alive. Each process has a row in `incarnations`, holds a PostgreSQL
+//! advisory lock and regularly renews a lease.
 
 use std::time::Duration;
 
@@ -27,15 +27,15 @@ pub(crate) struct Session {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Renewal {
     Renewed,
-    /// The process had been declared dead, and the declaration is now withdrawn.
+    /// Another process had declared this one dead. It now counts as alive again.
     Revived,
 }
 
 impl Store {
     /// Registers a new incarnation and takes its lock.
     ///
-    /// If it crashes with several messages in flight, the fleet starts a trial of `trial_length`
-    /// messages.
+    /// If this incarnation crashes with several messages in flight, all workers take one message at
+    /// a time until `trial_length` messages have finished.
     pub(crate) async fn open_session(
         &self,
         lease: Duration,
@@ -67,7 +67,8 @@ impl Store {
         .context("register an incarnation")
     }
 
-    /// Records a stop request. A later crash does not count against any message.
+    /// Records a stop request. If the process crashes afterward, its attempts do not count as
+    /// failed.
     pub(crate) async fn record_stop_request(&self, incarnation: Uuid) -> Result<(), StoreError> {
         self.set_timestamp("stop_requested_at", incarnation).await
     }
@@ -99,8 +100,7 @@ impl Store {
 }
 
 impl Session {
-    /// Renews the lease. If this process was declared dead, the same transaction withdraws the
-    /// declaration.
+    /// Renews the lease. If this process was declared dead, the same transaction marks it as alive.
     pub(crate) async fn renew_lease(&mut self) -> Result<Renewal, StoreError> {
         let Self {
             incarnation,
@@ -125,8 +125,8 @@ impl Session {
         store
             .with_timeout(async {
                 let mut fresh = store.options.connect().await?;
-                // A renewal can fail without breaking the connection, so the old one may still hold
-                // the lock.
+                // A renewal can fail without breaking the connection, so the old connection may
+                // still hold the lock.
                 release(connection).await;
                 lock(&mut fresh, *number).await?;
                 sqlx::query(
@@ -161,12 +161,14 @@ async fn lock(connection: &mut PgConnection, number: i32) -> Result<(), sqlx::Er
         .map(|_| ())
 }
 
-/// Renews the lease, and stops counting any attempts that were closed because this process was
-/// presumed dead. Attempts that a quarantine record depends on stay counted.
+/// Renews the lease.
 ///
-/// The statements are sent in one round trip, so a process that is suspended partway holds no row
-/// locks. The first two wait for transactions that are declaring this process dead or quarantining
-/// its jobs. The third then starts with a snapshot that includes their changes.
+/// If this process was wrongly declared dead, its attempts were closed as crashes. They now stop
+/// counting toward the attempt limit, unless their job or message has already been quarantined.
+///
+/// All three statements are sent in one round trip, so suspending this process cannot leave rows
+/// locked. The first two wait for any transaction that is declaring this process dead or
+/// quarantining its jobs. The third statement therefore sees the changes of those transactions.
 async fn renew_lease(
     connection: &mut PgConnection,
     incarnation: Uuid,

@@ -14,7 +14,7 @@ pub(crate) enum Submitted {
     New(Uuid),
     /// An identical request already created this job.
     Existing(Uuid),
-    /// The key was already used for a different request.
+    /// The idempotency key was already used for a different request.
     Conflict,
 }
 
@@ -33,7 +33,8 @@ from_row!(Status: state, label, text, error, metadata);
 impl Store {
     /// Creates a job and its outbox row in one transaction, or returns the existing job for `key`.
     ///
-    /// Concurrent requests with the same key wait on its unique index until the first one commits.
+    /// If concurrent requests use the same key, a unique index makes the others wait until the
+    /// first one commits.
     pub(crate) async fn submit(
         &self,
         key: &str,

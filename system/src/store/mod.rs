@@ -95,7 +95,8 @@ impl Store {
             .ssl_mode(PgSslMode::Disable)
             .application_name(&format!("document-service {role}"))
             .options([
-                // No statement benefits from a plan for specific parameter values.
+                // Reuse query plans. No statement runs faster with a plan for specific parameter
+                // values.
                 ("plan_cache_mode", "force_generic_plan".to_owned()),
                 ("statement_timeout", timeout.as_millis().to_string()),
                 (
@@ -108,8 +109,8 @@ impl Store {
         let pool = PgPoolOptions::new()
             .max_connections(connections)
             .acquire_timeout(timeout)
-            // Connections are checked on release, so only those that have been idle need another
-            // ping.
+            // The pool pings a connection when it is returned. A second ping before use is needed
+            // only if the connection has been idle.
             .test_before_acquire(false)
             .before_acquire(move |connection, metadata| {
                 Box::pin(async move {
@@ -158,7 +159,7 @@ impl Store {
 
     /// Runs `work`, retrying transient errors indefinitely. `work` must be idempotent.
     ///
-    /// The retries have no limit because a worker must not continue until its step is committed.
+    /// The retries have no limit because a worker must not continue until its change is committed.
     pub(crate) async fn retry<T, F>(&self, work: impl FnMut() -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>>,

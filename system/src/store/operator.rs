@@ -53,7 +53,7 @@ pub(crate) enum Rejection {
     AlreadyClosed,
     /// A replay requires a recorded cause.
     NoCause,
-    /// The outcome is unknown, so a replay requires `resolve not-done`.
+    /// The external write may have been performed, so a replay requires `resolve not-done`.
     NotResolved,
     /// The job was resolved as done, so it cannot be replayed.
     Done,
@@ -64,7 +64,7 @@ pub(crate) enum Rejection {
 /// The result of an operator command.
 pub(crate) type CommandResult = Result<(), Rejection>;
 
-/// The fields of a job's latest record that determine which commands are allowed.
+/// The fields that determine which commands are allowed, from a job's latest quarantine record.
 struct LatestRecord {
     id: i64,
     job_id: Option<Uuid>,
@@ -161,8 +161,8 @@ impl Store {
         .context("record a cause")
     }
 
-    /// Records that the external write was performed, and completes the job with the text that was
-    /// saved with the intent.
+    /// Records that the external write was performed, and completes the job. The result is the text
+    /// that the worker saved before it sent the request.
     pub(crate) async fn resolve_done(
         &self,
         subject: &str,
@@ -238,8 +238,8 @@ impl Store {
 
     /// Enqueues the job again through the outbox.
     ///
-    /// This starts a new series, which resets the attempt count. Earlier attempts and records are
-    /// kept.
+    /// The job starts a new series of attempts, so its attempt count is 0 again. Earlier attempts
+    /// and records are kept.
     pub(crate) async fn replay(&self, subject: &str) -> Result<CommandResult, StoreError> {
         self.with_timeout(async {
             let mut transaction = self.pool.begin().await?;

@@ -46,8 +46,7 @@ pub(crate) struct Claim<'c> {
 
 /// A publisher's connection to the outbox. Drop it after an error.
 ///
-/// It keeps one connection, because the pool spends a round trip checking each one that is
-/// returned.
+/// The reader keeps one connection, because returning a connection to the pool costs a ping.
 pub(crate) struct Reader<'s> {
     store: &'s Store,
     connection: Option<PoolConnection<Postgres>>,
@@ -95,7 +94,8 @@ impl Reader<'_> {
     }
 }
 
-/// Returns whether any row is due. This saves an idle publisher a transaction on each poll.
+/// Returns whether any row is ready to send. An idle publisher can then poll without opening a
+/// transaction.
 async fn is_any_due(connection: &mut PgConnection) -> Result<bool, sqlx::Error> {
     sqlx::query_scalar(
         "select exists (select 1 from outbox where state = 'unsent' and next_try_at <= now())",
@@ -112,7 +112,7 @@ impl Store {
         }
     }
 
-    /// Measures the backlog. It is lagging if the oldest unsent row is older than `lag`.
+    /// Measures the backlog. The outbox is lagging if the oldest unsent row is older than `lag`.
     pub(crate) async fn backlog(&self, lag: Duration) -> Result<Backlog, StoreError> {
         let mut backlog: Backlog = self
             .with_timeout(async {
@@ -149,8 +149,8 @@ impl Claim<'_> {
             .await
     }
 
-    /// Records that the queue rejected this row. It is retried without delay until it reaches
-    /// [`MAX_REJECTIONS`].
+    /// Records that the queue rejected this row. The row is retried without delay until it has been
+    /// rejected [`MAX_REJECTIONS`] times.
     pub(crate) async fn mark_rejected(
         &mut self,
         entry: &Entry,

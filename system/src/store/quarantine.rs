@@ -1,4 +1,4 @@
-//! Writes quarantine records and enforces the limits on quarantine.
+//! Writes quarantine records. Stops the *fleet* (all workers) if too many jobs are quarantined.
 
 use sqlx::PgConnection;
 use uuid::Uuid;
@@ -18,7 +18,8 @@ pub(crate) enum RecordOutcome {
     Written,
     /// Nothing was quarantined, because the fleet is stopped.
     Stopped,
-    /// Nothing was quarantined, because one of the job's failures no longer counts.
+    /// Nothing was quarantined, because one of the job's failures no longer counts toward the
+    /// attempt limit.
     Stale,
 }
 
@@ -32,13 +33,13 @@ pub(crate) struct NewRecord<'a> {
     pub(crate) content: &'a [u8],
     pub(crate) media_type: Option<&'a str>,
     pub(crate) diagnostics: &'a str,
-    /// The number of counted failures that the decision was based on.
+    /// The job's failure count at the time of the decision.
     pub(crate) failures: i64,
 }
 
 impl Store {
-    /// Writes a pending job's record and marks the job as `quarantined` in one transaction.
-    /// Repeating the call creates no second record.
+    /// Writes a quarantine record for a pending job and marks the job as `quarantined`, in one
+    /// transaction. Repeating the call does not create a second record.
     pub(crate) async fn quarantine_job(
         &self,
         job: Uuid,
@@ -57,8 +58,9 @@ impl Store {
                 transaction.rollback().await?;
                 return Ok(RecordOutcome::Written);
             };
-            // Lock the counted attempts. A worker that was presumed dead cannot uncount them until
-            // this commits, and then it sees the record.
+            // Lock the failed attempts. A worker that was wrongly declared dead removes its
+            // attempts from the count when it returns. The lock makes that worker wait for this
+            // commit, so it sees the record and leaves the count unchanged.
             let counted = sqlx::query(
                 "select 1 from attempts where job_id = $1 and series = $2 and counted for update",
             )
@@ -160,7 +162,8 @@ impl Store {
     }
 }
 
-/// Returns the reason to stop the fleet instead of adding a record, if there is one.
+/// Checks the quarantine limits. Returns a reason if the fleet must stop instead of adding a
+/// record.
 ///
 /// Locks the fleet's row, so that concurrent writers cannot exceed a limit together.
 async fn reason_to_stop(

@@ -14,11 +14,11 @@ pub(crate) enum Finding {
     Finished,
     /// The job is now marked as `failed`.
     Failed,
-    /// An open attempt can still commit.
+    /// A live worker may still finish the job.
     Open,
     /// The job's external write has an unknown outcome, so the job must be quarantined.
     OutcomeUnknown {
-        /// The document's reference.
+        /// The document's name in the document store.
         document: String,
     },
     /// The job does not exist.
@@ -26,11 +26,11 @@ pub(crate) enum Finding {
 }
 
 impl Store {
-    /// Closes the job's dead attempts, then marks it as `failed` if it is pending and no attempt
-    /// can still commit.
+    /// Closes the job's attempts that belong to dead workers. Then marks the job as `failed` if it
+    /// is pending and no worker can still finish it.
     ///
-    /// The job's row stays locked throughout, so a worker's commit either happens first or finds
-    /// the job failed.
+    /// The job's row stays locked throughout. A worker therefore either commits first, or sees that
+    /// the job has failed.
     pub(crate) async fn reconcile(
         &self,
         delivery: &Delivery,

@@ -1,7 +1,7 @@
 //! Maps rows to structs.
 //!
-//! The `sqlx` derive macros would compile its driver and runtime a second time, which costs about a
-//! tenth of a clean build.
+//! Using the `sqlx` derive macros would compile the database driver and runtime a second time. That
+//! would add about 10% to a clean build.
 
 /// Implements `FromRow` by reading each listed field from the column of the same name.
 ///

@@ -1,7 +1,8 @@
 //! Protects against message bodies that crash the decoder.
 //!
-//! An attempt that crashes before decoding has no job, so it is counted by `MessageId`. Once the
-//! count reaches the limit, the body is not decoded again.
+//! If a worker crashes before it has decoded the body, the job ID is unknown. Such crashes are
+//! therefore counted per SQS `MessageId`. Once the count reaches the attempt limit, the body is not
+//! decoded again.
 
 use uuid::Uuid;
 
@@ -18,9 +19,11 @@ pub(crate) enum DecodeCheck {
 }
 
 impl Store {
-    /// Allows decoding if fewer than `limit` attempts of this message crashed before they started.
+    /// Allows decoding unless this message has crashed a worker `limit` times before its job
+    /// started.
     ///
-    /// The count is current for a worker, which closes dead attempts before it records a receive.
+    /// Workers close the attempts of dead workers before they record a receive, so the count
+    /// includes the latest crash.
     pub(crate) async fn check_decode(
         &self,
         message_id: &str,

@@ -1,7 +1,8 @@
 //! Decides how many messages the worker may take.
 //!
-//! The worker checks before and after each receive, because the fleet's mode can change during a
-//! long poll.
+//! The limit depends on the mode of the *fleet* (all workers). During a *trial*, for example, each
+//! worker takes one message at a time. The worker checks the mode before and after each receive,
+//! because it can change during a long poll.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -12,7 +13,7 @@ use crate::store::StoreError;
 use crate::store::dependencies::Dependency;
 use crate::store::fleet::{Fleet, OPERATOR, SEVERAL_CRASHES};
 
-/// The number of messages in flight, and whether the fleet was on trial when last checked.
+/// The number of messages in flight, and whether a trial was running at the last check.
 #[derive(Default)]
 pub(super) struct InFlight {
     count: AtomicUsize,
@@ -20,7 +21,7 @@ pub(super) struct InFlight {
     on_trial: AtomicBool,
 }
 
-/// Counts one message as in flight until it is dropped.
+/// A guard that counts one message as in flight until the guard is dropped.
 pub(super) struct InFlightGuard(std::sync::Arc<Worker>);
 
 impl Drop for InFlightGuard {
@@ -46,8 +47,7 @@ impl Worker {
     /// While the fleet is paused, this also probes dependencies and ends the pause when they
     /// recover.
     pub(super) async fn wait_for_slots(&self) -> Result<usize, StoreError> {
-        // If the worker is at its concurrency limit, the fleet's mode is irrelevant until a slot is
-        // free.
+        // At the concurrency limit, wait for a message to finish before reading the fleet's mode.
         if self.in_flight.count.load(Ordering::Relaxed) >= self.settings.concurrency as usize {
             self.wait_for_slot_or_poll().await;
         }
@@ -73,7 +73,7 @@ impl Worker {
         }
     }
 
-    /// Counts a message that finished without a crash toward the current trial, if there is one.
+    /// Records that a message finished without a crash, if a trial is running.
     pub(super) async fn advance_trial(&self) -> Result<(), StoreError> {
         if !self.in_flight.on_trial.load(Ordering::Relaxed) {
             return Ok(());

@@ -57,7 +57,7 @@ macro_rules! advance {
 }
 
 impl Worker {
-    /// Runs the attempt, records its outcome and returns the disposition of its message.
+    /// Runs the attempt and records its outcome. Returns what to do with the queue message.
     pub(super) async fn work(&self, work: &Work<'_>) -> Result<Disposition, StoreError> {
         let abort = match self.run(work).await? {
             Ok(()) => return Ok(Disposition::Delete),
@@ -117,7 +117,7 @@ impl Worker {
         }
     }
 
-    /// Probes a dependency that failed, then records the failure or an outage.
+    /// Probes a dependency after a failed call. Then records either a failed attempt or an outage.
     async fn record_failure(
         &self,
         attempt: &AttemptKey,
@@ -146,8 +146,8 @@ impl Worker {
         self.commit(work, &text).await
     }
 
-    /// Extracts the text, unless the deadline passes or the grace period ends first. This step is
-    /// safe to cancel because it has no external effects.
+    /// Extracts the text, unless the job deadline or the shutdown grace period expires first. This
+    /// step is safe to cancel because it has no external effects.
     async fn extract_with_deadline(&self, work: &Work<'_>) -> StepResult<String> {
         tokio::select! {
             biased;
@@ -200,8 +200,8 @@ impl Worker {
 
     /// Performs the external write at most once.
     ///
-    /// The intent is committed before the request is sent. After that, neither the deadline nor a
-    /// shutdown cancels the attempt.
+    /// The worker first commits a record that it is about to send the request. After that, neither
+    /// the deadline nor a shutdown cancels the attempt.
     async fn write_external(&self, work: &Work<'_>, text: &str) -> StepResult<()> {
         let (attempt, job) = (work.attempt, work.job);
         let characters = text.chars().count();
@@ -264,8 +264,8 @@ impl Worker {
         .await
     }
 
-    /// Runs a database step that requires a live owner. If the lock or lease was lost, renews it
-    /// and tries again.
+    /// Runs a database update that requires this worker's lock and lease. If either was lost,
+    /// restores it and tries again.
     async fn step<F>(&self, mut run: impl FnMut() -> F) -> StepResult<()>
     where
         F: Future<Output = Result<StepOutcome, StoreError>>,

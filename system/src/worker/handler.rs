@@ -1,4 +1,4 @@
-//! Handles one message, from its recorded attempt until it is deleted or released.
+//! Handles one received message, then deletes it or releases it back to the queue.
 
 use std::time::Duration;
 
@@ -21,11 +21,11 @@ const MAX_BACKOFF: Duration = Duration::from_mins(15);
 /// The action to take on a queue message after handling it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Disposition {
-    /// Delete it, because its final state is committed.
+    /// Delete the message, because its final state is committed.
     Delete,
-    /// Make it visible again after this delay.
+    /// Make the message visible again after this delay.
     Release(Duration),
-    /// Let its visibility timeout expire, because another attempt owns the job.
+    /// Let the visibility timeout expire, because another attempt owns the job.
     Leave,
 }
 
@@ -124,10 +124,10 @@ impl Worker {
             .await
     }
 
-    /// Returns the message's job ID, or its disposition if it has no usable ID.
+    /// Returns the message's job ID. If there is no usable ID, returns what to do with the message.
     ///
-    /// If decoding the body has crashed workers up to the attempt limit, this looks the job up in
-    /// the outbox instead.
+    /// A body that keeps crashing the decoder is not decoded again once it reaches the attempt
+    /// limit. The job ID is then looked up in the outbox.
     async fn resolve_job(
         &self,
         delivery: &Delivery,
@@ -219,7 +219,8 @@ impl Worker {
         }
     }
 
-    /// Maps a quarantine result to a disposition. Only a committed record allows a delete.
+    /// Decides what to do with a message after trying to quarantine it. The message is deleted only
+    /// if the quarantine record is committed.
     fn disposition_for(&self, outcome: QuarantineOutcome, attempt: &AttemptKey) -> Disposition {
         match outcome {
             QuarantineOutcome::Done => Disposition::Delete,

@@ -1,8 +1,7 @@
 //! The worker, which records each receive, processes the job, commits and then deletes the message.
 //!
 //! ```text
-//! receive ─► record ─► decode ─► decide ─┬─► start ─► read ─► extract ─► external write ─► commit
-//! ─► delete
+//! receive ─► record ─► decode ─► decide ─┬─► start ─► read ─► extract ─► write ─► commit ─► delete
 //!                                        ├─► duplicate ─► delete
 //!                                        ├─► owner alive ─► leave in the queue
 //!                                        └─► quarantine ─► delete
@@ -115,7 +114,7 @@ pub(crate) async fn run(settings: config::Worker) -> Result<(), WorkerError> {
     receiver::run(worker, stop).await
 }
 
-/// Connects to the database and registers an incarnation, retrying while it is unavailable.
+/// Connects to the database and registers this process. Retries while the database is unavailable.
 async fn connect(settings: &config::Worker) -> Result<(Store, Session), StoreError> {
     let connections = settings.concurrency.saturating_add(1);
     let store = Store::connect_with_retry(&settings.database, "worker", connections).await?;
@@ -125,8 +124,8 @@ async fn connect(settings: &config::Worker) -> Result<(Store, Session), StoreErr
     Ok((store, session))
 }
 
-/// Warns if the redrive policy could dead-letter a message before it reaches the attempt limit. SQS
-/// counts every receive, including those that are not failures.
+/// Warns if SQS could move a message to the dead-letter queue before the attempt limit is reached.
+/// SQS counts every receive, not only those that end in a failure.
 async fn check_redrive_policy(queue: Queue, limit: u32, extra_receives: u32) {
     let needed = limit.saturating_add(1).saturating_add(extra_receives);
     match queue.max_receive_count().await {

@@ -1,4 +1,4 @@
-//! The receive loop, which spawns a task for each message and drains the tasks on SIGTERM.
+//! The receive loop. It spawns a task for each message, and waits for the tasks on SIGTERM.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ type Tasks = JoinSet<Result<(), StoreError>>;
 type ReceiveResult = Result<Result<Vec<Delivery>, QueueError>, StoreError>;
 type PendingReceive = Pin<Box<dyn Future<Output = ReceiveResult> + Send>>;
 
-/// Receives messages until a stop is `requested`, then drains the work in flight.
+/// Receives messages until `requested` signals a stop, then waits for the work in flight.
 pub(super) async fn run(
     worker: Arc<Worker>,
     requested: CancellationToken,
@@ -44,7 +44,7 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// Records the stop request, so that a crash during shutdown does not count against any message.
+/// Records the stop request, so that a crash during shutdown does not count as a failed attempt.
 async fn request_stop(worker: &Worker) {
     let incarnation = worker.heartbeat.incarnation;
     let recorded = worker
@@ -110,8 +110,8 @@ async fn wait_for_batch(pending: &mut Option<PendingReceive>) -> ReceiveResult {
     }
 }
 
-/// Releases messages that the worker may no longer take, because the fleet's mode changed during
-/// the receive.
+/// Releases any messages beyond the worker's current limit. The limit can drop during a receive,
+/// for example if all workers are paused.
 async fn release_excess(worker: &Worker, batch: &mut Vec<Delivery>) -> Result<(), StoreError> {
     let free_slots = worker.free_slots().await?;
     for surplus in batch.split_off(free_slots.min(batch.len())) {
@@ -164,8 +164,8 @@ async fn dispatch(
     Ok(())
 }
 
-/// Waits for work in flight until the grace period ends, then releases the attempts that have not
-/// started their external write.
+/// Waits for work in flight until the grace period ends. Then cancels the attempts that have not
+/// started their external write, and releases their messages.
 async fn drain(worker: &Worker, tasks: &mut Tasks) -> Result<(), WorkerError> {
     let finished = async {
         while let Some(done) = tasks.join_next().await {

@@ -1,6 +1,7 @@
 //! Extends a message's visibility timeout while its job runs.
 //!
-//! Stop the extension before deleting or releasing the message, so that it cannot undo a release.
+//! Stop the background task before you delete or release the message. Otherwise a late extension
+//! could hide a released message again.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ pub(super) struct Extension {
 impl Extension {
     /// Renews the visibility timeout three times per `visibility` period, until `deadline`.
     ///
-    /// A call that hangs is abandoned when the next one is due, so one lost call does no harm.
+    /// A call that hangs is abandoned when the next renewal is due, so the message stays invisible
+    /// even if one call is lost.
     pub(super) fn start(
         queue: Queue,
         receipt: String,

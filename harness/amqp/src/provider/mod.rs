@@ -47,7 +47,8 @@ impl AmqpProvider {
 }
 
 impl Provider for AmqpProvider {
-    /// Containers are never shared, because an image may lack the management API.
+    /// Only an embedded server is shared. Sharing needs the management API, which a container image
+    /// may lack.
     fn is_shared(&self, provide: &Provide) -> bool {
         *provide == Provide::Embedded
     }
@@ -184,7 +185,7 @@ impl Queues for Broker {
             was_consumed,
             message: format!(
                 "the system uses queue `{queue}`, which is not in the manifest, so its messages \
-                 were not checked; list it under `queues` of `{dependency}`"
+                 were not checked; add the queue to `dependencies.{dependency}.queues`"
             ),
         };
         self.unlisted().into_iter().map(unlisted).collect()

@@ -22,8 +22,8 @@ use rehearsal_proxy::dependency::server::{
 
 use crate::proxy::{AmqpCredentials, BrokerError};
 
-/// The directory of the real start script. The wrapper that distributions install in `/usr/sbin`
-/// switches to another user.
+/// The directory that contains the real start script. Linux distributions also install a wrapper in
+/// `/usr/sbin`, but the wrapper switches to another user.
 const PACKAGE_DIRECTORY: &str = "/usr/lib/rabbitmq/bin";
 const WRAPPER_DIRECTORIES: [&str; 4] = ["/usr/sbin", "/sbin", "/usr/bin", "/bin"];
 const START_TIMEOUT: Duration = Duration::from_mins(2);
@@ -210,8 +210,9 @@ impl Setup {
                 ),
             ),
         };
-        // The Erlang term format is used because the newer format adds seconds to each start.
-        // The bundled syslog client opens a UDP socket even if it is not used.
+        // Use the Erlang term format, because the newer `.conf` format adds seconds to each start.
+        // Bind the bundled syslog client to loopback, because it opens a UDP socket even when
+        // unused.
         let config = format!(
             r#"[{{rabbit, [{{tcp_listeners, [{{"127.0.0.1", {}}}]}},
                 {{default_user, <<"{user}">>}}, {{default_pass, <<"{password}">>}}]}},
@@ -219,8 +220,8 @@ impl Setup {
             self.port
         );
         fs::write(self.home.join("rabbitmq.config"), config)?;
-        // Write a random cookie. It grants code execution on the node, and the cookie that Erlang
-        // generates is guessable.
+        // Anyone who knows the cookie can run code on the node. Erlang's default cookie is
+        // guessable, so write a random one.
         let cookie = self.home.join(".erlang.cookie");
         fs::write(&cookie, uuid::Uuid::new_v4().simple().to_string())?;
         fs::set_permissions(&cookie, fs::Permissions::from_mode(0o400))?;
@@ -254,7 +255,7 @@ impl Setup {
         variables.map(|(name, value)| (name.into(), value)).into()
     }
 
-    /// Starts the node and waits for its client port, which is the last one to open.
+    /// Starts the node and waits until its AMQP port is open. The node opens that port last.
     async fn launch_node(&self) -> Result<Child, BrokerError> {
         self.launch("RabbitMQ", &self.program, self.port).await
     }

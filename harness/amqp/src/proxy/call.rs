@@ -1,4 +1,7 @@
 //! AMQP requests and replies as the proxy records them.
+//!
+//! To *settle* a delivery is to ack, nack or reject it. A *receipt* is the ID that the harness
+//! gives to one delivery, like a receipt handle in SQS.
 
 use bytes::Bytes;
 use rehearsal_core::call::Payload;
@@ -12,19 +15,22 @@ use super::method::{self, CONSUME, PUBLISH};
 /// The maximum number of payload bytes kept for display.
 const MAX_PAYLOAD_LEN: usize = 16 * 1024;
 
-/// One method, or a whole transaction. A transaction becomes a call at its `tx.commit`.
+/// A request that consists of one AMQP method or a whole transaction. A transaction is recorded
+/// when the client sends `tx.commit`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AmqpRequest {
     /// The method name, such as `basic.publish`.
     pub method: &'static str,
-    /// One operation per message, or a single operation without a message. Never empty.
+    /// One operation per message. A request that involves no message still has one operation.
     pub operations: Vec<Operation>,
 }
 
-/// The effect of a method on at most one message.
+/// The part of a request that applies to one message, or the whole request if it involves no
+/// message.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Operation {
-    /// The method name. In a transaction, this is the buffered method instead of `tx.commit`.
+    /// The method name. In a transaction, this is the method that is being committed, not
+    /// `tx.commit`.
     pub method: &'static str,
     /// The manifest queues that the operation affects.
     pub queues: Vec<String>,
@@ -42,8 +48,8 @@ pub struct AmqpReply {
     /// Whether no message was enqueued or delivered, as with `basic.get-empty` or a returned
     /// publish.
     pub empty: bool,
-    /// The queue effects that this reply confirms. For a method without a reply, effects are
-    /// recorded when it is forwarded.
+    /// The changes to queues that this reply confirms. If a method has no reply, its changes are
+    /// recorded as soon as the proxy forwards the method.
     pub effects: Vec<QueueEffect>,
 }
 
@@ -166,7 +172,7 @@ impl ProtocolRequest for AmqpRequest {
         if self.method == PUBLISH || method::is_settlement(self.method) {
             return Ok(Reply::new(AmqpReply::default()));
         }
-        Err(format!("cannot fake a success reply to `{}`", self.method))
+        Err(format!("fake success replies are not supported for `{}`", self.method))
     }
 }
 

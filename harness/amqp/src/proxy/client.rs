@@ -78,9 +78,10 @@ pub enum BrokerError {
     NotAccepted(String),
     /// A request to the management API failed.
     #[error(
-        "the management API at {0} {1}; rehearse needs it to create a virtual host for each \
-         rehearsal. Enable the plugin `rabbitmq_management`, give the user in `url` the tag \
-         `administrator`, and set `management_port` if the port is not 15672 (15671 with TLS)"
+        "the management API at {0} {1}; the harness needs this API to create a virtual host for \
+         each rehearsal. Enable the `rabbitmq_management` plugin and give the `administrator` \
+         tag to the user in `url`. Set `management_port` if the port is not 15672 (15671 with \
+         TLS)"
     )]
     Management(SocketAddr, String),
 }
@@ -214,7 +215,7 @@ impl AmqpClient {
         }
     }
 
-    /// Publishes to a queue and waits for the confirm.
+    /// Publishes a message to `queue` and waits for the broker to confirm it.
     pub(super) async fn publish(
         &mut self,
         queue: &str,

@@ -1,5 +1,11 @@
-//! One proxied AMQP connection. Each direction preserves its order and keeps flowing while the
-//! other is held.
+//! One proxied AMQP connection.
+//!
+//! The proxy *holds* each call, and later its reply, until the `Interceptor` decides whether to
+//! inject a fault. Frames stay in order in each direction, and a hold in one direction does not
+//! block the other.
+//!
+//! The *gate* is a switch that stops all traffic from a process, for example just before a kill. A
+//! *receipt* is the ID that the harness gives to one delivery.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -62,7 +68,8 @@ async fn next_decision(slot: &mut Option<HeldCall>) -> (Arc<Call>, Decision) {
 
 /// Resolves when a black-hole fault drops a held call.
 ///
-/// This future registers no waker. It must be polled after the decisions, which wake the task.
+/// This future registers no waker. Poll it after the decision futures, because it relies on them to
+/// wake the task.
 fn black_holed(
     interceptor: &dyn Interceptor,
     held: [Option<CallId>; 2],
@@ -84,7 +91,7 @@ fn black_holed(
 pub(super) struct Peer {
     pub(super) socket: BufferedSocket,
     pub(super) commands: CommandParser,
-    /// Channels that the proxy has closed and this peer has not yet confirmed as closed.
+    /// Channels that the proxy has closed and that are waiting for this peer's `channel.close-ok`.
     pub(super) closing: BTreeSet<u16>,
     /// The time of the last write to this peer.
     last_write: Instant,
@@ -100,10 +107,11 @@ impl Peer {
         }
     }
 
-    /// Returns `true` and resets the timer if the proxy should send this peer a heartbeat.
+    /// Returns `true` if the proxy should send this peer a heartbeat now, and restarts the
+    /// interval.
     ///
-    /// The other peer sends no heartbeats while it is sending frames. Those frames may never reach
-    /// this peer, because the proxy holds them or consumes them as barrier replies.
+    /// A peer sends no heartbeats while it is sending other frames. If the proxy holds or consumes
+    /// those frames, the opposite peer receives nothing and would time out.
     fn take_heartbeat_due(&mut self) -> bool {
         let is_due = self.last_write.elapsed() >= HEARTBEAT_INTERVAL;
         if is_due {
@@ -144,7 +152,7 @@ pub(super) struct AmqpConnection {
     /// Frames that are waiting to go to the client. A held delivery stays at the front.
     pub(super) to_client: VecDeque<Outbound>,
     pub(super) held_delivery: Option<HeldCall>,
-    /// Bytes that are released to the client but not yet written to its socket.
+    /// Bytes that are ready to be written to the client's socket.
     pub(super) out: BytesMut,
     /// Output that is already encoded for the transport, such as TLS records, but not yet written.
     pub(super) unsent: BytesMut,
@@ -166,7 +174,7 @@ pub(super) async fn serve(
     let broker = match broker {
         Ok(broker) => broker,
         Err(error) => {
-            // A reset is the closest thing to "connection refused" once a connection is accepted.
+            // The connection is already accepted and cannot be refused, so reset it instead.
             let _ = client.stream.reset_on_close();
             return format!("the dependency could not be reached: {error}");
         }
@@ -245,8 +253,8 @@ impl AmqpConnection {
         }
     }
 
-    /// Processes all buffered input. It loops because a blocked write reads more input while it
-    /// waits.
+    /// Processes all buffered input. Repeats after every write, because a blocked write buffers
+    /// more input while it waits.
     async fn process_input(&mut self) -> Result<(), CloseReason> {
         loop {
             self.wrote = false;
@@ -261,8 +269,8 @@ impl AmqpConnection {
 
     /// Returns the reason to close the connection, if it is finished.
     ///
-    /// Commands that a client sent before it disconnected are still forwarded unless they are held,
-    /// just as they would arrive without a proxy.
+    /// If the client disconnects, the commands that it already sent are still forwarded, as they
+    /// would be without a proxy. Held commands are the exception.
     fn close_reason(&self) -> Option<CloseReason> {
         if let Some(reason) = &self.client.socket.close_reason {
             let is_late = |held: &HeldCall| self.interceptor().is_delayed(&held.call);
@@ -330,7 +338,7 @@ impl AmqpConnection {
         self.write_to_broker(bytes).map(passed).boxed()
     }
 
-    /// Writes to the broker through the gate.
+    /// Writes to the broker, unless the gate is closed.
     pub(super) fn write_to_broker(
         &mut self,
         bytes: &[u8],
@@ -377,7 +385,7 @@ impl AmqpConnection {
         current.map(|current| current.command.channel)
     }
 
-    /// Forwards queued client commands until it reaches one that is a call.
+    /// Forwards queued client commands, and stops at the first command that counts as a call.
     async fn next_call(&mut self) -> Result<(), CloseReason> {
         // Wait for pending channel closes, because the client may reopen a channel that the broker
         // is still closing.
@@ -400,8 +408,8 @@ impl AmqpConnection {
         Ok(())
     }
 
-    /// Starts a call and submits it to the `Interceptor`. Hands the command back if it is not a
-    /// call.
+    /// Starts a call and submits it to the `Interceptor`. Returns `command` if it does not count as
+    /// a call.
     fn begin_call(&mut self, mut command: AmqpCommand) -> Option<AmqpCommand> {
         // The broker ignores commands on a channel that it has closed.
         let channel = self.channels.get_mut(&command.channel);
@@ -490,8 +498,8 @@ impl AmqpConnection {
             | Decision::After(ReplyAction::Disconnect(how)) => {
                 return Err(CloseReason::Discarded(how));
             }
-            // If the broker closed the channel, the client must receive that close instead of the
-            // replacement.
+            // If the broker closed the channel, the client must receive the broker's
+            // `channel.close` instead of the replacement reply.
             Decision::After(ReplyAction::Replace(_))
                 if !self.channels.contains_key(&current.command.channel) =>
             {
@@ -511,8 +519,8 @@ impl AmqpConnection {
                 return Ok(Some(current));
             }
         };
-        // Fill the reply's placeholder. Search from the back, because only frames that arrived
-        // during the hold follow it.
+        // Put the reply in its placeholder. Search from the back, because the placeholder is near
+        // the end: only frames that arrived during the hold come after it.
         let mut from_back = self.to_client.iter_mut().rev();
         if current.is_deliverable
             && !current.reply_bytes.is_empty()
@@ -607,8 +615,8 @@ impl AmqpConnection {
         Ok(())
     }
 
-    /// Ends the awaited call because no reply can arrive. It is unknown whether the broker accepted
-    /// a publish.
+    /// Fails the current call because its reply can no longer arrive. If the call was a publish,
+    /// the broker may or may not have accepted the message.
     fn fail_call(&mut self, reason: &str) {
         if self
             .current
@@ -637,7 +645,8 @@ impl AmqpConnection {
         self.current = Some(current);
     }
 
-    /// Consumes a broker command if it belongs to the awaited call, and returns whether it did.
+    /// Consumes a broker command if it is a reply to the current call. Returns `true` if the
+    /// command was consumed.
     fn consume_reply(&mut self, reply_frame: &AmqpCommand) -> bool {
         let Some(current) = self.current.as_mut().filter(|it| it.awaited.is_some()) else {
             return false;
@@ -742,8 +751,8 @@ impl AmqpConnection {
             .map_err(malformed)?
         {
             let is_heartbeat = command.method == Method::Heartbeat;
-            // A confirm needs no lock. It refers to a publish on this connection, which is already
-            // recorded.
+            // A confirm does not need the `order` lock. It refers to a publish on this connection,
+            // and that publish is already recorded.
             let is_confirm = matches!(command.method, Method::Settle { .. });
             if !is_heartbeat && !is_confirm && order_guard.is_none() {
                 order_guard = Some(view.order.write().await);
@@ -798,7 +807,7 @@ impl AmqpConnection {
         else {
             return self.to_client.push_back(Outbound::Bytes(command.bytes));
         };
-        // The broker requeues a delivery on a channel that the client is closing.
+        // If the client is closing the channel, drop the delivery. The broker will requeue it.
         let Some(channel) = self.channels.get(&command.channel) else {
             return;
         };
@@ -813,7 +822,8 @@ impl AmqpConnection {
             .push_back(Outbound::Delivery(Box::new(delivery)));
     }
 
-    /// Records that a message left its queue. Returns its receipt if the queue is in the manifest.
+    /// Records that a message left its queue. Returns the delivery's receipt if the queue is in the
+    /// manifest.
     fn receive(&mut self, source: &Source, command: &AmqpCommand) -> Option<String> {
         let Method::Delivery {
             tag,
@@ -848,8 +858,8 @@ impl AmqpConnection {
         }
     }
 
-    /// Works like [`Self::release`], but returns the recorded deliveries instead of reporting their
-    /// release.
+    /// Removes channels like [`Self::release`], but does not notify the `Interceptor`. Returns the
+    /// call and the receipt of each requeued delivery.
     pub(super) fn forget(&mut self, channel: u16) -> Vec<(Arc<Call>, String)> {
         let ended: Vec<_> = match channel {
             0 => std::mem::take(&mut self.channels).into_values().collect(),
@@ -882,7 +892,8 @@ impl AmqpConnection {
         }
     }
 
-    /// Builds the request for a delivery. Returns `None` if the broker requeued it in the meantime.
+    /// Builds the request that represents `delivery`. Returns `None` if the broker has already
+    /// requeued the message.
     fn delivery_request(&self, delivery: &Delivery) -> Option<AmqpRequest> {
         let item = match &delivery.receipt {
             Some(receipt) => self.view.queues().in_flight_item(receipt)?,
@@ -976,7 +987,8 @@ impl AmqpConnection {
         }
         self.abandon();
         if let CloseReason::GateClosed = ending {
-            // A client that is about to be killed must not see its connection close first.
+            // The client is about to be killed. Keep its connection open until then, so that it
+            // cannot react to the close.
             tokio::select! {
                 () = self.client.socket.drain() => {}
                 () = self.context.closing.cancelled() => {}
@@ -1005,7 +1017,8 @@ impl AmqpConnection {
             .into_iter()
             .flatten()
         {
-            // Poll the decision once, because a reply's stage hits are recorded on the first poll.
+            // Poll the decision once, because the first poll records the stages that the reply
+            // reached.
             if held.side == Side::Before || held.decision.now_or_never().is_none() {
                 self.interceptor().on_abandoned(&held.call, held.side);
             }
@@ -1020,8 +1033,8 @@ impl AmqpConnection {
             .values()
             .flat_map(|it| it.unacknowledged.values());
         let has_in_flight = unacknowledged.any(Option::is_some);
-        // The history must show which messages the process had in flight when it exited. Wait for
-        // the exit before the broker requeues them.
+        // The history must show which messages the process had in flight when it exited. Wait until
+        // the exit is recorded before letting the broker requeue those messages.
         if has_in_flight
             && may_be_dead
             && self
@@ -1044,7 +1057,7 @@ impl AmqpConnection {
         self.disconnector.closed.cancel();
     }
 
-    /// Waits for the reply to a call that already reached the broker, and records it.
+    /// If a call has already reached the broker, waits for its reply and records the reply.
     async fn record_last_reply(&mut self) {
         let Some(current) = self.current.as_ref().filter(|_| self.is_awaiting_broker()) else {
             return;
@@ -1083,8 +1096,8 @@ impl AmqpConnection {
     }
 }
 
-/// The consumer tag that a barrier cancels. No such consumer exists. See the `proxy` module for an
-/// explanation of barriers.
+/// The tag of a consumer that does not exist. The proxy cancels this consumer to force a reply from
+/// the broker. See "Barriers" in the `proxy` module.
 pub(super) const BARRIER_TAG: &str = "rehearsal.barrier";
 
 /// The client call that is in progress.
@@ -1094,10 +1107,11 @@ pub(super) struct CurrentCall {
     /// The sequence number that the client expects in the confirm. After a fault, the broker's
     /// number can differ.
     confirm: Option<u64>,
-    /// Whether this is the first of the two sends of a duplicated request. The client never sees
-    /// its reply.
+    /// Whether the request is being sent twice and this is the first send. The client never sees
+    /// the first reply.
     is_first_of_duplicate: bool,
-    /// The pending queue effects. Set only while the broker's reply is awaited.
+    /// The changes to queues that depend on the broker's reply. `Some` only while the proxy waits
+    /// for that reply.
     awaited: Option<ForwardedEffects>,
     /// Whether the broker returned the message with `basic.return`.
     returned: bool,
@@ -1127,11 +1141,12 @@ pub(super) struct Delivery {
     no_ack: bool,
 }
 
-/// How long a client has to read the remaining bytes and close its side. An idle client may never
-/// do so.
+/// How long the proxy waits for the client to read the remaining bytes and close the connection. An
+/// idle client may never close it.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A short substitute for the negotiated heartbeat timeout, which is often a minute.
+/// How long a black-holed connection stays open if heartbeats are enabled. The negotiated timeout
+/// is often a minute, which would slow down tests.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reason why a connection closed.

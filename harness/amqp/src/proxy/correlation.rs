@@ -53,8 +53,8 @@ impl Correlate for AmqpRequest {
 
     fn matches(&self, _: CallContext<'_>, pattern: &Pattern) -> bool {
         match pattern {
-            // Patterns use the SQS name `ReceiveMessage` for a consumer's first receive in every
-            // protocol.
+            // Patterns use the SQS name `ReceiveMessage` for every protocol. In AMQP, it matches
+            // any call that receives from a queue or subscribes to one.
             Pattern::Action { action, queue } if action == "ReceiveMessage" => self
                 .receive_queue()
                 .is_some_and(|name| queue.as_ref().is_none_or(|it| it == name)),
@@ -129,7 +129,7 @@ fn stage_hits(
             });
         let ids = ids(wire.manifest, wire.dependency, item);
         match subjects.first_mut() {
-            // A commit is a single stage hit, regardless of how many operations it contains.
+            // A commit reaches a stage only once, no matter how many operations it contains.
             Some(commit) if operation.method != action => {
                 commit.ids.extend(ids);
                 commit.captured.extend(captured);

@@ -78,7 +78,7 @@ impl FieldReader {
         Some(table)
     }
 
-    /// Reads a value as text. The type tags are those of `RabbitMQ`, which differ from the
+    /// Reads a value as text. Uses the type tags of `RabbitMQ`, which differ from those in the AMQP
     /// specification.
     fn value(&mut self, kind: u8) -> Option<Bytes> {
         let formatted = match kind {

@@ -1,4 +1,5 @@
-//! Parses and builds AMQP frames, and assembles them into commands: a method with its content.
+//! Parses and builds AMQP frames, and assembles them into commands. A command is a method together
+//! with its content.
 
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
@@ -10,8 +11,8 @@ use super::field::{FieldReader, Writer};
 use super::message::AmqpMessage;
 use super::method::{Id, Method, id};
 
-/// The protocol header. A client sends it first, and a broker sends it back to reject another
-/// version.
+/// The first bytes that a client sends. A broker replies with these bytes if the client asked for
+/// an unsupported version.
 pub(super) const PROTOCOL_HEADER: &[u8] = b"AMQP\x00\x00\x09\x01";
 pub(super) const HEARTBEAT: &[u8] = &[8, 0, 0, 0, 0, 0, 0, FRAME_END];
 
@@ -48,7 +49,7 @@ pub(super) struct AmqpCommand {
     pub(super) id: Id,
     pub(super) method: Method,
     pub(super) message: Option<Arc<AmqpMessage>>,
-    /// The raw bytes of all its frames.
+    /// The raw bytes of all frames of the command.
     pub(super) bytes: Bytes,
 }
 

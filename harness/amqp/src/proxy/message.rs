@@ -24,7 +24,8 @@ const PROPERTIES: [&str; 13] = [
     "app_id",
 ];
 
-/// Fields that a broker may add or remove in transit, in addition to headers that start with `x-`.
+/// Fields that a broker may add or remove in transit. It may also change any header that starts
+/// with `x-`.
 const UNSTABLE_FIELDS: [&str; 4] = ["expiration", "CC", "BCC", "timestamp_in_ms"];
 
 #[derive(Debug, PartialEq)]
@@ -38,8 +39,8 @@ pub(super) struct AmqpMessage {
 
 impl AmqpMessage {
     pub(super) fn new(properties: &[u8], body: Bytes) -> Self {
-        // Copy the bytes, because a slice would keep the whole read buffer alive as long as the
-        // message.
+        // Copy the bytes. A slice would keep the whole read buffer in memory for as long as the
+        // message exists.
         let properties = Bytes::copy_from_slice(properties);
         let fields = fields(FieldReader(properties.clone())).unwrap_or_default();
         Self {
@@ -55,8 +56,8 @@ impl AmqpMessage {
         Self::new(&properties.0, body.to_owned().into())
     }
 
-    /// Returns a hash that is the same when the message is published and each time it is delivered.
-    /// AMQP does not assign message IDs.
+    /// Returns a hash that identifies the message, because AMQP does not assign message IDs. The
+    /// hash does not change between the publish and any delivery.
     pub(super) fn fingerprint(&self) -> u64 {
         let is_stable = |name: &Bytes| {
             !name.starts_with(b"x-") && !UNSTABLE_FIELDS.iter().any(|unstable| name == unstable)

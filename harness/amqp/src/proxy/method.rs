@@ -17,7 +17,7 @@ pub(super) fn is_reply_to(request: Id, reply: Id) -> bool {
     }
 }
 
-/// The way a consumer settles a delivery.
+/// The consumer's response to a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Settlement {
     Acknowledged,
@@ -75,7 +75,7 @@ pub(super) enum Method {
         redelivered: bool,
         key: String,
     },
-    /// An ack, nack, reject or recover. When the broker sends it, it is a publisher confirm.
+    /// An ack, nack, reject or recover. An ack or nack from the broker is a publisher confirm.
     Settle {
         tag: u64,
         multiple: bool,

@@ -6,14 +6,17 @@
 //! client ◀─ after? ◀─ before? ◀─ basic.deliver ─     one delivery at a time, in order
 //! ```
 //!
+//! At `before?` and `after?`, the `Interceptor` decides whether to inject a fault. The gate stops
+//! all traffic from a process, for example just before a kill.
+//!
 //! **Calls.** A call is one client method with its content. For a transaction, the call is its
 //! `tx.commit`. A delivery that the broker pushes counts as a call by the consumer. Opening or
 //! closing a connection or channel is not a call.
 //!
-//! **Barriers.** Some methods have no reply, such as `basic.ack` or a publish without confirms. The
-//! proxy follows each with a barrier, which cancels a consumer that does not exist. A channel
-//! processes methods in order, so the barrier's reply proves that the method was handled. The
-//! client never sees the barrier.
+//! **Barriers.** Some methods have no reply, such as `basic.ack` or a publish without confirms.
+//! After such a method, the proxy sends a *barrier*: a `basic.cancel` for a consumer that does not
+//! exist. A channel processes methods in order, so the reply to the barrier proves that the broker
+//! handled the method. The client never sees the barrier.
 //!
 //! **Heartbeats** are forwarded immediately, even while a call is held.
 

@@ -73,8 +73,8 @@ pub(super) struct DeclaredQueue {
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Route {
     pub(super) queues: BTreeSet<String>,
-    /// An exchange on the route that cannot be modeled, because a plugin defines its type or its
-    /// declaration was not observed.
+    /// An exchange on the route whose routing the harness cannot predict. Either its type comes
+    /// from a plugin, or the proxy did not see its declaration.
     pub(super) unknown: Option<String>,
 }
 
@@ -200,7 +200,7 @@ fn topic_matches(pattern: &str, key: &str) -> bool {
         text.split('.').filter(move |_| !text.is_empty())
     }
     let key: Vec<&str> = words(key).collect();
-    // Each entry is a number of words in `key` that the pattern so far can match.
+    // The possible positions in `key`, counted in words, after matching the pattern so far.
     let mut matched = vec![0];
     for word in words(pattern) {
         let is_match = |at: &&usize| {

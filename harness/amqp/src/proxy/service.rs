@@ -19,10 +19,10 @@ use super::view::BrokerView;
 
 /// How long to wait for a message that is in transit between queues or to a consumer.
 ///
-/// The broker does not count such messages. If a message is missing for this long and nothing else
-/// changes, it is considered lost.
+/// The broker's counts omit messages in transit. A message is considered lost if it stays missing
+/// for this long while the queues do not change.
 const TRANSIT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The pause between two attempts to count.
+/// The delay before the queues are counted again.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -132,8 +132,8 @@ impl Broker {
         client.map_err(|error| BrokerError::Login(self.address, error.to_string()))
     }
 
-    /// Returns the placeholder values, except host and port, for a client that connects to
-    /// `address`.
+    /// Returns the values of manifest placeholders, such as `url`, for a client that connects to
+    /// `address`. Host and port are not included.
     pub(crate) fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
         let AmqpCredentials { user, password } = &self.credentials;
         let url = format!(
@@ -162,14 +162,14 @@ impl Broker {
         self.state().ports.clone()
     }
 
-    /// Returns the non-temporary queues that received messages but are not in the manifest. The
-    /// value is `true` if messages are consumed or dead-lettered from the queue.
+    /// Returns the queues that received messages but are not in the manifest, ignoring temporary
+    /// queues. Each maps to `true` if messages are consumed or dead-lettered from it.
     pub(crate) fn unlisted(&self) -> BTreeMap<String, bool> {
         self.view.queues().unlisted.clone()
     }
 
-    /// Requeues a delivery by closing its connection, as a broker does with an unresponsive
-    /// consumer.
+    /// Requeues a delivery by closing the consumer's connection, as a broker does with an
+    /// unresponsive consumer.
     pub(crate) async fn expire(&self, receipt: &str) {
         let disconnector = self.view.queues().disconnector(receipt);
         if let Some(disconnector) = disconnector {
@@ -233,8 +233,8 @@ impl Broker {
             .all(|other| other.dead_letter.as_deref() != Some(queue))
     }
 
-    /// Returns the number of messages that the broker will move without any client action, as of
-    /// the last count.
+    /// Returns the number of messages that the broker will still move by itself, for example out of
+    /// a delay queue. The number is updated by [`Self::counts`].
     pub(crate) fn in_transit(&self) -> usize {
         self.state().in_transit + Arc::strong_count(&self.view.in_transit) - 1
     }

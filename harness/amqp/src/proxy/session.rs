@@ -17,16 +17,17 @@ pub(super) struct Channel {
     /// The commands that are waiting for the commit, if transaction mode is on.
     pub(super) transaction: Option<Vec<AmqpCommand>>,
     pub(super) consumers: HashMap<String, Source>,
-    /// Unacknowledged deliveries by tag. Those from a manifest queue have a receipt.
+    /// Unacknowledged deliveries by delivery tag. The value is the harness's ID for the delivery
+    /// (its *receipt*), or `None` if the queue is not in the manifest.
     pub(super) unacknowledged: BTreeMap<u64, Option<String>>,
-    /// The most recently declared queue. An empty queue name refers to it.
+    /// The most recently declared queue, which AMQP uses when a method has an empty queue name.
     pub(super) last_queue: String,
 }
 
-/// The queue effects of a forwarded command.
+/// The changes that a forwarded command makes to queues.
 #[derive(Default)]
 pub(super) struct ForwardedEffects {
-    /// Effects that apply immediately.
+    /// Changes that apply immediately.
     pub(super) effects: Vec<QueueEffect>,
     /// Indexes of queue messages that count as sent once the broker confirms them.
     pub(super) unconfirmed: Vec<usize>,
@@ -50,7 +51,7 @@ impl Channel {
     /// Returns the delivery tags that an acknowledgement covers. An unknown `tag` covers nothing,
     /// because the broker rejects it.
     ///
-    /// With `multiple`, earlier tags below `from` are skipped.
+    /// If `multiple` is set, tags below `from` are skipped.
     fn tags(&self, tag: u64, multiple: bool, from: u64) -> Vec<u64> {
         let range = match (tag, multiple) {
             (0, true) => from..=u64::MAX,
@@ -113,7 +114,8 @@ impl Channel {
 
     fn commit_operations(&self, queues: &QueueTracker) -> Vec<Operation> {
         let mut all = Vec::new();
-        // An ack with `multiple` also covers deliveries that the transaction has already settled.
+        // Track what is already settled, because an ack with `multiple` can cover a delivery that
+        // an earlier command in the transaction acknowledged.
         let (mut settled, mut settled_up_to) = (HashSet::new(), 0);
         for command in self.transaction.iter().flatten() {
             let Method::Settle { tag, multiple, .. } = command.method else {

@@ -2,6 +2,9 @@
 //!
 //! A queue message is identified by its queue and its content. Identical messages are assumed to be
 //! delivered in the order in which they were published.
+//!
+//! A *receipt* is the ID that the harness gives to one delivery. To *settle* a delivery is to ack,
+//! nack or reject it.
 
 mod table;
 
@@ -27,10 +30,11 @@ pub(crate) struct BrokerView {
     pub(super) vhost: Option<String>,
     /// Ensures that a redelivery is never recorded before the nack that caused it.
     ///
-    /// The read lock is held from forwarding a method until its effects are recorded. The write
-    /// lock is held while processing broker frames other than confirms and heartbeats.
+    /// A proxy takes the read lock before it forwards a method, and releases the lock once the
+    /// method's changes are recorded. It takes the write lock to process broker frames, except for
+    /// confirms and heartbeats.
     pub(super) order: tokio::sync::RwLock<()>,
-    /// Its reference count tracks the calls that are moving messages. Each such call holds a clone
+    /// A counter of the calls that are moving messages. Each such call holds a clone of this `Arc`
     /// until its outcome is recorded.
     pub(super) in_transit: Arc<()>,
     queues: Mutex<QueueTracker>,
@@ -71,7 +75,8 @@ struct Unacknowledged {
     disconnector: Disconnector,
     /// The call that delivered the message, once it is recorded.
     call: Option<Arc<Call>>,
-    /// The receipt of an earlier delivery of this message that the broker requeued by itself.
+    /// The receipt of this message's previous delivery, if the broker requeued the message by
+    /// itself.
     displaced: Option<String>,
 }
 
@@ -145,8 +150,8 @@ impl QueueTracker {
         queues.map(|queue| self.add(queue, message)).collect()
     }
 
-    /// Marks whether a message is waiting for its publisher confirm. The body is kept until then,
-    /// because recording the confirm needs it and the message may be consumed first.
+    /// Sets whether a message is waiting for its publisher confirm. An unconfirmed message keeps
+    /// its body even if it is consumed, because the body is needed to record the confirm.
     pub(super) fn set_unconfirmed(&mut self, index: usize, unconfirmed: bool) {
         self.messages
             .update(index, |index| index.unconfirmed = unconfirmed);
@@ -171,7 +176,8 @@ impl QueueTracker {
     }
 
     /// Applies a change that the broker accepted. Returns an ambiguous observation if the change
-    /// drops messages without identifying them.
+    /// purges or deletes a queue that has messages, because the broker does not say which messages
+    /// it dropped.
     pub(super) fn apply_change(
         &mut self,
         change: TopologyChange,
@@ -191,7 +197,8 @@ impl QueueTracker {
         })
     }
 
-    /// Records a delivery from a broker queue. Returns its receipt if the queue is in the manifest.
+    /// Records a delivery from a broker queue. Returns the delivery's receipt if the queue is in
+    /// the manifest.
     pub(super) fn deliver(
         &mut self,
         (queue, key): (&str, &str),
@@ -232,15 +239,16 @@ impl QueueTracker {
         let rank = |index: &QueuedMessage| match (&index.state, index.queue == queue) {
             (MessageState::Fresh, true) => Some(u8::from(redelivered)),
             (MessageState::Requeued, true) => Some(u8::from(!redelivered)),
-            // The broker dead-lettered it because it expired or exceeded the delivery limit.
+            // The broker dead-lettered the message because it expired or exceeded the delivery
+            // limit.
             (MessageState::Fresh | MessageState::Requeued, false) if is_dead_lettered => {
                 let from = &self.listed[&index.queue].name;
                 self.topology
                     .argument(from, DEAD_LETTER_EXCHANGE)
                     .and(Some(2))
             }
-            // The broker closed the previous consumer's channel, but that proxy has not seen the
-            // close yet.
+            // The broker closed the previous consumer's channel, but that consumer's proxy has not
+            // seen the close yet.
             (MessageState::InFlight(_), true) if redelivered => Some(3),
             // The broker crashed before it persisted the acknowledgement.
             (MessageState::Gone, true) if redelivered => Some(4),
@@ -260,8 +268,8 @@ impl QueueTracker {
         Some(self.deliveries.get(receipt)?.disconnector.clone())
     }
 
-    /// Records that `call` passes a delivery to its consumer. Returns `None` if the delivery has
-    /// already ended.
+    /// Records that `call` delivers a message to the consumer. Returns `None` if the delivery was
+    /// already settled or requeued.
     pub(super) fn record_delivery(
         &mut self,
         receipt: &str,
@@ -320,7 +328,7 @@ impl QueueTracker {
         additional.chain([released]).collect()
     }
 
-    /// Returns the expected total of ready messages across all queues.
+    /// Returns the number of ready messages that the broker should have across all queues.
     pub(super) fn ready(&self) -> usize {
         self.messages.waiting()
     }

@@ -1,4 +1,5 @@
-//! The account of one message: everything that the history shows about it.
+//! Defines [`Account`], which collects the sends, deliveries, deletions, external writes and
+//! terminal states of one message.
 
 use rehearsal_core::ids::{CallId, Incarnation};
 
@@ -6,8 +7,8 @@ use crate::history::{SmallMap, Text};
 
 /// Everything that the history shows about one message.
 ///
-/// Every `u64` here is the sequence number of an entry. A message starts a new *generation* when it
-/// is submitted and each time that it is replayed.
+/// Every `u64` here is the sequence number of a history entry. A *generation* is one run of the
+/// message's job. The first generation starts at submission, and each replay starts another.
 #[derive(Clone, Debug, Default)]
 pub struct Account {
     /// The job ID, once the client has received it.
@@ -16,7 +17,8 @@ pub struct Account {
     pub(crate) accepted: Option<u64>,
     /// The entry at which each generation started.
     pub(crate) generations: Vec<u64>,
-    /// Each hit of a terminal stage, with the name of the terminal state.
+    /// The entries at which the message reached a terminal stage, each with the name of the
+    /// terminal state.
     pub terminals: Vec<(u64, String)>,
     /// The calls that reached a terminal stage.
     pub(crate) terminal_calls: Vec<CallId>,
@@ -30,14 +32,14 @@ pub struct Account {
     pub(crate) parked_at: Option<u64>,
     /// The writes that external services performed for the message.
     pub writes: Vec<u64>,
-    /// The writes that external services skipped because of their idempotency key.
+    /// The writes that external services skipped because the idempotency key had been used before.
     pub deduplicated_writes: Vec<u64>,
 }
 
 /// The deletion of a queue message by its receiver.
 #[derive(Clone, Debug)]
 pub struct Deletion {
-    /// The entry of the queue's reply.
+    /// The entry that records the queue's reply.
     pub(crate) at: u64,
     /// The entry at which the call started.
     pub(crate) began: u64,
@@ -62,7 +64,7 @@ pub(super) enum WriteOutcome {
 }
 
 impl Account {
-    /// Returns the zero-based generation that an entry belongs to.
+    /// Returns the zero-based generation that contains the entry `seq`.
     pub(crate) fn generation_at(&self, seq: u64) -> usize {
         self.generations
             .iter()
@@ -79,8 +81,8 @@ impl Account {
             .collect()
     }
 
-    /// Returns whether the message was accepted and is neither finished nor parked in its current
-    /// generation.
+    /// Returns whether the message was accepted but is not finished or parked yet. Only the current
+    /// generation counts.
     pub fn is_unsettled(&self) -> bool {
         self.accepted.is_some() && !self.is_finished() && !self.is_parked()
     }
@@ -116,8 +118,8 @@ impl Account {
             .collect()
     }
 
-    /// Records a queue event. Inserts it in sequence order, because an event can be attributed
-    /// late.
+    /// Records a queue event. Events can arrive out of order, because the harness may learn only
+    /// later which message an event belongs to. This method keeps them sorted by sequence number.
     pub(super) fn record(&mut self, message_id: Option<&Text>, event: QueueEvent) {
         match event {
             QueueEvent::Sent(seq) => {

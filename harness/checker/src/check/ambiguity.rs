@@ -1,5 +1,5 @@
-//! Finds gaps in the harness's observations: events that it cannot attribute, and stages that it
-//! never saw although there is evidence that they were reached.
+//! Finds gaps in the harness's observations. One example is an event that matches no message.
+//! Another is a stage that the system apparently reached without the harness noticing.
 
 mod ids;
 mod stages;
@@ -11,8 +11,8 @@ use rehearsal_core::ids::MessageName;
 
 use super::{Evidence, Finding, Ledger};
 
-/// Returns the ambiguities that show up in the history as a whole. Those that were recorded during
-/// the run are not included.
+/// Returns the ambiguities that can only be detected from the complete history. The result omits
+/// the ambiguities that the harness already recorded during the run.
 pub(super) fn ambiguities(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let mut ambiguities = stages::ambiguities(evidence, ledger);
     ambiguities.extend(ids::ambiguities(evidence, ledger));

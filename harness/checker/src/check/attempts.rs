@@ -1,5 +1,8 @@
-//! Counts the observed attempts in the current generation of each message. The counts are updated
-//! one entry at a time, so they can be queried at any point without rescanning the history.
+//! Counts the observed attempts of each message. The counts are updated one entry at a time, so
+//! they can be queried at any point without rescanning the history.
+//!
+//! Only the current *generation* counts, which is the time since the message was submitted or last
+//! replayed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +14,9 @@ use rustc_hash::FxHashMap;
 use super::{Evidence, read_counter};
 use crate::history::{Captured, Entry, Event};
 
-/// Returns the messages that exhausted their attempts in their current generation, each with the
-/// sequence number of its terminal stage hit. If `attempts.exhausted` specifies a label, only hits
-/// with that label count.
+/// Returns the messages that exhausted their attempts in their current generation. Each value is
+/// the sequence number at which the message reached the terminal stage. If `attempts.exhausted`
+/// specifies a label, the stage must have captured that label.
 pub fn exhausted(evidence: Evidence<'_>) -> BTreeMap<MessageName, u64> {
     let mut attempts = Attempts::new(evidence.manifest);
     for entry in evidence.entries {
@@ -29,17 +32,18 @@ pub fn exhausted(evidence: Evidence<'_>) -> BTreeMap<MessageName, u64> {
 /// The attempts that were observed up to some point in a history.
 pub(super) struct Attempts<'m> {
     manifest: &'m Manifest,
-    /// The manifest's definition of exhaustion, and its terminal stage.
+    /// The manifest's `attempts.exhausted` section, and the terminal stage that the section refers
+    /// to.
     exhausted: Option<(&'m Exhausted, &'m StageName)>,
     counter: Option<&'m StageCount>,
     /// The roles and dependencies whose calls can start an attempt.
     starting: BTreeSet<(&'m RoleName, &'m DependencyName)>,
     by_message: FxHashMap<MessageName, Generation>,
-    /// The unanswered calls that may have started an attempt. `open_at` has their sequence numbers
-    /// in order.
+    /// The unanswered calls that may have started an attempt. `open_at` lists the sequence numbers
+    /// of these calls in order.
     open: FxHashMap<CallId, u64>,
     open_at: Vec<u64>,
-    /// The attempt starts for unknown messages, in order.
+    /// The entries at which an attempt started for an unknown message, in order.
     unattributed: Vec<u64>,
 }
 
@@ -175,8 +179,9 @@ impl<'m> Attempts<'m> {
         self.by_message.get(message)?.exhausted
     }
 
-    /// Returns two counts: the attempts of a message that were observed to start, and the
-    /// additional ones that may have started unobserved or unattributed.
+    /// Returns the number of attempts that `message` certainly started, and the number of further
+    /// attempts that it may have started. An attempt is uncertain if its call got no reply or its
+    /// message is unknown.
     pub(super) fn started(&self, message: &MessageName) -> Option<(i64, i64)> {
         self.counter?;
         let generation = self.by_message.get(message)?;

@@ -1,5 +1,5 @@
-//! Combines the checker's result with the result of the scenario's steps. Used when only the
-//! history file is available.
+//! Combines the checker's result with the result of the scenario's steps. This is needed to check a
+//! saved history file, where the steps cannot run again.
 
 use super::totals::last_snapshot;
 use super::{
@@ -54,8 +54,8 @@ fn apply_conclusion(result: &mut CheckResult, seq: u64, verdict: Conclusion, rea
     }
 }
 
-/// Recounts the observed totals of the last snapshot, and reports those that differ from the
-/// recorded values.
+/// Recounts the latest observed totals from the history. Reports each total whose recount differs
+/// from the recorded value.
 fn recount_totals(evidence: Evidence<'_>) -> Vec<Finding> {
     let mut errors = Vec::new();
     let observed = last_snapshot(evidence)

@@ -1,5 +1,5 @@
-//! Tracks disturbances: faults, exits and harness actions that can explain otherwise suspicious
-//! behavior.
+//! Tracks disturbances, which are faults, process exits and harness actions. A disturbance can
+//! explain behavior that would otherwise violate a rule.
 
 use std::collections::BTreeSet;
 

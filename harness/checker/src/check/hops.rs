@@ -1,7 +1,8 @@
 //! Tracks jobs that are forwarded from one queue message to another.
 //!
 //! A job is not lost if the receiver sends a new message to a proxied queue before it deletes the
-//! old one. Relays, retries that send a new message, and manual redrives all work this way.
+//! old one. This is how a pipeline passes a job to the next queue, how some libraries retry, and
+//! how operators redrive dead letters.
 
 use rehearsal_core::ids::{CallId, Caller, MessageName, RoleName};
 use rustc_hash::FxHashMap;
@@ -91,8 +92,8 @@ impl<'e> Hops<'e> {
             .any(|send| send.at < deletion.began || send.call == deletion.call)
     }
 
-    /// Returns whether the job was forwarded after the deletion started. A crash between the two
-    /// would have lost it.
+    /// Returns whether the job was forwarded after the deletion started. A crash between the
+    /// deletion and the send would have lost the job.
     pub(super) fn is_forwarded_late(
         &self,
         message: &MessageName,
@@ -103,8 +104,9 @@ impl<'e> Hops<'e> {
             .any(|send| send.at > deletion.began)
     }
 
-    /// Returns whether the deleting role first sent the job to `subscriber` after the deletion,
-    /// while it held no other queue message of the job.
+    /// Returns whether a role deleted its queue message before it first sent the job to
+    /// `subscriber`. Returns `false` if the role still held another queue message for the job,
+    /// because a crash could not have lost the job then.
     pub(super) fn is_fanned_out_late(
         &self,
         subscriber: SubscriberAccount<'_>,
@@ -128,11 +130,11 @@ impl<'e> Hops<'e> {
             && !job.sent.keys().any(is_held)
     }
 
-    /// Returns the sends that forward the job, from the first receive of the deleted message
-    /// onward.
+    /// Returns the sends that forward the job. Only sends after the deleted message was first
+    /// received count.
     ///
-    /// A send to the same queue counts only if its role received the deleted message. Otherwise it
-    /// is just a duplicate from the publisher.
+    /// A send to the same queue counts only if the sending role had received the deleted message.
+    /// Otherwise the send is just a duplicate from the publisher.
     fn forwards(
         &self,
         message: &MessageName,

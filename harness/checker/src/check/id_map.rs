@@ -7,11 +7,12 @@ use rustc_hash::FxBuildHasher;
 use super::Evidence;
 use crate::history::{Event, Text};
 
-/// A map by ID. `IndexMap` stores the hashes of its keys, so it can grow without rehashing them.
+/// A map whose keys are IDs. `IndexMap` stores the hashes of its keys, so it can grow without
+/// rehashing them.
 pub(super) type ById<V> = IndexMap<Text, V, FxBuildHasher>;
 
-/// The message that each ID belongs to. A system may send, receive or write before it replies to
-/// its client, so an ID can be used before it is known.
+/// The message that each ID belongs to. The harness learns a job ID from the system's reply to the
+/// client. The system may already use the ID in calls before it sends that reply.
 #[derive(Clone, Debug, Default)]
 pub(super) struct IdMap {
     jobs: ById<MessageName>,
@@ -24,7 +25,7 @@ pub(super) struct IdMap {
 
 impl IdMap {
     /// Builds a final map from the whole history. If an ID was assigned to several messages, the
-    /// last one wins.
+    /// last assignment wins.
     pub(super) fn from_history(evidence: Evidence<'_>) -> Self {
         let mut map = Self::default();
         for entry in evidence.entries {
@@ -92,7 +93,7 @@ impl IdMap {
     }
 }
 
-/// Inserts an ID. Returns `true` if it already belongs to another message.
+/// Inserts an ID. Returns `true` if the ID already belongs to another message.
 fn insert(map: &mut ById<MessageName>, id: &Text, message: &MessageName) -> bool {
     if let Some(known) = map.get(id) {
         return known != message;

@@ -1,4 +1,5 @@
-//! Tracks how many messages each process had in flight over time, and how many it polled for.
+//! Tracks how many messages each process had in flight over time, and how many messages each poll
+//! requested.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,8 @@ pub(crate) struct Poll {
 /// The in-flight counts and polls of a whole history.
 #[derive(Clone, Debug, Default)]
 pub struct InFlightHistory {
-    /// Each change, as the sequence number, the process and its new count.
+    /// The changes of the in-flight counts. Each has a sequence number, a process and the new
+    /// count.
     changes: Vec<(u64, Incarnation, usize)>,
     pub(crate) polls: Vec<Poll>,
 }
@@ -78,8 +80,8 @@ impl InFlightHistory {
         in_flight
     }
 
-    /// Returns the highest in-flight count of any one process of `role`, strictly between the
-    /// entries `from` and `to`.
+    /// Returns the most messages that a single process of `role` had in flight. Only entries after
+    /// `from` and before `to` count.
     pub fn peak(&self, role: &RoleName, from: u64, to: u64) -> usize {
         self.changes
             .iter()
@@ -111,7 +113,7 @@ mod tests {
             .exited(crate::history::ExitCause::Requested, &["M1", "M2"])
             .delivered("M2", "two")
             .delivered("M1", "one");
-        // Reassign the last delivery to a live process. The one before it goes to the exited
+        // Give the last delivery to a live process. The previous delivery still goes to the exited
         // process.
         let mut events = story.events().to_vec();
         if let Some(Event::Delivered { caller, .. }) = events.last_mut() {

@@ -1,5 +1,9 @@
-//! The ledger holds the account of every message. It is updated incrementally, so a growing history
-//! does not have to be read again from the start.
+//! The ledger groups the events of a history by message. The events of one message form its
+//! *account*. A *generation* is one run of a message's job: the submission starts the first, and
+//! each replay starts another.
+//!
+//! The ledger is updated incrementally, so a growing history does not have to be read again from
+//! the start.
 
 mod subscribers;
 
@@ -23,18 +27,20 @@ use crate::model::Deliveries;
 pub struct Ledger {
     /// The accounts, sorted by message name.
     pub accounts: IndexMap<MessageName, Account, FxBuildHasher>,
-    /// External writes that belong to no message, each with its sequence number and the job ID in
-    /// the request. Writes for a group or by a global stage are not included.
+    /// External writes that belong to no message. Each has its sequence number and the job ID from
+    /// the request. The set omits writes that belong to a group of jobs or match a `global: true`
+    /// stage.
     pub(crate) unattributed_writes: BTreeSet<(u64, Option<Text>)>,
     /// The sequence number of the last entry that was read.
     last_read: u64,
     id_map: IdMap,
     /// Every queue message that was sent or delivered, including those of unknown jobs.
     queue_messages: ById<QueueMessage>,
-    /// Unattributed queue messages, keyed by each candidate job ID in their body. They are
-    /// attributed when a client receives that ID.
+    /// Queue messages whose job is not known yet, keyed by each possible job ID in their body. When
+    /// a client receives one of these IDs, the queue message is assigned to that job.
     pending_sends: FxHashMap<Text, Vec<Text>>,
-    /// Unattributed writes, keyed by job ID. They are attributed when a client receives that ID.
+    /// External writes whose job is not known yet, keyed by job ID. When a client receives the ID,
+    /// the writes are assigned to that job.
     pending_writes: FxHashMap<Text, Vec<(u64, WriteOutcome)>>,
     deliveries: Deliveries,
     calls: QueueCalls,
@@ -45,13 +51,13 @@ pub struct Ledger {
 #[derive(Clone, Debug, Default)]
 struct QueueMessage {
     deleted: bool,
-    /// Whether `deleted` is uncertain because the delete used a stale receipt. A queue reports
-    /// success for such a delete whether or not it removes the message.
+    /// Whether `deleted` is uncertain because the delete used a stale receipt. The queue reports
+    /// success for such a delete even if it keeps the message.
     uncertain: bool,
-    /// The events that wait for the job to become known. A queue message with several jobs keeps
-    /// all its events, so that they can be replayed for each job.
+    /// The events that cannot be assigned to a job yet. If the queue message carries several jobs,
+    /// this list is never cleared, because each job needs a copy of the events.
     pending_events: Vec<QueueEvent>,
-    /// The known jobs of a queue message that carries several.
+    /// The jobs identified so far, if the queue message carries several jobs.
     jobs: Option<BTreeSet<MessageName>>,
 }
 
@@ -68,7 +74,7 @@ impl Ledger {
         if self.last_read >= evidence.last() {
             return;
         }
-        // A late attribution changes entries that were already read, so start over.
+        // An `Attributed` event changes an entry that was already read, so start over.
         let new = evidence.since(self.last_read);
         if self.last_read > 0
             && new
@@ -251,8 +257,8 @@ impl Ledger {
         }
     }
 
-    /// Attributes a sent queue message to its job, either now or when a client receives one of its
-    /// IDs.
+    /// Assigns a sent queue message to its job. If the job is not known yet, this happens later,
+    /// when a client receives one of the `ids`.
     fn attribute_send(&mut self, message_id: &Text, message: Option<&MessageName>, ids: &[String]) {
         if let Some(owner) = message.or_else(|| self.id_map.by_any_job(ids)).cloned() {
             self.attribute(message_id, &owner);
@@ -264,7 +270,7 @@ impl Ledger {
         }
     }
 
-    /// Attributes a queue message to every job whose ID it contains.
+    /// Assigns a queue message to every job whose ID appears in the message.
     fn attribute_multi_job_send(
         &mut self,
         id: &Text,
@@ -293,16 +299,16 @@ impl Ledger {
         }
     }
 
-    /// Records a delivery. It shows that the message is in its queue, even if an earlier delete
-    /// reported success.
+    /// Records a delivery. A delivery proves that the queue still has the message, even if an
+    /// earlier delete reported success.
     fn on_delivered(&mut self, id: &Text) {
         let queued = self.queue_messages.entry(id.clone()).or_default();
         queued.deleted = false;
         queued.uncertain = false;
     }
 
-    /// Returns whether the delete had no effect, because a later delivery had already replaced its
-    /// receipt.
+    /// Returns whether the delete had no effect. That happens if the message was delivered again
+    /// with a new receipt before the delete started.
     fn is_stale_delete(&mut self, deletion: &Deletion, receipt: &str) -> bool {
         let Some(id) = &deletion.message_id else {
             return false;
@@ -353,7 +359,8 @@ impl Ledger {
         }
     }
 
-    /// Records a job ID, and attributes the earlier sends and writes with that ID to its message.
+    /// Records that `job` is the ID of `message`. Earlier sends and writes with that ID move to the
+    /// account of `message`.
     fn on_job_id(&mut self, job: &Text, message: &MessageName) {
         self.id_map.insert_job(job, message);
         for queued in self.pending_sends.remove(job).unwrap_or_default() {
@@ -428,12 +435,12 @@ impl Ledger {
         )
     }
 
-    /// Returns the delivery table for the entries that were read.
+    /// Returns the deliveries in the entries that have been read so far.
     pub(crate) fn deliveries(&self) -> &Deliveries {
         &self.deliveries
     }
 
-    /// Returns the messages of each delivery, by the delivery's sequence number.
+    /// Maps the sequence number of each delivery to the messages that were delivered.
     pub(in crate::check) fn messages_by_delivery(&self) -> FxHashMap<u64, Vec<&MessageName>> {
         let mut deliveries: FxHashMap<u64, Vec<&MessageName>> = FxHashMap::default();
         for (message, account) in &self.accounts {
@@ -444,8 +451,8 @@ impl Ledger {
         deliveries
     }
 
-    /// Returns the messages that reached this terminal state in their current generation, including
-    /// those that reached it for only one subscriber.
+    /// Returns the messages that reached this terminal state in their current generation. If a
+    /// message has several subscribers, it is enough that one subscriber reached the state.
     pub fn finished_as(&self, terminal_name: &str) -> BTreeSet<&MessageName> {
         self.subscriber_accounts()
             .filter(|SubscriberAccount { account, .. }| {
@@ -458,8 +465,8 @@ impl Ledger {
             .collect()
     }
 
-    /// Returns the messages that still need a terminal state for `subscriber`, or for any
-    /// subscriber if it is `None`.
+    /// Returns the messages that `subscriber` has not finished yet. If `subscriber` is `None`,
+    /// returns the messages that any subscriber has not finished.
     pub fn unsettled(&self, subscriber: Option<&str>) -> Vec<&MessageName> {
         let is_selected = |view: &SubscriberAccount<'_>| {
             subscriber.is_none() || view.subscriber.is_none() || view.subscriber == subscriber
@@ -478,7 +485,8 @@ impl Ledger {
         accounts.flat_map(|(message, account)| self.subscribers.accounts_for(message, account))
     }
 
-    /// Returns the subscriber accounts of one job, starting with the one that has no subscriber.
+    /// Returns the subscriber accounts of one job. The first account holds the events that belong
+    /// to no subscriber.
     pub(crate) fn subscriber_accounts_of<'l>(
         &'l self,
         message: &MessageName,
@@ -487,28 +495,29 @@ impl Ledger {
         account.flat_map(|(message, account)| self.subscribers.accounts_for(message, account))
     }
 
-    /// Returns the first entry of a job that could belong to more than one subscriber.
+    /// Returns the job's first entry that could belong to more than one subscriber.
     pub(super) fn ambiguous_entry(&self, message: &MessageName) -> Option<u64> {
         self.subscribers.ambiguous_entry(message)
     }
 }
 
-/// The calls to queues. Later entries refer to them by their call ID.
+/// The calls that were made to queues. Later entries refer to these calls by call ID.
 #[derive(Clone, Debug, Default)]
 struct QueueCalls {
-    /// The sequence number at which each call started. Calls arrive almost in order and are looked
-    /// up soon afterward.
+    /// The sequence number at which each call started. A `BTreeMap` is fast here, because calls
+    /// arrive almost in order and most lookups are for recent calls.
     calls: BTreeMap<CallId, (u64, QueueSupport)>,
     support_by_dependency: FxHashMap<DependencyName, QueueSupport>,
 }
 
-/// Whether a dependency has queues, and whether selectors identify the jobs in their messages.
+/// Whether a dependency has queues, and whether the manifest has selectors for the job IDs in its
+/// queue messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum QueueSupport {
     NoQueues,
     Queues,
-    /// The dependency has queues, and `correlate` has selectors for them. Every selected value is a
-    /// job ID.
+    /// The dependency has queues and selectors under `messages.correlate`. Every selected value is
+    /// a job ID.
     WithSelectors,
 }
 

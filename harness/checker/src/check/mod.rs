@@ -1,7 +1,7 @@
 //! The checker: pure functions from a history to a verdict.
 //!
-//! They order events by sequence number and never by time. Each violation cites the entries that
-//! show it.
+//! These functions order events by sequence number and never by time. Each violation lists the
+//! history entries that prove it.
 
 mod account;
 mod ambiguity;
@@ -18,7 +18,8 @@ mod property_tests;
 mod rules;
 mod subscriber_account;
 mod read_counter;
-// Tests in other crates use this module too. A feature flag would make `cargo test` rebuild them.
+// Tests in other crates use this module too. Putting it behind a feature flag would make `cargo
+// test` rebuild those crates.
 #[doc(hidden)]
 pub mod story;
 mod totals;
@@ -54,8 +55,8 @@ pub struct Evidence<'a> {
 }
 
 impl<'a> Evidence<'a> {
-    /// Returns the entries after `seq`. Compaction leaves gaps, so a sequence number is not an
-    /// index.
+    /// Returns the entries after `seq`. Long histories drop some entries from memory, so a sequence
+    /// number cannot be used as an index.
     fn since(self, seq: u64) -> &'a [Entry] {
         &self.entries[self.entries.partition_point(|entry| entry.seq <= seq)..]
     }

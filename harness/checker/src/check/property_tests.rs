@@ -1,8 +1,8 @@
-//! Property tests on random histories of a correct system, with crashes at any stage, duplicates,
-//! redeliveries, replays and interleaved messages.
+//! Property tests on random histories of a correct system. The histories include crashes at any
+//! stage, duplicates, redeliveries, replays and interleaved messages.
 //!
-//! The checker must accept every such history, and must reject it if an essential event is removed
-//! or duplicated.
+//! The checker must accept every such history. It must reject the history after an essential event
+//! is removed or duplicated.
 
 use proptest::prelude::*;
 use rehearsal_core::ids::{CallId, Caller, ConnectionId};
@@ -155,8 +155,8 @@ fn is_put_aside(story: &Story) -> bool {
         .any(|event| matches!(event, Event::Stage { stage, .. } if stage.as_str() == "put-aside"))
 }
 
-/// Interleaves the events of several messages as `picks` dictates. Each message keeps its own
-/// order.
+/// Interleaves the events of several messages. `picks` chooses which message goes next. The events
+/// of each message stay in order.
 fn interleave(plans: &[Plan], picks: &[prop::sample::Index]) -> Story {
     let mut waiting: Vec<std::vec::IntoIter<Event>> = (1..)
         .zip(plans)
@@ -290,8 +290,8 @@ proptest! {
     }
 }
 
-/// Inserts routine calls between the events. The two flags say whether a call belongs to M1 and
-/// whether it writes.
+/// Inserts ordinary database calls between the events. Each element of `calls` gives the position,
+/// whether the call belongs to M1, and whether the call writes.
 fn with_calls(story: &Story, calls: &[(prop::sample::Index, bool, bool)]) -> Vec<Entry> {
     let mut events = story.events().to_vec();
     for (number, (position, has_message, wrote)) in (1_000_000..).zip(calls) {

@@ -1,4 +1,5 @@
-//! Counts the entries that the checker reads, so that tests can assert that it takes linear time.
+//! Counts the entries that the checker reads, so that tests can assert that checking takes linear
+//! time.
 
 #[cfg(test)]
 thread_local! {

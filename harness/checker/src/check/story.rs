@@ -17,7 +17,7 @@ use rehearsal_manifest::Manifest;
 use super::{CheckResult, Evidence, Rule, check_history};
 use crate::history::{Attribution, Blob, CountSource, Entry, Event, ExitCause, SCHEMA, Shared};
 
-/// The manifest for the histories that [`Story`] builds.
+/// The manifest for the histories that [`HistoryBuilder`] builds.
 pub static MANIFEST: LazyLock<Manifest> = LazyLock::new(|| {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../fixtures/judge/rehearsal.yaml");
     Manifest::load(&path).unwrap_or_else(|error| panic!("{error}"))
@@ -217,12 +217,12 @@ impl Story {
         self.reached_capturing(stage, Some(message), BTreeMap::new())
     }
 
-    /// Appends a stage hit for an unknown message.
+    /// Appends an event in which an unknown message reaches `stage`.
     pub fn reached_unattributed(self, stage: &str) -> Self {
         self.reached_capturing(stage, None, BTreeMap::new())
     }
 
-    /// Appends a stage hit that captures one value.
+    /// Appends an event in which `message` reaches `stage` and the stage captures one value.
     pub fn reached_with(self, stage: &str, message: &str, name: &str, value: &str) -> Self {
         let captured = BTreeMap::from([(name.to_owned(), value.to_owned())]);
         self.reached_capturing(stage, Some(message), captured)
@@ -337,7 +337,7 @@ impl Story {
         })
     }
 
-    /// Appends the whole life of a successful message, from submission to deletion.
+    /// Appends all events of a successful message, from submission to deletion.
     pub fn shipped(self, message: &str) -> Self {
         let id = format!("copy-of-{message}");
         self.accepted(message)

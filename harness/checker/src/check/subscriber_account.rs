@@ -1,5 +1,8 @@
-//! Subscriber accounts: the parts of a job that must each reach one terminal state. Every job has
-//! one account without a subscriber. A job that is fanned out also has one account per subscriber.
+//! Groups the events of a job by subscriber, because each subscriber must reach its own terminal
+//! state.
+//!
+//! Each group is called an *account*. Every job has one account for the events that belong to no
+//! subscriber. A job that is sent to subscribers also has one account per subscriber.
 
 use std::fmt;
 
@@ -7,21 +10,21 @@ use rehearsal_core::ids::MessageName;
 
 use super::Account;
 
-/// A view of the part of a job that needs one terminal state.
+/// The events of one job that belong to one subscriber, or to no subscriber.
 #[derive(Clone, Copy, Debug)]
 pub struct SubscriberAccount<'l> {
     pub message: &'l MessageName,
-    /// The subscriber, or `None` for the whole job or the part that belongs to no subscriber.
+    /// The subscriber, or `None` for the events that belong to no subscriber.
     pub subscriber: Option<&'l str>,
-    /// The queue messages and terminal states of this part. External writes are only in the account
-    /// of the whole job.
+    /// The queue messages and terminal states. External writes are not split by subscriber, so look
+    /// them up in the account of the whole job.
     pub account: &'l Account,
-    /// Whether subscribers have taken over the job, so that this part needs no terminal state.
+    /// Whether the job was handed to its subscribers. If so, this account needs no terminal state.
     pub(crate) is_fanned_out: bool,
 }
 
 impl SubscriberAccount<'_> {
-    /// Returns whether this part still needs a terminal state.
+    /// Returns whether this account still needs a terminal state.
     pub fn is_unsettled(&self) -> bool {
         !self.is_fanned_out && self.account.is_unsettled()
     }

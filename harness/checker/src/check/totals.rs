@@ -1,4 +1,4 @@
-//! Counts totals from the observed stage hits.
+//! Computes totals by counting how often their stages were reached.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,8 @@ pub fn count(evidence: Evidence<'_>, counter: &StageCount) -> TotalValues {
     count.values
 }
 
-/// Counts a total separately for each message that reached one of its stages, in one pass.
+/// Counts a total separately for each message, in one pass. Messages that reached none of the
+/// total's stages are omitted.
 pub fn count_each(
     evidence: Evidence<'_>,
     counter: &StageCount,
@@ -81,7 +82,8 @@ impl RunningTotal {
     }
 }
 
-/// A stage hit that counts toward a total: its message, its captured values and the amount to add.
+/// One time that a total's stage was reached: the message, the captured values and the amount to
+/// add.
 type CountedHit<'e> = (Option<&'e MessageName>, &'e Captured, i64);
 
 fn counted_hits<'e>(
@@ -107,7 +109,7 @@ fn counted_hits<'e>(
 /// The values of one total by label, each with the sequence number of its entry.
 pub(super) type Counted<'a> = BTreeMap<&'a str, (i64, u64)>;
 
-/// Returns the values of the latest snapshot, by total and source.
+/// Returns the values that were recorded when the system was last idle, by total and source.
 pub(super) fn last_snapshot(
     evidence: Evidence<'_>,
 ) -> BTreeMap<&str, BTreeMap<CountSource, Counted<'_>>> {

@@ -21,13 +21,14 @@ pub enum Verdict {
     Failed,
     /// The harness or its environment failed, or an observation was ambiguous.
     Error,
-    /// The scenario did not test what it intended, for example because a fault was not confirmed.
+    /// The scenario did not test what it was meant to test, for example because a fault was not
+    /// confirmed.
     Inconclusive,
 }
 
 impl Verdict {
-    /// Returns the most severe outcome. If an observation was ambiguous, violations that depend on
-    /// a missing event are ignored.
+    /// Returns the most severe outcome. If an observation was ambiguous, the harness may have
+    /// missed events, so violations that report a missing event are ignored.
     pub(super) fn from_result(result: &CheckResult) -> Self {
         let CheckResult {
             violations,
@@ -56,7 +57,7 @@ pub struct Fault {
     pub expected: u32,
     /// How often the fault was confirmed.
     pub confirmed: u32,
-    /// The reason for each time that the fault was not confirmed.
+    /// The reason for each failed confirmation.
     pub unconfirmed: Vec<String>,
     /// How often the fault was triggered.
     pub triggered: u32,
@@ -80,8 +81,8 @@ pub struct CheckResult {
     pub violations: Vec<Violation>,
     /// Harness errors and ambiguous observations.
     pub errors: Vec<Finding>,
-    /// The errors that are ambiguous observations: an event cannot be attributed, or the manifest
-    /// contradicts the observed traffic.
+    /// The subset of `errors` that are ambiguous observations. For example, an event matches no
+    /// message, or the manifest contradicts the observed traffic.
     pub ambiguities: Vec<Finding>,
     /// The reasons why the scenario is inconclusive.
     pub inconclusive: Vec<Finding>,
@@ -100,9 +101,9 @@ impl CheckResult {
 
 /// Checks a complete history.
 ///
-/// A violation takes precedence over an error, and an error over an inconclusive result. The
-/// exception is a violation that depends on a missing event: if any observation was ambiguous, the
-/// verdict is an error.
+/// A violation takes precedence over an error, and an error over an inconclusive result. There is
+/// one exception. If any observation was ambiguous, a violation that reports a missing event gives
+/// the verdict `error`.
 pub fn check_history(evidence: Evidence<'_>) -> CheckResult {
     check_with_ledger(evidence, &Ledger::new(evidence))
 }
@@ -190,7 +191,8 @@ fn inconclusive(evidence: Evidence<'_>, faults: &BTreeMap<FaultId, Fault>) -> Ve
     inconclusive
 }
 
-/// Runs two passes over a history, in parallel if it is long enough to be worth a thread.
+/// Runs two passes over a history. They run in parallel if the history is long enough to justify a
+/// thread.
 fn run_both<A, B: Send>(
     evidence: Evidence<'_>,
     one: impl FnOnce() -> A,

@@ -11,8 +11,8 @@ const MAX_INLINE_LEN: usize = 512;
 /// A payload that a history entry refers to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Blob {
-    /// The SHA-256 in hex. For a payload that is not inline, this is also its file name under
-    /// `blobs/`. It is empty for inline payloads that are never compared.
+    /// The SHA-256 in hex. If the payload is not inline, this is also its file name under `blobs/`.
+    /// The hash is empty for inline payloads that the checker never compares.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub sha256: String,
     /// Length in bytes.

@@ -1,15 +1,15 @@
 //! Compacts the in-memory copy of a long history. The file always keeps every entry.
 //!
-//! Compaction drops only routine calls: those whose successful reply reached the caller, and
-//! checkpoints whose stage was recorded. The [`Tally`](super::Tally) still counts them. These calls
-//! are always kept:
+//! Compaction drops only *routine* calls. A call is routine if it succeeded and the caller got the
+//! reply. A checkpoint is routine once its stage was recorded. The [`Tally`](super::Tally) still
+//! counts dropped calls. These calls are always kept:
 //!
 //! - calls that another entry refers to;
-//! - the first call of each normalized form by each caller;
+//! - the first time that each caller makes each normalized call;
 //! - a call that is the only evidence that the system used a message's ID;
 //! - calls for a message that is in flight or was redelivered.
 //!
-//! Compaction also drops closed connections, except the first one from each caller to each
+//! Compaction also drops closed connections. It keeps each caller's first connection to each
 //! dependency.
 
 use rehearsal_core::call::CHECKPOINT;
@@ -32,10 +32,11 @@ pub(crate) struct Compactor {
     last_exhausted: u64,
     calls: FxHashMap<CallId, RoutineCall>,
     seen_calls: FxHashSet<(Caller, Option<Shared<NormalizedCall>>)>,
-    /// The messages for which a retained entry shows that the system used their ID.
+    /// The messages whose ID the system has used, according to an entry that is kept.
     ids_used: FxHashSet<MessageName>,
     retention: RetentionTracker,
-    /// The open connections that can be dropped later, with the sequence number of their start.
+    /// The open connections that can be dropped once they close. Each value is the sequence number
+    /// at which the connection opened.
     connections: FxHashMap<ConnectionId, u64>,
     seen_routes: FxHashSet<(Caller, DependencyName)>,
 }
@@ -43,9 +44,9 @@ pub(crate) struct Compactor {
 /// A call that can be dropped, unless a later entry shows that it is needed.
 struct RoutineCall {
     at: u64,
-    /// The sequence number of its reply.
+    /// The sequence number of the reply.
     answered: Option<u64>,
-    /// The sequence number of its stage hit.
+    /// The sequence number at which the call reached a stage.
     stage_hit: Option<u64>,
     is_checkpoint: bool,
     wrote: bool,
@@ -61,7 +62,7 @@ impl RoutineCall {
         self.answered.or(checkpoint_hit)
     }
 
-    /// Returns whether the call wrote for a message without reaching a stage.
+    /// Returns whether the call wrote data for a message but reached no stage.
     fn is_unstaged_write(&self) -> bool {
         self.wrote && !self.messages.is_empty() && self.stage_hit.is_none()
     }
@@ -113,8 +114,8 @@ impl Compactor {
         entries.extract_if(first.., should_drop).for_each(drop);
     }
 
-    /// Tracks connections. If `entry` closes one that can be dropped, returns it with the sequence
-    /// number of its start.
+    /// Tracks connections. If `entry` closes a connection that can be dropped, returns the
+    /// connection and the sequence number at which it opened.
     fn track_connection(&mut self, entry: &Entry) -> Option<(ConnectionId, u64)> {
         match &entry.event {
             Event::Connected {
@@ -238,8 +239,8 @@ mod tests {
         entries.iter().map(|entry| entry.seq).collect()
     }
 
-    /// Returns the retained sequence numbers. Asserts that they are the same for one pass and for a
-    /// pass after each entry.
+    /// Returns the sequence numbers that compaction keeps. Also asserts that compacting once gives
+    /// the same result as compacting after every entry.
     fn kept(story: &Story) -> Vec<u64> {
         let mut once = story.entries();
         Compactor::default().compact(&mut once, u64::MAX);
@@ -351,7 +352,7 @@ mod tests {
         assert_eq!(kept(&with_stage), [1, 2, 5]);
     }
 
-    /// Builds a history that ends with the owner of M1 querying the database about it.
+    /// Builds a history in which a process receives M1 and then runs a database query for M1.
     fn used_by_owner() -> Story {
         let story = Story::new().sent("M1", "copy").delivered("M1", "copy");
         let story = called(called(story.reached("tried", "M1")));

@@ -87,7 +87,7 @@ pub enum Event {
         lines: Vec<String>,
         log: String,
     },
-    /// All connections of an exited process are closed on both sides.
+    /// All connections of an exited process are closed, both to the proxy and to the dependency.
     Drained { incarnation: Incarnation },
 
     /// A proxy accepted a connection.
@@ -96,12 +96,14 @@ pub enum Event {
         caller: Caller,
         dependency: DependencyName,
     },
-    /// A connection was closed on both sides.
+    /// A connection was closed, both to the caller and to the dependency.
     Disconnected {
         connection: ConnectionId,
         reason: String,
     },
-    /// The fields that all calls of one kind share. This entry precedes the first such call.
+    /// The fields that repeated calls have in common, stored once to save space. Calls have the
+    /// same *kind* if their normalized call and actions are equal. This entry precedes the first
+    /// call of its kind.
     Kind {
         kind: NonZeroU32,
         summary: Text,
@@ -111,8 +113,8 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         statements: Option<Text>,
     },
-    /// A proxy read a call, or the part of it that is buffered, and has not forwarded any of it
-    /// yet.
+    /// A proxy has read a call but has not forwarded any of it yet. For a streamed call, the proxy
+    /// has read only the buffered part.
     Called {
         call: CallId,
         connection: ConnectionId,
@@ -125,8 +127,8 @@ pub enum Event {
         /// A one-line description, such as `ReceiveMessage jobs`.
         #[serde(default, skip_serializing_if = "Text::is_empty")]
         summary: Text,
-        /// The queue action, the HTTP method, or the first three words of each statement in lower
-        /// case. Older histories have only the first word.
+        /// The queue action or the HTTP method. For SQL, these are the first three words of each
+        /// statement in lower case. Older histories have only the first word.
         #[serde(default, skip_serializing_if = "<[String]>::is_empty")]
         actions: StringList,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -137,8 +139,8 @@ pub enum Event {
         attribution: Attribution,
         #[serde(default, skip_serializing_if = "<[_]>::is_empty")]
         receipts: StringList,
-        /// The body or the parameters. Includes the statements if they differ from those of the
-        /// call's kind.
+        /// The body or the parameters. Also includes the SQL statements if they differ from those
+        /// in the [`Event::Kind`].
         #[serde(default, skip_serializing_if = "Option::is_none")]
         content: Content,
     },
@@ -154,7 +156,7 @@ pub enum Event {
         /// Whether the call made a durable change.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         wrote: bool,
-        /// Whether the caller was still there to receive the reply.
+        /// Whether the caller was still connected and could receive the reply.
         #[serde(default = "default_true", skip_serializing_if = "is_true")]
         deliverable: bool,
         #[serde(default = "default_true", skip_serializing_if = "is_true")]
@@ -184,7 +186,8 @@ pub enum Event {
         sha256: String,
         complete: bool,
     },
-    /// The harness answered a call itself, dropped the call, or dropped or replaced the reply.
+    /// The harness interfered with a call. It answered or dropped the call, or it dropped or
+    /// replaced the reply.
     Injected {
         call: CallId,
         side: Side,
@@ -201,7 +204,8 @@ pub enum Event {
         queue: Text,
         message_id: Text,
         message: Option<MessageName>,
-        /// The IDs in the body. Set only if the message is not known yet or there are several IDs.
+        /// The IDs in the body. This is set only if the message is not known yet, or if the body
+        /// has several IDs.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         ids: Vec<String>,
     },
@@ -224,7 +228,7 @@ pub enum Event {
         message_id: Text,
         receipt: Text,
         message: Option<MessageName>,
-        /// Whether the caller was still there to receive the message.
+        /// Whether the caller was still connected and could receive the message.
         deliverable: bool,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         body: Content,
@@ -251,11 +255,13 @@ pub enum Event {
     },
     /// A fault overrode the visibility timeout that a call requested.
     VisibilityExtended { call: CallId, seconds: u64 },
-    /// A live process lost these deliveries, because the reply was dropped or its child was killed.
+    /// A running process lost these deliveries, because the reply was dropped or a child process
+    /// was killed.
     Orphaned { receipts: Vec<String> },
     /// The scenario ended the visibility timeout of deliveries that may still be in flight.
     Revoked { receipts: Vec<String> },
-    /// The harness made an orphaned delivery visible immediately.
+    /// The harness made a message visible immediately, because its receiver can no longer work on
+    /// it.
     Expired {
         receipt: Text,
         message_id: Text,
@@ -298,14 +304,14 @@ pub enum Event {
         message: Option<MessageName>,
         #[serde(default, skip_serializing_if = "Captured::is_empty")]
         captured: Captured,
-        /// Whether the call only repeated an idempotent terminal write. Such a hit does not count
-        /// as a second terminal state.
+        /// Whether the call only repeated an idempotent terminal write. Such a repeat does not
+        /// count as a second terminal state.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         repeats: bool,
     },
 
-    /// A process reached a stage, possibly for a message whose ID is not known yet. It counts as a
-    /// stage hit only after an [`Event::Attributed`] names the message.
+    /// A process made a call that matches a stage, but the message's ID may not be known yet. The
+    /// stage counts as reached only after an [`Event::Attributed`] names the message.
     UnattributedStage {
         stage: StageName,
         incarnation: Incarnation,
@@ -313,7 +319,8 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Captured::is_empty")]
         captured: Captured,
     },
-    /// An earlier entry turned out to belong to `message`. Readers must update the earlier entry.
+    /// An earlier entry turned out to belong to `message`. Code that reads a history must update
+    /// the earlier entry.
     Attributed { entry: u64, message: MessageName },
 
     /// The scenario declared a message.
@@ -335,8 +342,8 @@ pub enum Event {
     /// The client started to submit a message.
     Submitting {
         message: MessageName,
-        /// Whether the client only checks the response. No `accepted` or `rejected` entry follows a
-        /// probe.
+        /// Whether the request is sent only to check the response. No `accepted` or `rejected`
+        /// entry follows such a request.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         probe: bool,
     },
@@ -379,7 +386,7 @@ pub enum Event {
         code: Option<i32>,
         output: Box<Blob>,
     },
-    /// The preflight check found that the scenario cannot run as intended.
+    /// A check before the run found that the scenario cannot run as intended.
     Warned { warning: String },
     /// A consumer is about to poll a queue.
     Receiving {
@@ -390,10 +397,10 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         visibility_timeout: Option<u64>,
     },
-    /// The consumption mode that the system reported when it was idle.
+    /// The consumption mode, such as paused, that the system reported when it was idle.
     Consumption {
         mode: String,
-        /// The number of in-flight messages that a consumer is configured for in normal mode.
+        /// The number of messages that a consumer should have in flight in normal mode.
         configured: Option<u32>,
     },
     /// The scenario expects consumption to stop.
@@ -405,12 +412,12 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         instance: Option<u32>,
     },
-    /// A process was suspended permanently. The harness no longer waits for it, and its in-flight
-    /// messages are orphaned.
+    /// A process was suspended permanently. The harness no longer waits for the process and assumes
+    /// that it will never finish its in-flight messages.
     LeftSuspended { incarnation: Incarnation },
     /// A process was partitioned from the network.
     Partitioned { incarnation: Incarnation },
-    /// The partition of a process healed.
+    /// A partitioned process was reconnected to the network.
     PartitionHealed { role: RoleName, instance: u32 },
     /// The harness moved a message from a dead-letter queue back to its source queue.
     Redriven {
@@ -433,7 +440,7 @@ pub enum Event {
         /// The SHA-256 of all earlier lines including their newlines, in hex.
         digest: String,
     },
-    /// One value in a snapshot of the totals.
+    /// One value of a total, read when the system was idle.
     Counted {
         /// The name of the total, such as `attempts started`.
         total: String,
@@ -441,11 +448,12 @@ pub enum Event {
         source: CountSource,
         value: i64,
     },
-    /// The system's record of a message that exhausted its attempts, read when the system was idle.
+    /// The record that the system stored when a message exhausted its attempts. The harness reads
+    /// it when the system is idle.
     Exhausted {
         message: MessageName,
         limit: i64,
-        /// The number of attempts on record, if any.
+        /// The number of attempts that the system recorded, if any.
         counted: Option<i64>,
         content: Option<Box<Blob>>,
         last_stage: Option<String>,
@@ -457,8 +465,9 @@ pub enum Event {
         observation: String,
         value: Option<String>,
     },
-    /// The harness observed something that it cannot interpret without guessing, such as a call
-    /// that it cannot attribute while a trigger is waiting.
+    /// The harness observed something that it cannot interpret without guessing. For example, a
+    /// fault is waiting for a specific message, and the harness cannot tell which message a call
+    /// belongs to.
     Ambiguous { reason: String },
     /// The harness failed to do something.
     HarnessError { reason: String },
@@ -475,8 +484,8 @@ impl Event {
         }
     }
 
-    /// Replaces IDs and names with the equal strings in `known`, to save memory. Compaction never
-    /// drops these events, so `known` does not keep unused strings alive.
+    /// Replaces IDs and names with shared copies from `pool`, to save memory. This applies only to
+    /// events that stay in memory, so `pool` never holds unused strings.
     pub(super) fn intern_strings(&mut self, known: &mut FxHashSet<Text>) {
         let texts = match self {
             Self::Sent {

@@ -1,5 +1,7 @@
-//! Deduplicates calls. The fields that calls of one kind share are written to the history only
-//! once.
+//! Saves space in the history by storing the common fields of repeated calls only once.
+//!
+//! Calls have the same *kind* if their normalized call and actions are equal. Each call refers to
+//! its kind by number.
 
 use std::collections::HashMap;
 use std::num::NonZeroU32;
@@ -22,7 +24,8 @@ struct CallKind {
 /// The call kinds that a history writer has seen.
 #[derive(Debug, Default)]
 pub(super) struct KindWriter {
-    /// Actions can contain keys, so one normalized call can have thousands of kinds.
+    /// The kinds, by normalized call and actions. Actions can contain Redis keys, so one normalized
+    /// call can have thousands of kinds.
     known: FxHashMap<Shared<NormalizedCall>, FxHashMap<StringList, CallKind>>,
     count: u32,
 }
@@ -38,8 +41,8 @@ pub(super) struct KindMatch {
 }
 
 impl KindWriter {
-    /// Assigns the call its kind and makes it share the kind's allocations. Returns `None` if the
-    /// call has no normalized form.
+    /// Assigns a kind to `call`, and replaces the call's fields with the kind's shared copies.
+    /// Returns `None` if the call has no normalized form.
     pub(super) fn intern(
         &mut self,
         call: &mut Event,
@@ -102,8 +105,8 @@ impl CallKind {
 pub(super) struct KindReader(HashMap<NonZeroU32, (Text, StringList, Shared<NormalizedCall>)>);
 
 impl KindReader {
-    /// Records a kind, or restores the shared fields of a call. Returns `false` if the call refers
-    /// to an unknown kind.
+    /// Remembers a `Kind` event, or fills in the shared fields of a `Called` event. Returns `false`
+    /// if the call refers to an unknown kind.
     pub(super) fn restore(&mut self, event: &mut Event) -> bool {
         match event {
             Event::Kind {

@@ -1,4 +1,4 @@
-//! Attributes earlier entries to a message after the fact.
+//! Updates earlier entries once the harness learns which message they belong to.
 //!
 //! The harness learns a job ID from the reply to the client, but the system may start working on
 //! the job before it replies.
@@ -8,20 +8,21 @@ use rustc_hash::FxHashMap;
 
 use super::{Entry, Event, ExitCause};
 
-/// The effect of an entry on an earlier one.
+/// The way in which a new entry changed an earlier entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     Nothing,
     /// The entry with this sequence number had no message and now has one.
     Attributed(u64),
-    /// The entry with this sequence number was moved from this message to another one.
+    /// The entry with this sequence number now belongs to a different message. The second field is
+    /// the old message.
     Reattributed(u64, MessageName),
 }
 
 /// The role that each message is expected to crash.
 pub(super) type CrashedRoles = FxHashMap<MessageName, String>;
 
-/// If `entry` attributes an earlier entry to a message, updates that entry.
+/// Processes a new `entry`. If it names the message of an earlier entry, updates the earlier entry.
 pub(super) fn apply(entries: &mut [Entry], entry: &Entry, kills: &mut CrashedRoles) -> Change {
     if let Event::Declared {
         message,
@@ -45,8 +46,8 @@ pub(super) fn apply(entries: &mut [Entry], entry: &Entry, kills: &mut CrashedRol
     attribute(earlier, message, kills.get(message).map(String::as_str))
 }
 
-/// Returns the index of the first entry at or after `seq`. Compaction may have dropped `seq`
-/// itself.
+/// Returns the index of the first entry at or after `seq`. The entry `seq` itself may have been
+/// dropped from memory.
 pub(super) fn index_of(entries: &[Entry], seq: u64) -> usize {
     entries.partition_point(|entry| entry.seq < seq)
 }
@@ -87,7 +88,8 @@ fn attribute(earlier: &mut Entry, message: &MessageName, crashed_role: Option<&s
             if !in_flight.contains(message) {
                 in_flight.push(message.clone());
             }
-            // The exit was expected after all, because this message crashes the role.
+            // The exit was expected after all, because the scenario declared that this message
+            // crashes the role.
             if *cause == ExitCause::Unexpected && crashed_role == Some(incarnation.role.as_str()) {
                 *cause = ExitCause::Expected;
             }

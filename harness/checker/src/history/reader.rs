@@ -40,10 +40,10 @@ pub enum ReadHistoryError {
          {SCHEMA}; use the version that wrote the file"
     )]
     Schema { path: PathBuf, found: u32 },
-    /// A call refers to a kind that no earlier entry defines.
+    /// A call refers to an [`Event::Kind`] entry that does not exist.
     #[error(
-        "{path}:{line}: the call refers to an undefined kind; the history was modified and \
-         cannot be checked"
+        "{path}:{line}: invalid history entry: unknown call type; the file may have been edited \
+         or corrupted"
     )]
     Kind {
         path: PathBuf,
@@ -52,8 +52,8 @@ pub enum ReadHistoryError {
     },
     /// The digest in the last line does not match the earlier lines.
     #[error(
-        "{path}:{line}: the digest does not match the earlier lines; the history was modified \
-         and cannot be checked"
+        "{path}:{line}: the history's checksum does not match; the file may have been edited or \
+         corrupted"
     )]
     Digest {
         path: PathBuf,
@@ -62,8 +62,8 @@ pub enum ReadHistoryError {
     },
     /// An entry is missing or out of order.
     #[error(
-        "{path}:{line}: expected sequence number {line}, found {found}; the history was \
-         modified and cannot be checked"
+        "{path}:{line}: expected sequence number {line}, found {found}; the file may have been \
+         edited or corrupted"
     )]
     Order {
         path: PathBuf,
@@ -73,8 +73,8 @@ pub enum ReadHistoryError {
     },
 }
 
-/// Reads a complete history. It never skips a bad line, because some rules depend on the absence of
-/// an event.
+/// Reads a complete history. An invalid line is an error and is never skipped, because a missing
+/// entry could cause a false violation.
 ///
 /// # Errors
 /// Fails if the file is not a complete history in a supported format.
@@ -85,8 +85,8 @@ pub fn read(path: &Path) -> Result<Vec<Entry>, ReadHistoryError> {
     }
 }
 
-/// Reads a history up to its first invalid line, and returns the entries along with the error for
-/// that line. Use it only for display, because the checker needs a complete history.
+/// Reads a history up to its first invalid line. Returns the entries and the error for that line.
+/// Use this function only for display, because the checker needs a complete history.
 ///
 /// # Errors
 /// Fails if no entry can be read.
@@ -105,7 +105,8 @@ pub fn read_partial(
         .fuse();
     let mut entries: Vec<Entry> = Vec::new();
     let parse_error = parse_lines(path, &mut lines, &mut entries).err();
-    // A corrupt gzip file may fail only at its end, and that error explains an invalid line.
+    // Read to the end. A corrupt gzip file may report its error only there, and that error is more
+    // useful than the parse error.
     lines.for_each(drop);
     if let Some(source) = io_error {
         return Err(unreadable(source));
@@ -202,7 +203,8 @@ fn check_header(path: &Path, entry: &Entry) -> Result<(), ReadHistoryError> {
     }
 }
 
-/// Extracts the schema version from a first line that this version may not be able to parse.
+/// Extracts the schema version from the first line, even if the rest of the line has an unknown
+/// format.
 fn schema_of(line: &str) -> Option<u32> {
     let value: serde_json::Value = serde_json::from_str(line).ok()?;
     u32::try_from(value.get("schema")?.as_u64()?).ok()

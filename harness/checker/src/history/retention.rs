@@ -1,7 +1,7 @@
-//! Decides whether compaction must keep the calls that belong to a message.
+//! Decides whether a message's calls must stay in memory when a long history is compacted.
 //!
-//! If a queue delivers a message twice, the checker needs these calls to see who kept working on
-//! it.
+//! If a queue delivers a message twice, the checker needs these calls to see which process kept
+//! working on the message.
 
 use rehearsal_core::ids::MessageName;
 use rustc_hash::FxHashMap;
@@ -9,8 +9,8 @@ use rustc_hash::FxHashMap;
 use super::late_attribution::index_of;
 use super::{Entry, Event, Text};
 
-/// The number of deliveries to compare per message. A message that reaches this limit counts as
-/// redelivered.
+/// The maximum number of deliveries to track per message. A message that reaches this limit is
+/// assumed to have been redelivered.
 const MAX_DELIVERIES: usize = 16;
 
 /// The reason to keep a message's calls, from weakest to strongest.
@@ -27,8 +27,9 @@ pub(super) enum Retention {
 #[derive(Default)]
 pub(super) struct RetentionTracker {
     deliveries: FxHashMap<MessageName, Vec<Delivery>>,
-    /// Whether any queue message carries several jobs. A delivery names only one of them, so every
-    /// message then counts as redelivered.
+    /// Whether any queue message carries several jobs. A delivery entry names only one of those
+    /// jobs, so redeliveries of the others would be missed. To be safe, every message then counts
+    /// as redelivered.
     has_multi_job_messages: bool,
 }
 

@@ -1,5 +1,5 @@
-//! A map that is optimized for one or two entries. A `BTreeMap` allocates room for eleven on the
-//! first insert.
+//! A map that is optimized for one or two entries. It saves memory compared with a `BTreeMap`,
+//! which allocates room for eleven entries on the first insert.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;

@@ -1,4 +1,5 @@
-//! Running counts over a history, so that waits and queries do not have to scan it again.
+//! Keeps running counts of a history's events, so that callers do not have to scan the history for
+//! each query.
 
 use std::collections::HashMap;
 use std::num::NonZeroU32;
@@ -13,20 +14,21 @@ use super::{Entry, Event, Shared, Text, Timestamps};
 /// Counts over all entries of a history so far.
 #[derive(Debug, Default)]
 pub struct Tally {
-    /// The sequence number of the latest hit of each stage.
+    /// The sequence number at which each stage was last reached.
     stages: IndexMap<StageName, u64>,
     stage_hits: HashMap<MessageName, Vec<StageHits>>,
     extensions: HashMap<MessageName, usize>,
     calls: HashMap<RoleName, usize>,
-    /// The calls of each process, by kind.
+    /// The calls of each process, grouped by the number of their [`Event::Kind`].
     call_groups: IndexMap<Incarnation, IndexMap<NonZeroU32, KindCalls>>,
     jobs: HashMap<MessageName, Text>,
     aliases: HashMap<MessageName, Text>,
-    /// Needed to reclassify an exit when its message is attributed late.
+    /// The role that each message is expected to crash. An exit is reclassified as expected if the
+    /// harness later learns that the process held such a message.
     pub(super) kills: CrashedRoles,
 }
 
-/// All calls of one kind by one process.
+/// The times at which one process repeated the same call.
 #[derive(Clone, Copy, Debug)]
 pub struct CallGroup<'t> {
     /// The time of each call, in microseconds since the rehearsal started.
@@ -59,7 +61,7 @@ impl Tally {
         tally
     }
 
-    /// Moves an entry's counts from the message `before` to the message that the entry names now.
+    /// Moves the counts for the entry `seq` from `old_message` to the entry's current message.
     pub(super) fn reattribute(&mut self, entries: &[Entry], seq: u64, before: &MessageName) {
         let (earlier, rest) = entries.split_at(index_of(entries, seq));
         let Some(entry) = rest.first() else { return };
@@ -75,7 +77,7 @@ impl Tally {
         self.apply(entry);
     }
 
-    /// Removes a stage hit that was attributed to the wrong message.
+    /// Undoes the count for the entry `seq`, which wrongly said that `owner` reached `hit_stage`.
     fn remove_hit(
         &mut self,
         earlier: &[Entry],
@@ -100,7 +102,8 @@ impl Tally {
         }
     }
 
-    /// Counts an entry. Entries arrive in order, except for those that are attributed late.
+    /// Counts an entry. Entries normally arrive in order, but an old entry is applied again once
+    /// its message becomes known.
     pub(super) fn apply(&mut self, entry: &Entry) {
         match &entry.event {
             Event::Stage { stage, message, .. } => {
@@ -160,7 +163,8 @@ impl Tally {
         }
     }
 
-    /// Returns the calls of all processes, grouped by process and kind.
+    /// Returns the calls of all processes. Repeats of the same call by the same process form one
+    /// group.
     pub fn call_groups(&self) -> impl Iterator<Item = CallGroup<'_>> {
         self.call_groups.iter().flat_map(|(caller, kinds)| {
             kinds.values().map(move |calls_of_kind| CallGroup {
@@ -180,7 +184,7 @@ impl Tally {
         self.stage_hits(message, stage).times as usize
     }
 
-    /// Returns the sequence number of a message's latest hit of a stage, or 0 if there is none.
+    /// Returns the sequence number at which `message` last reached `stage`, or 0 if it never did.
     pub fn last_hit(&self, message: &MessageName, stage: &StageName) -> u64 {
         self.stage_hits(message, stage).last
     }
@@ -197,8 +201,7 @@ impl Tally {
         hits.copied().unwrap_or_default()
     }
 
-    /// Returns the sequence number of the latest hit of a stage by any message, or 0 if there is
-    /// none.
+    /// Returns the sequence number at which any message last reached `stage`, or 0 if none did.
     pub fn last_hit_by_any(&self, stage: &StageName) -> u64 {
         self.stages.get(stage).copied().unwrap_or_default()
     }
@@ -213,8 +216,8 @@ impl Tally {
         self.calls.get(role).copied().unwrap_or_default()
     }
 
-    /// Returns the job ID that the client received, or else the first ID that was seen for the
-    /// message.
+    /// Returns the job ID that the client received. If there is none, returns the first ID that was
+    /// seen for the message.
     pub fn job(&self, message: &MessageName) -> Option<&Text> {
         self.jobs.get(message).or_else(|| self.aliases.get(message))
     }

@@ -1,7 +1,7 @@
 //! Strings and lists that entries share.
 //!
-//! Each is one pointer wide. That matters because about 40 entries per message stay in memory, and
-//! every entry is as large as the largest variant.
+//! Each type is the size of one pointer. Size matters because about 40 entries per message stay in
+//! memory, and every entry is as large as the largest `Event` variant.
 
 use std::borrow::Borrow;
 use std::fmt;

@@ -39,7 +39,7 @@ impl std::fmt::Display for Conclusion {
     }
 }
 
-/// An additional job in a request that covers several.
+/// An additional job in a request that contains several jobs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OtherJob {
     /// The job ID or message name as it appeared in the request.

@@ -1,5 +1,5 @@
-//! Appends entries to the history file, and keeps the ones that the running rehearsal needs in
-//! memory.
+//! Appends entries to the history file, and keeps a copy in memory for the running rehearsal. In a
+//! long run, *compaction* drops the entries that are no longer needed from that copy.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -33,8 +33,8 @@ const RECENT_ENTRIES: u64 = 5_000;
 /// The initial size of a line buffer in bytes. Most lines fit.
 const LINE_CAPACITY: usize = 512;
 
-/// The fields of an entry that the checker compares. They are never replaced with digests, so that
-/// a history file gets the same verdict as its run.
+/// The fields of an entry that the checker compares. Redaction never replaces them with digests, so
+/// checking the saved file gives the same verdict as the original run.
 const IDENTIFIERS: &[&str] = &[
     "caller",
     "captured",
@@ -100,14 +100,15 @@ struct Inner {
 }
 
 impl Inner {
-    /// Compacts the entries and reserves room for those that arrive before the next compaction.
+    /// Compacts the entries, and reserves room for the entries that will arrive before the next
+    /// compaction.
     fn compact(&mut self) {
         let until = self.count.saturating_sub(RECENT_ENTRIES);
         self.compactor.compact(&mut self.entries, until);
         let kept = self.entries.len();
         self.compact_at = FIRST_COMPACTION.max(kept + COMPACTION_INTERVAL);
-        // Reallocating briefly doubles the memory use, whereas untouched capacity costs nothing, so
-        // grow in large steps. If the reservation fails, the vector doubles as usual.
+        // Grow in large steps. Each reallocation briefly doubles the memory use, but unused
+        // capacity takes no physical memory. If the reservation fails, the vector grows as usual.
         if self.entries.capacity() < self.compact_at {
             let _ = self.entries.try_reserve(7 * kept);
         }
@@ -253,7 +254,7 @@ impl History {
             }
         }
         tally.apply(&entry);
-        // In memory, each call already has the fields of its kind.
+        // A `Kind` entry is needed only in the file. In memory, each call keeps all its fields.
         if !matches!(entry.event, Event::Kind { .. }) {
             entries.push(entry);
         }
@@ -268,8 +269,8 @@ impl History {
         let redacted = redactor().content(content);
         let mut blob = Blob::new(&redacted);
         // The checker compares the length and the hash, so both must describe the unredacted
-        // content. If values are stored as digests, use a keyed hash, because a plain one would let
-        // a reader guess a short secret.
+        // content. If the content may include sensitive values, use a keyed hash. With a plain
+        // hash, anyone who reads the file could find a short secret by brute force.
         blob.len = content.len() as u64;
         if redactor().has_digests() {
             blob.sha256 = redactor().keyed_hash(content);
@@ -302,8 +303,8 @@ impl History {
         blob
     }
 
-    /// Calls `observer` with every future entry, in order and before the next entry can be
-    /// appended.
+    /// Calls `observer` with every future entry, in order. The next entry cannot be appended until
+    /// `observer` returns.
     pub(crate) fn observe(&self, observer: impl Fn(&Entry) + Send + 'static) {
         self.inner().observers.push(Box::new(observer));
     }
@@ -313,8 +314,8 @@ impl History {
         self.last.subscribe()
     }
 
-    /// Wakes all subscribers without appending anything. Call it when state that is derived from
-    /// the history has caught up.
+    /// Wakes the receivers from [`History::watch`] without appending anything. Call this after you
+    /// update state that those receivers are waiting for.
     pub fn wake_watchers(&self) {
         self.last.send_modify(|_| {});
     }
@@ -350,8 +351,9 @@ impl History {
             .or_else(|| self.probe_disk())
     }
 
-    /// Detects a full disk, which can also make the processes under test fail. A short history line
-    /// may still fit when their logs do not, so the probe writes a larger file.
+    /// Detects a full disk, which can also make the processes under test fail. A nearly full disk
+    /// may have room for a short history line but not for the process logs, so this function writes
+    /// a larger test file.
     fn probe_disk(&self) -> Option<String> {
         let probe = self.path.with_extension("probe");
         let written = fs::write(&probe, vec![0; 64 * 1024]);
@@ -364,7 +366,7 @@ impl History {
     }
 }
 
-/// The fields of a call that are omitted from its line because its kind has them.
+/// The fields to omit when a call is written, because an [`Event::Kind`] entry already has them.
 #[derive(Clone, Copy, Default)]
 struct OmittedFields {
     kind: bool,

@@ -1,18 +1,24 @@
-//! The delivery table: which process holds which queue message, and when and why each delivery
-//! ended. The engine maintains one table during a run. The rules and the timeline use the table in
-//! the ledger.
+//! Tracks which process holds which queue message, and when and why each delivery ended. The
+//! process that received a message is its *owner*. The engine keeps one [`Deliveries`] table during
+//! a run. The rules and the timeline use a second table in the `Ledger`.
 //!
 //! Every delivery has a permanent [`DeliveryRecord`], and every receipt has a list of [`End`]s.
-//! Callers differ in which causes they count as ending a delivery, so each has its own query
-//! method.
+//! Users of the table disagree about which events end a delivery, so there is a separate query
+//! method for each use.
 //!
-//! A delivery is **unsettled** until it is deleted, released (visibility 0), orphaned or followed
-//! by another delivery of the same queue message, or until its owner is drained or suspended
-//! permanently. The engine uses this to find the messages that it must make visible again.
+//! A delivery is **orphaned** if its owner never got the message or can no longer work on it.
 //!
-//! An unsettled delivery is **in flight** until its owner exits or the harness expires it. It stays
-//! in flight if its visibility timeout is changed or revoked, because the owner may still be
-//! working.
+//! The engine looks at **unsettled** deliveries to find the messages that it must make visible
+//! again. A delivery is unsettled until one of these things happens:
+//!
+//! - The message is deleted, released or delivered again.
+//! - The delivery is orphaned.
+//! - The owner is suspended permanently.
+//! - The owner has exited and all its connections are closed.
+//!
+//! An unsettled delivery is **in flight** until its owner exits or the harness makes the message
+//! visible again. Changing or ending the visibility timeout leaves the delivery in flight, because
+//! the owner may still be working.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,8 +44,8 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Extracts a delivery to a process from an event, along with whether the caller was still
-    /// there to receive it.
+    /// Extracts a delivery to a process from an event. Also returns whether the process was still
+    /// connected and could receive the message.
     pub fn from_event(event: &Event) -> Option<(Self, bool)> {
         let Event::Delivered {
             call,
@@ -81,15 +87,16 @@ impl Delivery {
 pub enum DeliveryState {
     /// The owner holds the message.
     Held,
-    /// The owner changed the visibility timeout, either to extend it or to release the message with
-    /// a backoff. It counts as released once the owner polls again.
+    /// The owner changed the visibility timeout. It may be extending the timeout, or it may be
+    /// releasing the message for a delayed retry. The message counts as released once the owner
+    /// polls again.
     VisibilityChanged,
 }
 
 /// One delivery to any receiver. The record is kept after the delivery has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DeliveryRecord {
-    /// The sequence number of its entry.
+    /// The sequence number of the `Delivered` entry.
     pub at: u64,
     pub call: CallId,
     pub receiver: Caller,
@@ -99,7 +106,8 @@ pub(crate) struct DeliveryRecord {
     pub message: Option<MessageName>,
 }
 
-/// An entry that ended a delivery. A receipt can have several, such as an expiry and a late delete.
+/// An entry that ended a delivery. One receipt can have several such entries, for example an expiry
+/// followed by a late delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct End {
     at: u64,
@@ -120,10 +128,12 @@ enum EndCause {
     Orphaned,
 }
 
-/// The history of one receipt. If its delivery was not observed, `records` is empty.
+/// The deliveries that used one receipt, and how they ended. `records` is empty if the harness did
+/// not observe the delivery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ReceiptLog {
-    /// Positions in `Deliveries::records`. There are several only if a queue reuses the receipt.
+    /// Positions in `Deliveries::records`. There are several positions only if a queue reuses the
+    /// receipt.
     records: Vec<usize>,
     ends: Vec<End>,
 }
@@ -132,7 +142,7 @@ struct ReceiptLog {
 /// with the length of the history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Deliveries {
-    /// In the order of the history.
+    /// All deliveries, in history order.
     records: Vec<DeliveryRecord>,
     /// Positions in `records`, by the queue's message ID.
     records_by_message_id: FxHashMap<Text, Vec<usize>>,
@@ -147,7 +157,8 @@ pub struct Deliveries {
     /// The unsettled deliveries that the harness made visible again.
     expired: Index<Incarnation, Text>,
     by_message: Index<MessageName, Text>,
-    /// When and why each process exited. Its deliveries are settled when it is drained.
+    /// When and why each process exited. A process's deliveries stay unsettled until all its
+    /// connections are closed.
     exits: BTreeMap<Incarnation, (u64, ExitCause)>,
     /// The processes that are suspended permanently.
     left_suspended: BTreeSet<Incarnation>,
@@ -282,7 +293,8 @@ impl Deliveries {
     }
 
     /// Returns whether a new delivery is orphaned immediately, because its owner has disconnected
-    /// or is suspended permanently. Deliveries to an exited process are settled when it is drained.
+    /// or is suspended permanently. Returns `false` if the owner has exited, because those
+    /// deliveries are settled once its connections are closed.
     pub fn is_lost(&self, owner: &Incarnation, deliverable: bool) -> bool {
         (!deliverable || self.is_left_suspended(owner)) && !self.exits.contains_key(owner)
     }
@@ -291,7 +303,8 @@ impl Deliveries {
         self.left_suspended.contains(incarnation)
     }
 
-    /// Adds an unsettled delivery and settles the previous one of the same queue message.
+    /// Adds an unsettled delivery. If the same queue message was delivered before, settles the
+    /// earlier delivery.
     fn open(&mut self, receipt: &Text, delivery: Delivery) {
         if let Some(earlier) = self.unsettled(&delivery.message_id) {
             self.settle(&Text::from(earlier.receipt.as_str()));
@@ -340,7 +353,7 @@ impl Deliveries {
         })
     }
 
-    /// Attributes the delivery in an earlier entry to a message.
+    /// Records that the delivery with the sequence number `entry` belongs to `message`.
     fn attribute(&mut self, entry: u64, message: &MessageName) {
         let record = self.position(entry).map(|at| &mut self.records[at]);
         let Some(record) = record.filter(|it| it.message.is_none()) else {
@@ -382,8 +395,8 @@ impl Deliveries {
             .map(|receipt| &self.open[receipt])
     }
 
-    /// Returns the deliveries that a process holds or has released with a backoff. These would stay
-    /// invisible if it crashed.
+    /// Returns the deliveries that `owner` holds or has released for a delayed retry. These
+    /// messages would stay invisible if `owner` crashed.
     pub fn unsettled_by_owner(
         &self,
         owner: &Incarnation,
@@ -394,11 +407,11 @@ impl Deliveries {
             .map(|receipt| &self.open[receipt])
     }
 
-    /// Returns the only delivery that a process holds. If it holds none, returns the only one that
-    /// it released with a backoff.
+    /// Returns the delivery that `owner` holds, if there is exactly one. If `owner` holds none,
+    /// falls back to the deliveries that it released for a delayed retry.
     ///
-    /// This runs for every call without an ID, and a process may hold thousands of messages, so it
-    /// looks at no more than two.
+    /// This method runs for every call that contains no ID, and a process may hold thousands of
+    /// messages. It therefore looks at no more than two deliveries.
     pub fn sole_delivery(&self, owner: &Incarnation) -> Option<&Delivery> {
         let mut first: Vec<&Delivery> = self.held_by(owner).take(2).collect();
         if first.is_empty() {
@@ -497,8 +510,8 @@ impl Deliveries {
     }
 
     /// Returns whether the queue may ignore a delete with this receipt, because the message became
-    /// visible or was redelivered. Orphans and exits do not count, because the queue does not know
-    /// about them.
+    /// visible or was redelivered. A receipt stays valid if its owner exits or loses the message,
+    /// because the queue does not know about that.
     pub(crate) fn is_stale(&self, receipt: &str) -> bool {
         self.ends(receipt).any(|end| {
             matches!(
@@ -508,7 +521,8 @@ impl Deliveries {
         })
     }
 
-    /// Returns the sequence number and the call of each delete or release with this receipt.
+    /// Returns the calls that deleted or released a message with this receipt, each with a sequence
+    /// number.
     pub(crate) fn settling_calls(&self, receipt: &str) -> impl Iterator<Item = (u64, CallId)> {
         self.ends(receipt).filter_map(|end| match end.cause {
             EndCause::Deleted { call, .. } | EndCause::Released { call } => Some((end.at, call)),
@@ -516,9 +530,9 @@ impl Deliveries {
         })
     }
 
-    /// Returns the deliveries that a process received and did not delete itself before the entry
-    /// `seq`. Deliveries that ended in another way are included, because the message may still
-    /// affect the process.
+    /// Returns the deliveries that `owner` received before the entry `seq` and had not deleted by
+    /// then. Deliveries that ended in another way are included, because the process may still be
+    /// working on the message.
     pub(crate) fn undeleted_by(
         &self,
         owner: &Incarnation,
@@ -536,9 +550,9 @@ impl Deliveries {
         })
     }
 
-    /// Returns the sequence number at which the timeline stops drawing a delivery. A redelivery
-    /// with a new receipt does not end it, so that overlapping owners are visible. An orphan is
-    /// drawn until it expires.
+    /// Returns the sequence number at which the timeline stops drawing a delivery. Drawing
+    /// continues past a redelivery with a new receipt, so that the timeline shows when two owners
+    /// overlap. An orphaned delivery is drawn until it expires.
     pub(crate) fn held_until(&self, record: &DeliveryRecord) -> Option<u64> {
         let ends = self
             .ends(&record.receipt)
@@ -621,7 +635,8 @@ mod tests {
         table
     }
 
-    /// Lists the queries that still assign receipt `r1` to the first process after `event`.
+    /// Applies `event`, and lists the query methods that still say that the first process has
+    /// receipt `r1`.
     fn remaining(event: Event) -> String {
         let (table, owner) = (table([delivered("r1", "m", 1), event]), packer(1));
         let in_flight = table.in_flight("m").is_some_and(|it| it.receipt == "r1");

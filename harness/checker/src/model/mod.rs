@@ -33,8 +33,8 @@ pub struct Model {
     identified: BTreeSet<MessageName>,
     /// Messages whose submission ended without an ID.
     unanswered: BTreeSet<MessageName>,
-    /// The union of `submitting` and `unanswered`. It is in an `Arc` because every stage hit takes
-    /// a copy, and it can have thousands of elements.
+    /// The union of `submitting` and `unanswered`. The set can have thousands of elements and is
+    /// cloned whenever a stage is reached, so it is in an `Arc`.
     awaiting_id: Arc<BTreeSet<MessageName>>,
     /// The role that each message is expected to crash.
     kills: BTreeMap<MessageName, String>,
@@ -48,7 +48,7 @@ pub struct Model {
 
     /// Whether consumption is currently paused or stopped.
     paused: bool,
-    /// A description of the first stop of consumption.
+    /// Which process first stopped consuming messages, and why.
     stop: Option<String>,
 }
 
@@ -57,7 +57,7 @@ pub struct Model {
 pub struct FaultCounts {
     pub triggered: u32,
     pub confirmed: u32,
-    /// The number of triggers that are still waiting for confirmation.
+    /// The number of times that the fault was triggered but is not confirmed yet.
     pub pending: u32,
 }
 
@@ -266,7 +266,7 @@ impl Model {
         self.deliveries.is_left_suspended(incarnation)
     }
 
-    /// Returns every pair of a process and a dependency that it has connected to.
+    /// Returns each process together with each dependency that the process has connected to.
     pub fn connected(&self) -> impl Iterator<Item = &(Incarnation, DependencyName)> {
         self.connected.iter()
     }
@@ -299,7 +299,8 @@ impl Model {
     }
 }
 
-/// The model of a history that is being written. Each entry is applied before `append` returns.
+/// A [`Model`] that follows a history while it is being written. The model is updated before
+/// `History::append` returns.
 #[derive(Clone, Default)]
 pub struct LiveModel(Arc<Mutex<Model>>);
 
@@ -315,7 +316,8 @@ impl LiveModel {
         live
     }
 
-    /// Calls the closure with the model. Appending or reading again from the closure deadlocks.
+    /// Calls the closure with the model. The closure must not append to the history or call `read`
+    /// again, because that would deadlock.
     pub fn read<T>(&self, f: impl FnOnce(&Model) -> T) -> T {
         f(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }

@@ -11,8 +11,8 @@ use crate::history::Entry;
 /// The maximum length of an excerpt.
 const MAX_LINES: usize = 10;
 
-/// Formats the cited entries, and fills the remaining lines with earlier events for the same
-/// messages. If no entry is cited, shows the latest notable events.
+/// Formats the `cited` entries, which are the evidence for a failure. If there is room, adds
+/// earlier events for the same messages. If `cited` is empty, shows the latest notable events.
 pub fn failure_excerpt(entries: &[Entry], cited: &[u64]) -> Vec<String> {
     let describe = describer(entries);
     let index_of = |seq: u64| entries.partition_point(|entry| entry.seq < seq);
@@ -28,7 +28,7 @@ pub fn failure_excerpt(entries: &[Entry], cited: &[u64]) -> Vec<String> {
     let messages: BTreeSet<&MessageName> = shown.iter().flat_map(|line| &line.messages).collect();
     let until = cited.last().copied().unwrap_or(u64::MAX);
     let is_relevant = |line: &Line| {
-        // The violation already includes more of the output than this line does.
+        // Skip process output, because the violation's text already shows more of it.
         line.kind != LineKind::OutputTail
             && !cited.contains(&line.seq)
             && match line.importance {

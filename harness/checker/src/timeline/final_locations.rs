@@ -42,7 +42,8 @@ pub struct MessageLocation {
     pub kind: LocationKind,
     /// The name of the queue, process, terminal state or service.
     pub name: String,
-    /// The messages, each with the number of times that it is there.
+    /// The messages, each with a count. A message can be in one location several times, for example
+    /// if it was sent twice.
     pub messages: Vec<(MessageName, u32)>,
 }
 
@@ -206,8 +207,9 @@ fn queue_location(
     (kind, name.clone())
 }
 
-/// Moves queue messages to their dead-letter queue. SQS does this without a call, so the harness
-/// sees only the count. This function assumes that the messages with the most receives were moved.
+/// Moves queue messages to their dead-letter queue. SQS moves messages internally, so the harness
+/// knows only how many were moved. This function assumes that they were the most frequently
+/// received messages.
 fn move_dead_letters<'e>(
     evidence: Evidence<'e>,
     queue_messages: &mut BTreeMap<&'e str, QueueMessage<'e>>,
@@ -249,7 +251,8 @@ fn move_dead_letters<'e>(
     }
 }
 
-/// Returns the location for a queue name on the server, which starts with the rehearsal's prefix.
+/// Returns the location of a queue. `server_name` is the queue's name on the server, including the
+/// rehearsal's prefix.
 pub(super) fn server_queue_location(
     manifest: &Manifest,
     server_name: &str,

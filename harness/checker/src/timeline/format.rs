@@ -7,7 +7,7 @@ use super::{Importance, Line, LineKind};
 /// The way in which a line is highlighted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Highlight {
-    /// A line that a violation or finding cites.
+    /// A line that is evidence for a violation or finding.
     Cited,
     /// A crash, a fault, an outage or an ambiguous observation.
     Critical,
@@ -22,7 +22,8 @@ pub enum Highlight {
 /// The maximum width to which the actor and message columns are padded.
 const MAX_COLUMN_WIDTH: usize = 18;
 
-/// Formats lines as aligned columns. Cited lines start with `▶`, and other critical lines with `!`.
+/// Formats lines as aligned columns. Lines that are evidence for a failure start with `▶`. Other
+/// critical lines start with `!`.
 pub fn format_lines(
     lines: &[&Line],
     is_cited: impl Fn(u64) -> bool,

@@ -17,7 +17,7 @@ pub enum Importance {
     Noise,
     /// A call.
     Normal,
-    /// The progress of a message, such as a delivery or a stage hit.
+    /// The progress of a message, such as being delivered or reaching a stage.
     Notable,
     /// A crash, a fault, an outage or an ambiguous observation.
     Critical,
@@ -35,7 +35,7 @@ pub enum LineKind {
     Client,
     Call,
     Reply,
-    /// A stage hit.
+    /// A process reached a stage.
     Stage,
     /// A queue accepted a message.
     Sent,
@@ -76,7 +76,7 @@ pub struct Line {
     pub at_us: u64,
     pub kind: LineKind,
     pub importance: Importance,
-    /// The name of the acting process or dependency, or `client` or `harness`.
+    /// The name of the process or dependency that acted. This can also be `client` or `harness`.
     pub actor: String,
     pub text: String,
     /// The messages that the entry is about.
@@ -85,7 +85,7 @@ pub struct Line {
     pub process: Option<Incarnation>,
 }
 
-/// The details of a call that the lines of later entries need.
+/// The details of a call that are needed to describe later entries.
 struct CallInfo<'e> {
     call: CallId,
     caller: &'e Caller,
@@ -99,7 +99,8 @@ struct Context<'e> {
     /// The calls, sorted by ID.
     calls: Vec<CallInfo<'e>>,
     faults: HashMap<FaultId, &'e str>,
-    /// The prefix of this run's queue names on the server, without the rehearsal's number.
+    /// The prefix of this run's queue names on the server. In a queue name, the rehearsal's number
+    /// follows this prefix.
     prefix: String,
 }
 
@@ -362,7 +363,7 @@ fn describe_process(event: &Event, context: &Context<'_>) -> Option<LineBuilder>
     })
 }
 
-/// Describes stage hits and polls.
+/// Describes the events in which a process reaches a stage or polls a queue.
 fn describe_handling(event: &Event) -> Option<LineBuilder> {
     use Importance::{Noise, Notable};
     Some(match event {
@@ -454,7 +455,7 @@ fn describe_call(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
         let (caller, messages) = context.call_info(call);
         builder.by_caller(caller).about(messages)
     };
-    // An interrupted poll is noise, because it happens whenever a polling process exits.
+    // An interrupted poll is unimportant, because every polling process causes one when it exits.
     let interrupted = |text: &str, call: CallId| {
         let is_poll = context.call_info(call).1.is_empty();
         let importance = if is_poll { Noise } else { Normal };

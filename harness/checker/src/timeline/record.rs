@@ -1,5 +1,5 @@
-//! The timeline data for the HTML report: lanes, spans and point events. The data is small enough
-//! to keep for every scenario.
+//! The timeline data for the HTML report. A timeline has rows (*lanes*) that show events with a
+//! duration (*spans*) and events without one. The data is small enough to keep for every scenario.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io::{self, Read as _, Write as _};
@@ -18,8 +18,8 @@ use crate::history::{CountSource, Event};
 use rehearsal_core::ids::MessageName;
 use rehearsal_core::redact::{printable, redactor};
 
-/// The maximum number of messages to draw. Each takes 5 kB of memory, or up to 30 kB with its
-/// calls.
+/// The maximum number of messages to draw. Each message takes 5 kB of memory, or up to 30 kB if its
+/// calls are drawn too.
 const MAX_DRAWN_MESSAGES: usize = 500;
 
 /// The timeline of one rehearsal.
@@ -31,10 +31,10 @@ pub struct Record {
     pub(crate) took_us: u64,
     /// The number of entries in the history.
     pub entries: u64,
-    /// All messages in order of appearance. If there are too many to draw, the cited ones come
-    /// first.
+    /// All messages in order of appearance. If there are too many to draw, the messages involved in
+    /// a failure come first.
     pub messages: Vec<MessageName>,
-    /// The number of leading `messages` that are drawn, or `None` if all are.
+    /// How many of the first `messages` are drawn, or `None` if all are drawn.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) drawn_messages: Option<usize>,
     /// The lanes, from top to bottom.
@@ -143,14 +143,14 @@ impl Record {
         Self::with_calls(evidence, &Ledger::new(evidence), &[])
     }
 
-    /// Like [`Record::new`], but reuses an up-to-date ledger and always draws the messages of the
-    /// `cited` entries.
+    /// Like [`Record::new`], but reuses an up-to-date `Ledger`. Messages that appear in the `cited`
+    /// entries are always drawn.
     pub fn with_calls(evidence: Evidence<'_>, ledger: &Ledger, cited: &[u64]) -> Self {
         Self::build(evidence, ledger, cited, |_| true)
     }
 
-    /// Builds a timeline without routine calls. For a scenario that passed, the movement of
-    /// messages is enough.
+    /// Builds a timeline that omits ordinary calls. If a scenario passed, it is enough to show how
+    /// the messages moved.
     pub fn without_calls(evidence: Evidence<'_>, ledger: &Ledger) -> Self {
         Self::build(evidence, ledger, &[], |line| line.kind != LineKind::Call)
     }
@@ -300,7 +300,7 @@ impl Record {
     }
 }
 
-/// Returns whether an event for the messages at these indexes is drawn.
+/// Returns whether to draw an event. `positions` are the indexes of the event's messages.
 pub(super) fn is_drawn(positions: &[usize]) -> bool {
     positions.is_empty()
         || positions

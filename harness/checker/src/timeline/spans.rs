@@ -1,5 +1,5 @@
-//! Builds the timeline's spans: process lifetimes, waiting and in-flight messages, held calls,
-//! outages and pauses.
+//! Builds the timeline's spans, which are events with a duration. Examples are the lifetime of a
+//! process, the time that a message waits in a queue, and an outage.
 
 use std::collections::HashMap;
 
@@ -59,7 +59,7 @@ struct OpenSpan {
     messages: Vec<usize>,
 }
 
-/// The subject of an open span.
+/// Identifies an open span, so that a later event can end it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Key {
     Running(Incarnation),
@@ -76,7 +76,7 @@ struct SpanBuilder<'a, 'l> {
     lanes: &'l mut Lanes,
     positions: &'l HashMap<MessageName, usize>,
     open: HashMap<Key, OpenSpan>,
-    /// The held calls on each lane. They end when the lane's process exits.
+    /// The calls that faults are holding, by lane. Their spans end when the lane's process exits.
     held_by_lane: HashMap<usize, Vec<Key>>,
     spans: Vec<Span>,
     outages: HashMap<FaultId, (DependencyName, String)>,
@@ -136,7 +136,8 @@ fn span(open: OpenSpan, ended: (u64, u64)) -> Span {
     )
 }
 
-/// Returns the lane of a dependency. Polled queue services are grouped with the queues.
+/// Returns the timeline row for a dependency. A queue server that consumers poll is shown next to
+/// its queues.
 pub(super) fn dependency_lane(
     evidence: Evidence<'_>,
     lanes: &mut Lanes,

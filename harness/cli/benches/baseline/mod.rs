@@ -1,5 +1,6 @@
-//! Runs the reference system on the same servers without the harness, either directly or with
-//! Toxiproxy on every connection. It announces no checkpoints, which saves two calls per message.
+//! Runs the reference system without the harness, as a point of comparison. The system uses the
+//! same servers as in a rehearsal, and connects to them directly or through Toxiproxy. Checkpoints
+//! are off, which saves two calls per message.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -127,7 +128,7 @@ fn start_database() -> (ChildGuard, String, SocketAddr) {
     (server, url, address)
 }
 
-/// A process that gets `SIGTERM` when dropped.
+/// A child process that receives `SIGTERM` when this guard is dropped.
 struct ChildGuard(Child);
 
 impl Drop for ChildGuard {

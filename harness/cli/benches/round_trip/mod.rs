@@ -1,5 +1,6 @@
-//! Compares round trips to a server over four routes: direct, through a plain TCP relay, through
-//! Toxiproxy (if `toxiproxy-server` is installed), and through the harness's proxy.
+//! Compares round trips to a server over four routes: direct, through a plain TCP forwarder
+//! (`relay`), through Toxiproxy, and through the harness's proxy. Toxiproxy is skipped unless
+//! `toxiproxy-server` is installed.
 //!
 //! Clients are blocking threads, so only the proxies use the async runtime.
 
@@ -19,7 +20,8 @@ use self::proxies::Toxiproxy;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The routes alternate for this many rounds, so that background load affects them equally.
+/// The number of rounds. The routes take turns in each round, so that background load affects all
+/// of them equally.
 const ROUNDS: usize = 20;
 
 /// The routes to one server.
@@ -30,7 +32,7 @@ pub(crate) struct Routes {
     proxy: Proxy,
     /// The number of round trips per connection in each round.
     round_trips: usize,
-    /// Dropped last, because the proxies run on it.
+    /// The runtime of the proxies. It must be dropped after them.
     _runtime: Runtime,
 }
 

@@ -42,8 +42,8 @@ impl DefaultApplication {
         Ok(Self::with_program(env::current_exe()?))
     }
 
-    /// Runs the command line. Prefer this to calling the generic [`main`](super::main), which would
-    /// be instantiated in your crate and add about 30 seconds to its build.
+    /// Runs the command line. Prefer this method to the generic [`main`](super::main). The compiler
+    /// would instantiate that function in your crate, which adds about 30 seconds to the build.
     pub fn main(&self, arguments: Vec<OsString>, console: &mut Console) -> Exit {
         super::main(self, arguments, console)
     }

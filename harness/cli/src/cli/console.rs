@@ -1,4 +1,4 @@
-//! A command's output streams, terminal settings and signals. Tests substitute their own.
+//! A command's output streams, terminal settings and signals. Tests can replace all of these.
 
 use std::env;
 use std::io::{self, IsTerminal as _, Write};
@@ -27,11 +27,11 @@ pub struct Console {
     pub live: bool,
     /// Whether `err` is a terminal.
     pub err_is_terminal: bool,
-    /// Whether to use color. `None` enables it for terminals only.
+    /// Whether to use color. If `None`, color is used only on terminals.
     pub color: Option<bool>,
     /// The terminal width in columns.
     pub width: Option<usize>,
-    /// Raised by Ctrl-C or SIGTERM.
+    /// The flag that Ctrl-C or SIGTERM sets.
     pub interrupt: Interrupt,
     /// The detected CI system.
     pub ci: Ci,

@@ -17,7 +17,7 @@ pub(super) const EXPLORE: &str = "\
 Examples:
   rehearse explore                               Kill each process at every crash point
   rehearse explore --fault all --process worker  Inject every kind of fault into one process
-  rehearse explore --depth 2 --for 10m           Also test pairs of faults, for 10 minutes";
+  rehearse explore --depth 2 --for 10m           Also test pairs of faults; stop after 10 minutes";
 
 pub(super) const INIT: &str = "\
 Examples:

@@ -115,7 +115,7 @@ fn find(id: &str) -> Result<Page, CommandError> {
     })
 }
 
-/// Returns the most similar ID, preferring those that contain `written`.
+/// Returns the ID that is most similar to `input`. IDs that contain `input` are preferred.
 fn nearest_id(written: &str) -> &'static str {
     let written = written.to_lowercase().replace('_', "-");
     let rank = |id: &&str| (!id.contains(&written), strsim::osa_distance(id, &written));

@@ -37,7 +37,7 @@ pub(super) struct ExploreArguments {
     /// Number of tests to run in parallel [default: two per CPU core]
     #[arg(long, short, value_name = "N", value_parser = super::number::parse_positive)]
     jobs: Option<NonZeroUsize>,
-    /// Run only shard K of N (combine the results with `rehearse merge`)
+    /// Split the tests into N shards and run only shard K (see `rehearse merge`)
     #[arg(long, value_name = "K/N")]
     shard: Option<Shard>,
     /// Resume the interrupted run in this directory, using its original options
@@ -107,7 +107,8 @@ fn to_command_error(error: &ExploreError) -> CommandError {
     };
     let help = match error {
         ExploreError::BaselineFailed { .. } => {
-            Some("fix this first: `explore` compares every test with a run that has no faults")
+            Some("make the system pass without faults first, because `explore` uses that run as the \
+             expected result")
         }
         ExploreError::NothingToCompare => Some(
             "define a terminal state under `terminal` (`rehearse record` suggests one), or \
@@ -122,7 +123,7 @@ fn to_command_error(error: &ExploreError) -> CommandError {
     CommandError { exit, report }
 }
 
-/// Writes a counterexample for each failure and reruns it to confirm the failure.
+/// Writes a counterexample for each failure, and runs each counterexample to confirm that it fails.
 fn confirm_failures(
     arguments: &ExploreArguments,
     suite: &Arc<Suite>,
@@ -309,7 +310,7 @@ fn conclude(
     Ok(exit)
 }
 
-/// Reports the combined results of the shards of an exploration.
+/// Combines the results of all shards and prints the report.
 pub(super) fn merge(
     runs: &[&Path],
     gate: &Gate<PointKind>,

@@ -1,5 +1,5 @@
-//! Generates a glue file for the Cucumber language server, which reads step definitions and
-//! parameter types from TypeScript.
+//! Generates a TypeScript file that declares the steps and parameter types, because the Cucumber
+//! language server can read them in that form. Cucumber calls this a glue file.
 
 use std::fmt::Write as _;
 use std::fs;

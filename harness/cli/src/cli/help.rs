@@ -16,8 +16,15 @@ pub(super) struct CompletionsArguments {
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct TopicArguments {
-    /// Name of a command (`rehearse help` also accepts `manifest`)
+    /// Command to describe, or `manifest` for the manifest reference
     #[arg(value_name = "TOPIC")]
+    topic: Option<String>,
+}
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct ManArguments {
+    /// Command to describe
+    #[arg(value_name = "COMMAND")]
     topic: Option<String>,
 }
 
@@ -41,7 +48,7 @@ pub(super) fn completions(
     write(console, &text)
 }
 
-pub(super) fn man(arguments: &TopicArguments, console: &mut Console) -> Result<Exit, CommandError> {
+pub(super) fn man(arguments: &ManArguments, console: &mut Console) -> Result<Exit, CommandError> {
     let mut command = super::root_command();
     command.build();
     let command = match &arguments.topic {

@@ -22,8 +22,9 @@ pub(super) struct InitArguments {
     process: Vec<String>,
     /// Add a queue server (sqs, redis or amqp) and its queues, such as sqs:orders,shipping
     ///
-    /// For Redis, use redis:jobs for a list, redis:jobs+processing for a list with a processing
-    /// list, or redis:jobs@workers for a stream with a consumer group.
+    /// Redis queues have three forms. `redis:jobs` is a list. `redis:jobs+processing` is a list
+    /// whose in-flight jobs move to the list `processing`. `redis:jobs@workers` is a stream with
+    /// the consumer group `workers`.
     #[arg(long, value_name = "KIND")]
     queue: Option<String>,
     /// Add a database (only postgres is supported)
@@ -32,7 +33,7 @@ pub(super) struct InitArguments {
     /// Add a stub for an external HTTP service (can be repeated)
     #[arg(long, value_name = "NAME")]
     external: Vec<String>,
-    /// Command that sets up a new database, such as a migration (can be repeated)
+    /// Command that sets up a new database, for example by running migrations (can be repeated)
     #[arg(long, value_name = "COMMAND")]
     prepare: Vec<String>,
     /// Set an environment variable for every process (can be repeated)
@@ -53,7 +54,9 @@ pub(super) struct InitArguments {
     /// Overwrite an existing manifest
     #[arg(long)]
     force: bool,
-    /// Do not run the system (complete the manifest later with `rehearse record --write`)
+    /// Write the manifest without running the system
+    ///
+    /// You can complete the manifest later with `rehearse record --write`.
     #[arg(long)]
     no_record: bool,
 }

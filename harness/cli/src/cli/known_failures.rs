@@ -1,4 +1,5 @@
-//! Compares the scenarios of a run with its accepted results.
+//! Implements `--check` and `--accept` for `rehearse run`. `--accept` saves the current failures as
+//! known failures, and `--check` ignores known failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -10,7 +11,7 @@ use super::options::{GateArguments, report_regressions};
 use super::{CommandError, Console, ManifestArgument};
 use crate::accepted::{Accepted, Entry, Subject};
 
-/// The only kind of entry in the accepted-results file of `run`.
+/// The category of an entry in the accepted-results file. `run` has only one category.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum RunSubject {
@@ -30,8 +31,8 @@ impl Subject for RunSubject {
     }
 }
 
-/// The accepted-results files given to `--check` and `--accept`. Each entry is one cause of one
-/// scenario's failure, so a known failure with a new cause is still a regression.
+/// The files given to `--check` and `--accept`. Each entry names a scenario and one reason why it
+/// failed. If the same scenario later fails for a different reason, that is a regression.
 pub(super) struct KnownFailures {
     accepted: Option<Accepted<RunSubject>>,
     /// The file to update, and its current entries.
@@ -39,8 +40,8 @@ pub(super) struct KnownFailures {
 }
 
 impl KnownFailures {
-    /// Reads both files up front, so that `--accept` cannot overwrite the results of another
-    /// command.
+    /// Reads both files before the run starts. This also prevents `--accept` from overwriting a
+    /// file that another command wrote.
     pub(super) fn open(
         gate: &GateArguments,
         manifest: &ManifestArgument,
@@ -132,14 +133,16 @@ fn causes(result: &RunResult) -> Accepted<RunSubject> {
     causes.into_iter().collect()
 }
 
-/// Returns the ID of the violated rule or the finding, or else the number of the failed step.
+/// Returns the ID of the violated rule or the diagnostic. If there is no ID, returns the number of
+/// the failed step.
 fn failure_cause(evidence: &Evidence) -> String {
     let id = evidence.rule.clone().or_else(|| evidence.finding.clone());
     let step = || evidence.step.map(|index| format!("step {}", index + 1));
     id.or_else(step).unwrap_or_else(|| Exit::Failed.to_string())
 }
 
-/// Identifies a scenario. Names are unique within a file, and all repetitions share one key.
+/// Returns a key that identifies a scenario by its file and name. All repetitions from `--repeat`
+/// have the same key.
 fn key(info: &ScenarioInfo) -> String {
     let name = match (info.repetition, info.name.rsplit_once(" (")) {
         (Some(_), Some((name, _repetition))) => name,

@@ -19,14 +19,16 @@ use crate::shards::{Command, Shards};
 #[derive(Clone, Debug, Args)]
 #[command(mut_arg("driver", |driver| driver.hide(true)))]
 pub(super) struct MergeArguments {
-    /// Run directories of the shards, as paths or as names under --reports
+    /// Run directory of each shard, as a path or as a name in the reports directory
     #[arg(value_name = "RUN", required = true)]
     runs: Vec<PathBuf>,
     #[command(flatten)]
     system: SystemArguments,
     #[command(flatten)]
     gate: GateArguments,
-    /// Update the results table in this Markdown file (requires --accept and shards of `mutate`)
+    /// Update the results table in this Markdown file
+    ///
+    /// This option applies only to the results of `mutate`, and requires --accept.
     #[arg(long, value_name = "FILE", requires = "accept")]
     results_page: Option<PathBuf>,
 }
@@ -40,14 +42,15 @@ pub(super) fn merge(
     let shards = Shards::read(&runs.collect::<Vec<_>>()).map_err(CommandError::invalid)?;
     match (shards.check_complete(), shards.command()) {
         (Ok(()), _) => {}
-        // Only warn: `explore` reports the missing tests itself, and does not pass without them.
+        // A warning is enough, because `explore` reports the missing tests itself and does not
+        // pass.
         (Err(missing), Command::Explore) => console.print(&format!("{missing}\n")),
         (Err(missing), _) => return Err(CommandError::invalid(missing)),
     }
     let (runs, results_page) = (shards.directories(), arguments.results_page.as_deref());
     match shards.command() {
         Command::Run | Command::Explore if results_page.is_some() => Err(CommandError::invalid(
-            miette::miette!("`--results-page` can only be used with shards of `mutate`"),
+            miette::miette!("`--results-page` can only be used when merging the results of `mutate`"),
         )),
         Command::Run => merge_runs(&runs, system, gate, console),
         Command::Explore => explore::merge(&runs, &gate.open(&system.manifest)?, console),
@@ -55,7 +58,7 @@ pub(super) fn merge(
     }
 }
 
-/// Writes the reports of all shards of `run` into the directory of a new run.
+/// Combines the shards of `rehearse run`, and writes the reports into a new run directory.
 fn merge_runs(
     runs: &[&Path],
     system: &SystemArguments,

@@ -1,7 +1,7 @@
 //! Parses the command line, runs the command and maps the result to an exit code.
 //!
-//! The code is generic over [`Application`], so a team with custom steps can offer the same
-//! commands.
+//! The commands are generic over [`Application`], so that a program with custom steps can reuse
+//! them.
 
 mod analyze;
 mod application;
@@ -121,7 +121,8 @@ pub trait Application {
     /// If something cannot be removed.
     fn clean(&self, print: &mut dyn FnMut(&str)) -> Result<(), StepError>;
 
-    /// Registers a run for `rehearse serve`. Also returns the search paths for PostgreSQL.
+    /// Registers `rehearse serve` as a run, so that its processes can be cleaned up. Also returns
+    /// the locations to search for PostgreSQL.
     ///
     /// # Errors
     /// If the run cannot be registered.
@@ -155,7 +156,7 @@ enum Command {
     /// Find every crash point, inject a fault at each one and check the result
     #[command(after_long_help = examples::EXPLORE)]
     Explore(explore::ExploreArguments),
-    /// Create a manifest from a Compose file or from options
+    /// Create a manifest from a Compose file or from command-line options
     #[command(after_long_help = examples::INIT)]
     Init(init::InitArguments),
     /// Run the system without faults and suggest missing manifest entries
@@ -179,7 +180,7 @@ enum Command {
     /// Show the timeline of a scenario
     #[command(after_long_help = examples::SHOW)]
     Show(show::ShowArguments),
-    /// Explain a rule or diagnostic ID and how to fix the problem
+    /// Explain a rule or diagnostic, and how to fix the problem it reports
     #[command(after_long_help = examples::EXPLAIN)]
     Explain(explain::ExplainArguments),
     /// Regenerate the reports of an earlier run
@@ -187,7 +188,7 @@ enum Command {
     Report(report::ReportArguments),
     /// Remove processes, containers and files left by earlier runs
     Clean,
-    /// Run the embedded queue or database on its own until you press Ctrl-C
+    /// Start only the embedded queue server or database, and run until you press Ctrl-C
     #[command(after_long_help = examples::SERVE)]
     Serve(serve::ServeArguments),
     /// Print the JSON Schema of the manifest
@@ -198,7 +199,7 @@ enum Command {
     Completions(help::CompletionsArguments),
     /// Print the man page for `rehearse` or one of its commands
     #[command(after_long_help = examples::MAN)]
-    Man(help::TopicArguments),
+    Man(help::ManArguments),
     /// Print help for a command, or the manifest reference
     #[command(after_long_help = examples::HELP)]
     Help(help::TopicArguments),
@@ -213,7 +214,8 @@ struct ManifestArgument {
 }
 
 impl ManifestArgument {
-    /// Returns the given path, or the nearest manifest, or the default file name if there is none.
+    /// Returns the value of `--manifest`, or else the path of the nearest manifest. Falls back to
+    /// the default file name if no manifest exists.
     fn path(&self) -> PathBuf {
         self.manifest
             .clone()

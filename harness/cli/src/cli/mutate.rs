@@ -30,7 +30,7 @@ use crate::shards::{Command, ShardFile};
 /// The values of `--only`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Category {
-    /// Remove the faults from each scenario, to check that they affect its result
+    /// Run each scenario without its faults, to check that it then fails
     Controls,
     /// Enable the bugs listed under `mutants` in the manifest
     Code,
@@ -56,8 +56,10 @@ impl Category {
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct MutateArguments {
-    /// Scenarios to use: feature files, directories, FILE:LINE or @LIST [default: features/ next to
-    /// the manifest]
+    /// Scenarios to use [default: features/ next to the manifest]
+    ///
+    /// Each value is a feature file, a directory or FILE:LINE. Use @LIST to read the values from
+    /// the file LIST, one per line.
     #[arg(value_name = "SELECTION")]
     paths: Vec<String>,
     #[command(flatten)]
@@ -65,42 +67,48 @@ pub(super) struct MutateArguments {
     /// Test only these kinds of mutant, separated by commas [default: all]
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     only: Vec<Category>,
-    /// Use only scenarios that match this tag expression (if repeated, all must match)
+    /// Use only scenarios that match this tag expression
+    ///
+    /// If you repeat this option, a scenario must match every expression.
     #[arg(long, value_name = "EXPRESSION")]
     tags: Vec<String>,
-    /// Test only mutants whose name contains this text (if repeated, any may match)
+    /// Test only mutants whose name contains this text (can be repeated)
     #[arg(long, value_name = "TEXT")]
     mutant: Vec<String>,
-    /// Test each mutant only with the scenarios that target it, if there are any
+    /// Test each mutant only with the scenarios that are expected to catch it
+    ///
+    /// A mutant that has no such scenarios is still tested with the others.
     #[arg(long)]
     targeted_only: bool,
     /// Time to wait for a mutated system to become idle
     ///
-    /// A slow scenario gets at least twice its normal run time. After a timeout, the scenario is
-    /// retried once with three times the limit.
+    /// For a slow scenario, the timeout is raised to at least twice the scenario's normal duration.
+    /// A scenario that times out is retried once, with a timeout that is three times as long.
     #[arg(long, value_name = "DURATION", default_value = "7s", value_parser = parse_idle_timeout)]
     idle_timeout: Duration,
     /// Number of scenarios to run in parallel [default: two per CPU core]
     #[arg(long, short, value_name = "N", value_parser = super::number::parse_positive)]
     jobs: Option<NonZeroUsize>,
-    /// Run only shard K of N (combine the results with `rehearse merge`)
+    /// Split the mutants into N shards and test only shard K (see `rehearse merge`)
     #[arg(long, value_name = "K/N")]
     shard: Option<Shard>,
     #[command(flatten)]
     gate: GateArguments,
-    /// Test only mutants that are new, were not caught, or whose scenario or manifest has changed
-    /// (requires --accept)
+    /// Skip mutants that were already caught (requires --accept)
+    ///
+    /// A mutant is tested again if the manifest or the scenario that caught it has changed.
     #[arg(long, requires = "accept")]
     stale: bool,
-    /// Check that this accepted-results file is up to date, without running anything [default: same
-    /// as --check]
+    /// Check that the results saved in FILE are up to date, without running any tests
+    ///
+    /// FILE has the same default as for --check.
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE,
         group = "accepted-results", conflicts_with_all = ["check", "shard", "paths", "only", "mutant", "tags"])]
     current: Option<PathBuf>,
-    /// Markdown file with a results table, which --accept updates and --current checks
+    /// Markdown file that contains a table of the results
     ///
-    /// The table goes between `<!-- mutation results: SYSTEM -->` and `<!-- end of mutation results
-    /// -->`.
+    /// --accept updates the table, and --current checks that it is up to date. Mark the table's
+    /// position with `<!-- mutation results: SYSTEM -->` and `<!-- end of mutation results -->`.
     #[arg(long, value_name = "FILE", requires = "accepted-results")]
     results_page: Option<PathBuf>,
     /// Seed for the random number generator
@@ -126,17 +134,18 @@ struct ResultsGate<'a> {
     results_page: Option<&'a Path>,
 }
 
-/// Describes which mutants a run covered, so that removed mutants can be distinguished from untested ones.
+/// The mutants that a run covered. This shows whether a mutant without a result was removed or was
+/// just not tested.
 struct Coverage {
-    /// The kinds for which every mutant was tested.
+    /// The mutant kinds that were tested completely.
     complete_kinds: Vec<MutantKind>,
-    /// The kinds for which the run listed every mutant, tested or not, and the names of those
-    /// mutants.
+    /// The kinds whose mutants were all generated, and the names of those mutants. Includes mutants
+    /// that were not tested.
     known: Option<(Vec<MutantKind>, BTreeSet<String>)>,
 }
 
 impl<'a> ResultsGate<'a> {
-    /// Validates the files up front, so that a long run is not wasted.
+    /// Validates the files before the run starts, so that a bad path does not waste a long run.
     fn new(
         gate: &GateArguments,
         manifest: &'a ManifestArgument,
@@ -320,7 +329,7 @@ pub(super) fn mutate<A: Application>(
     results_gate.apply(&results, &coverage, console)
 }
 
-/// Reports the combined results of the shards of a mutation run.
+/// Combines the results of all shards and prints the report.
 pub(super) fn merge(
     runs: &[&Path],
     system: &SystemArguments,
@@ -443,12 +452,13 @@ fn to_command_error(error: &MutateError) -> CommandError {
             "{error}"
         )),
         MutateError::NoEffect { .. } => CommandError::invalid(miette::miette!(
-            help = "set the variable that enables it under `mutants` in the manifest, such as \
-             `environment: { MUTANT: \"${{mutant}}\" }`",
+            help = "under `mutants` in the manifest, set the environment variable that enables the \
+             mutant, such as `environment: { MUTANT: \"${{mutant}}\" }`",
             "{error}"
         )),
         MutateError::NoMutants => CommandError::invalid(miette::miette!(
-            help = "check `--only` and `--mutant`; controls also need at least one scenario with a fault",
+            help = "check the values of `--only` and `--mutant`; `--only controls` needs at least one \
+             scenario that injects a fault",
             "{error}"
         )),
         MutateError::Manifest(error) => {

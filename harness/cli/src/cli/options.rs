@@ -21,7 +21,8 @@ pub(super) struct SystemArguments {
     /// manifest]
     #[arg(long, value_name = "DIR")]
     pub(super) reports: Option<PathBuf>,
-    /// Run the system as host `processes` or in `containers` [default: the manifest's `driver`]
+    /// How to run the system: `processes` (on the host) or `containers` [default: the manifest's
+    /// `driver`]
     #[arg(long, value_name = "DRIVER")]
     pub(super) driver: Option<DriverKind>,
 }
@@ -69,13 +70,16 @@ impl SystemArguments {
 /// Options that compare results with an accepted-results file, or update that file.
 #[derive(Clone, Debug, Args)]
 pub(super) struct GateArguments {
-    /// Fail only if a result is worse than in this accepted-results file
+    /// Fail only on regressions from the results saved in FILE
     ///
-    /// The default file is relative to the manifest: rehearsal-accepted.json for `run`,
-    /// rehearsal-explored.json for `explore`, and features/rehearsal-mutants.json for `mutate`.
+    /// FILE defaults to rehearsal-accepted.json for `run`, rehearsal-explored.json for `explore`,
+    /// and features/rehearsal-mutants.json for `mutate`. These paths are relative to the manifest's
+    /// directory.
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE)]
     pub(super) check: Option<PathBuf>,
-    /// Save the results to this accepted-results file [default: same as --check]
+    /// Save the results to FILE, for later comparison with --check
+    ///
+    /// FILE has the same default as for --check.
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = DEFAULT_FILE, group = "accepted-results")]
     pub(super) accept: Option<PathBuf>,
 }

@@ -1,5 +1,5 @@
-//! Applies a profile from the manifest. The command line and environment variables take precedence
-//! over it.
+//! Applies a profile: a named set of options in the manifest. Command-line arguments and
+//! environment variables override the profile.
 
 use std::ffi::OsString;
 
@@ -11,7 +11,7 @@ use super::{Application, Arguments, Command, CommandError};
 
 /// The reason that parsing did not produce a command to run.
 pub(super) enum ParseError {
-    /// The arguments are invalid, or request help or the version.
+    /// The arguments are invalid, or the user passed `--help` or `--version`.
     Clap(clap::Error),
     /// The profile is unknown, or the manifest cannot be loaded.
     Profile(CommandError),
@@ -23,7 +23,8 @@ impl From<clap::Error> for ParseError {
     }
 }
 
-/// Parses the arguments. If they select a profile, adds its options and parses them again.
+/// Parses the arguments. If they select a profile, adds the profile's options to the arguments and
+/// parses again.
 pub(super) fn parse<A: Application>(
     application: &A,
     command: impl Fn() -> clap::Command,

@@ -103,7 +103,8 @@ fn save(
     Ok(format!("wrote {}\n", path.display()))
 }
 
-/// Records the system repeatedly until a round adds nothing to the manifest.
+/// Runs the system and adds entries to the manifest, and repeats this until there is nothing more
+/// to add.
 pub(super) fn record_rounds<A: Application>(
     application: &A,
     path: &Path,

@@ -17,7 +17,7 @@ const TOPIC_COMMANDS: [&str; 2] = ["help", "man"];
 #[derive(Debug, Default)]
 pub(super) struct Rewritten {
     pub(super) args: Vec<OsString>,
-    /// One warning for each distinct old spelling that was replaced.
+    /// One warning for each old spelling that was used.
     pub(super) warnings: Vec<String>,
 }
 
@@ -52,7 +52,8 @@ impl Rewritten {
     fn rewrite_args(&mut self, command: &Command, args: Vec<OsString>) -> Vec<OsString> {
         let scope = command.get_name();
         let mut output = Vec::new();
-        // The previous argument, if it is a flag that may take the current one as its value.
+        // Holds the previous argument if it is a flag, because the current argument may be its
+        // value.
         let mut previous_flag: Option<OsString> = None;
         let mut after_separator = false;
         for arg in args {
@@ -75,8 +76,8 @@ impl Rewritten {
         output
     }
 
-    /// Turns environment variables with an old name or value into flags. The order of precedence is
-    /// the command line, the new variable, then the old variable.
+    /// Converts environment variables to flags if they use an old name or value. The command line
+    /// overrides both variables, and the new variable overrides the old one.
     fn push_variables(
         &mut self,
         command: &Command,
@@ -105,7 +106,7 @@ impl Rewritten {
             let Some(value) = value else { continue };
             let value = self.replace_values(scope, flag.as_ref(), &value);
             if current.as_ref() == Some(&value) {
-                // Nothing is outdated, so clap can read the variable itself.
+                // The variable's name and value are both current, so clap can read it directly.
                 continue;
             }
             match (option.get_action().takes_values(), value.to_str()) {

@@ -15,7 +15,9 @@ pub(super) struct ReportArguments {
     /// Directory of the run, such as reports/latest
     #[arg(value_name = "RUN")]
     run: PathBuf,
-    /// Write only this report: html, junit, json, markdown, messages or rerun (FILE `-` is stdout)
+    /// Write only this report (can be repeated)
+    ///
+    /// KIND is html, junit, json, markdown, messages or rerun. Use `-` as FILE to write to stdout.
     #[arg(long, value_name = "KIND=FILE")]
     report: Vec<String>,
 }

@@ -28,14 +28,16 @@ pub(super) struct RunArguments {
     selection: SelectionArguments,
     #[command(flatten)]
     pub(super) system: SystemArguments,
-    /// Use the options of this profile, defined under `profiles` in the manifest
+    /// Use the options from this profile, which the manifest defines under `profiles`
     #[arg(long, value_name = "NAME")]
     pub(super) profile: Option<String>,
-    /// Number of scenarios to run in parallel [default: two per CPU core, plus up to four while
-    /// others are idle]
+    /// Number of scenarios to run in parallel [default: two per CPU core]
+    ///
+    /// Without this option, up to four extra scenarios can start while running scenarios are
+    /// waiting.
     #[arg(long, short, value_name = "N", value_parser = super::number::parse_positive)]
     jobs: Option<NonZeroUsize>,
-    /// Stop starting scenarios after N have not passed [default N: 1]
+    /// Stop starting new scenarios once N scenarios have not passed (N defaults to 1)
     #[arg(
         long,
         value_name = "N",
@@ -48,16 +50,19 @@ pub(super) struct RunArguments {
     /// Run each scenario N times and report flaky ones
     #[arg(long, value_name = "N", value_parser = super::number::parse_positive, default_value = "1")]
     repeat: NonZeroUsize,
-    /// Write an extra report: html, junit, json, markdown, messages or rerun (FILE `-` is stdout)
+    /// Write an additional report (can be repeated)
+    ///
+    /// KIND is html, junit, json, markdown, messages or rerun. Use `-` as FILE to write to stdout.
     #[arg(long, value_name = "KIND=FILE")]
     report: Vec<String>,
-    /// Keep the full logs and history of these scenarios: all, failed or none
+    /// Scenarios whose full logs and history are kept: all, failed or none
     ///
-    /// Scenarios that did not pass are always kept in full. For a passing scenario, `failed` keeps
-    /// the compressed history and the report data, and `none` keeps only the report data.
+    /// This option affects only passing scenarios; the files of other scenarios are always kept.
+    /// With `failed`, a passing scenario keeps its compressed history and its report data. With
+    /// `none`, it keeps only its report data.
     #[arg(long, value_name = "WHICH", default_value = "failed")]
     keep: Keep,
-    /// Wait for visibility timeouts and similar delays instead of skipping them
+    /// Wait for visibility timeouts and similar delays in real time instead of skipping ahead
     #[arg(long)]
     real_time: bool,
     /// List the selected scenarios without running them
@@ -125,7 +130,7 @@ fn check_report_paths(requests: &[ReportRequest], reports: &Path) -> Result<(), 
     Ok(())
 }
 
-/// Checks that the reports directory is writable, so that a long run is not wasted.
+/// Checks that the reports directory is writable, so that a long run does not fail at the very end.
 fn check_writable(reports: &Path) -> Result<(), CommandError> {
     let result = std::fs::create_dir_all(reports).and_then(|()| {
         let mut probe = tempfile::tempfile_in(reports)?;
@@ -149,8 +154,8 @@ pub(super) fn run<A: Application>(
     let reports_directory = arguments.system.reports();
     check_report_paths(&requests, &reports_directory)?;
     let known_failures = KnownFailures::open(&arguments.gate, &arguments.system.manifest)?;
-    let (scenarios, is_whole_suite) = match arguments.selection.pick(&arguments.system.manifest)? {
-        Picked::Scenarios(scenarios, is_whole_suite) => (scenarios, is_whole_suite),
+    let (scenarios, is_full_suite) = match arguments.selection.pick(&arguments.system.manifest)? {
+        Picked::Scenarios(scenarios, is_full_suite) => (scenarios, is_full_suite),
         Picked::EmptyRerunList(path) => return Ok(report_empty_rerun_list(&path, console)),
     };
     if arguments.list {
@@ -164,7 +169,7 @@ pub(super) fn run<A: Application>(
         .compile()
         .map_err(|errors| CommandError::harness_error(miette::miette!("{errors}")))?;
     let run = Arc::new(RunInfo {
-        is_full_suite: is_whole_suite,
+        is_full_suite,
         real_time: arguments.real_time,
         ..arguments.system.new_run(&project.system(), arguments.seed)
     });
@@ -190,7 +195,7 @@ pub(super) fn run<A: Application>(
             .write(&run.directory)
             .map_err(CommandError::harness_error)?;
     }
-    let mut reports = reports(arguments, &run, (requests, is_whole_suite), console);
+    let mut reports = reports(arguments, &run, (requests, is_full_suite), console);
     let interrupt = console.interrupt.clone();
     let result = rehearse(
         &Arc::new(project),
@@ -243,7 +248,7 @@ fn runnable<P: Project>(
 fn reports(
     arguments: &RunArguments,
     run: &RunInfo,
-    (requests, is_whole_suite): (Vec<ReportRequest>, bool),
+    (requests, is_full_suite): (Vec<ReportRequest>, bool),
     console: &mut Console,
 ) -> Reports {
     let rerun = RerunCommand::Rehearse {
@@ -279,10 +284,11 @@ fn reports(
     if piped {
         console.err = Box::new(progress.clone());
     }
-    // The terminal report comes last, so that the files exist by the time it prints their paths.
+    // Add the terminal report last. It prints the paths of the other reports, so those files must
+    // already exist.
     wanted
         .into_reports(run)
-        .with(Rerun::new(arguments.system.reports().join("rerun.txt")).partial(!is_whole_suite))
+        .with(Rerun::new(arguments.system.reports().join("rerun.txt")).partial(!is_full_suite))
         .with(Terminal::new(progress, options))
 }
 

@@ -13,21 +13,24 @@ use crate::shards::{Command, ShardFile};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct SelectionArguments {
-    /// Feature files, directories, FILE:LINE, or @LIST for a file that lists one of these per line
-    /// [default: features/ next to the manifest]
+    /// Scenarios to select [default: features/ next to the manifest]
+    ///
+    /// Each value is a feature file, a directory or FILE:LINE. Use @LIST to read the values from
+    /// the file LIST, one per line.
     #[arg(value_name = "SELECTION")]
     paths: Vec<String>,
-    /// Select scenarios by tag expression, such as '@slow and not @docker' (if repeated, all must
-    /// match)
+    /// Select scenarios by tag expression, such as '@slow and not @docker'
+    ///
+    /// If you repeat this option, a scenario must match every expression.
     #[arg(long, short, value_name = "EXPRESSION")]
     tags: Vec<String>,
-    /// Select scenarios whose name matches this pattern (if repeated, any may match)
+    /// Select scenarios whose name matches this regular expression (can be repeated)
     #[arg(long, short, value_name = "REGEX")]
     name: Vec<String>,
-    /// Select only shard K of N (combine the results with `rehearse merge`)
+    /// Split the scenarios into N shards and select only shard K (see `rehearse merge`)
     #[arg(long, value_name = "K/N")]
     shard: Option<String>,
-    /// Order in which scenarios start: defined or random:SEED
+    /// Order in which scenarios start: `defined` (as written) or `random:SEED`
     #[arg(long, value_name = "ORDER", default_value = "defined")]
     order: String,
 }
@@ -60,8 +63,8 @@ impl SelectionArguments {
         }
     }
 
-    /// Like [`Self::pick`], but allows a missing features directory, because `explore` needs no
-    /// scenarios.
+    /// Like [`Self::pick`], but allows a missing features directory. A project that only uses
+    /// `explore` has no scenarios.
     pub(super) fn pick_if_any(&self, manifest: &ManifestArgument) -> Result<Picked, CommandError> {
         if self.paths.is_empty() && !manifest.sibling(FEATURES).exists() {
             return Ok(Picked::Scenarios(Vec::new(), true));
@@ -160,7 +163,7 @@ fn to_command_error(error: SelectionError) -> CommandError {
     }
 }
 
-/// Returns the command that `path` is probably a typo of.
+/// Returns the name of a command if `path` looks like a misspelling of that name.
 fn similar_command(path: &Path) -> Option<String> {
     let word = path.to_str()?;
     let command = super::Arguments::command();
@@ -168,7 +171,7 @@ fn similar_command(path: &Path) -> Option<String> {
         .get_subcommands()
         .map(|command| command.get_name().to_owned())
         .collect();
-    // Allow fewer typos in short names, which resemble many words.
+    // Allow fewer typos in short names, because many unrelated words are close to them.
     let max_distance = |name: &String| if name.len() > 3 { 2 } else { 1 };
     let near = |name: &String| strsim::damerau_levenshtein(name, word) <= max_distance(name);
     names.into_iter().find(near)

@@ -22,16 +22,20 @@ use super::{CommandError, Console, ManifestArgument};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ShowArguments {
-    /// A scenario's directory or `history.jsonl`, or a run's directory to show its failures
+    /// Path to a scenario directory, history file or run directory
+    ///
+    /// For a run directory, the command shows the scenarios that did not pass.
     #[arg(value_name = "HISTORY")]
     history: PathBuf,
-    /// Show only the steps and the entries for this message
+    /// Show only timeline entries for this message (steps are always shown)
     #[arg(long, value_name = "NAME")]
     message: Option<String>,
-    /// Show only the steps and the entries for this process, such as worker, worker-1 or worker-1#2
+    /// Show only timeline entries for this process (steps are always shown)
+    ///
+    /// NAME is a role (worker), an instance (worker-1) or an incarnation (worker-1#2).
     #[arg(long, value_name = "NAME")]
     process: Option<String>,
-    /// Show all entries near the one with this number
+    /// Show all timeline entries around sequence number SEQ
     #[arg(long, value_name = "SEQ")]
     around: Option<u64>,
     /// Include calls, connections, polls and other details
@@ -41,7 +45,7 @@ pub(super) struct ShowArguments {
     manifest: ManifestArgument,
 }
 
-/// The number of entries that `--around` shows on each side.
+/// The number of entries that `--around` shows before and after the given entry.
 const CONTEXT_ENTRIES: u64 = 20;
 
 pub(super) fn show(arguments: &ShowArguments, console: &mut Console) -> Result<Exit, CommandError> {
@@ -81,8 +85,8 @@ fn open_source(path: &Path) -> Result<Source, CommandError> {
         .map_err(CommandError::invalid)
 }
 
-/// Renders the failures of a run: the full timeline if there is one failure, or else an excerpt of
-/// each.
+/// Renders the failures of a run. If only one scenario failed, shows its full timeline. Otherwise,
+/// shows an excerpt from each failed scenario.
 fn render_run(
     recorded: &Recorded,
     arguments: &ShowArguments,
@@ -170,7 +174,8 @@ fn render_timeline(
     Ok(text)
 }
 
-/// Selects the lines to show. Lines cited as evidence are shown even if they are minor details.
+/// Selects the lines to show. Lines in `cited` explain the failure, so they are shown even if they
+/// are minor details.
 fn choose<'l>(
     lines: &'l [Line],
     cited: &BTreeSet<u64>,
@@ -225,7 +230,7 @@ fn choose<'l>(
         let around = arguments
             .around
             .is_none_or(|seq| line.seq.abs_diff(seq) <= CONTEXT_ENTRIES);
-        // When filtering by message or process, individual calls are useful too.
+        // A message or process filter leaves few lines, so there is room to show individual calls.
         let min_weight = match (&arguments.message, &arguments.process) {
             (None, None) => Importance::Notable,
             _ => Importance::Normal,

@@ -13,14 +13,17 @@ use super::{Application, CommandError, Console, ManifestArgument, glue};
 pub(super) struct StepsArguments {
     #[command(flatten)]
     manifest: ManifestArgument,
-    /// Show only steps and names that match all of these words
+    /// Show only steps that match every word
+    ///
+    /// The words also filter the list of names from the manifest, such as stages and processes.
     #[arg(value_name = "WORD")]
     words: Vec<String>,
     /// Print the steps as JSON
     #[arg(long)]
     json: bool,
-    /// Write DIR/rehearse.steps.ts, which the Cucumber language server uses for completion and
-    /// checks in your editor
+    /// Write DIR/rehearse.steps.ts, which enables step completion in your editor
+    ///
+    /// The Cucumber language server reads this file.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["json", "words"])]
     glue: Option<PathBuf>,
 }
@@ -79,7 +82,7 @@ pub(super) fn steps<A: Application>(
     } else {
         let mut text = list(&steps);
         let mut found = !steps.is_empty();
-        // The names in the placeholder manifest would mean nothing to the user.
+        // Do not list names from the placeholder manifest, because they are not the user's.
         let named = library.names().filter(|_| !has_no_manifest);
         for (kind, names) in named {
             let doc = |name: &str| {
@@ -122,7 +125,8 @@ pub(super) fn steps<A: Application>(
     Ok(Exit::Passed)
 }
 
-/// Formats the names of one parameter type: on one line, or one per line if they have descriptions.
+/// Formats the possible values of one step parameter. Values with descriptions get one line each.
+/// Otherwise, all values share a line.
 fn format_names(kind: &str, names: &[&String], doc: impl Fn(&str) -> String) -> String {
     if names.iter().all(|name| doc(name).is_empty()) {
         let names: Vec<&str> = names.iter().map(|name| name.as_str()).collect();

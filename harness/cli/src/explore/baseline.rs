@@ -1,8 +1,9 @@
-//! The baseline: the durable state that a system produces without faults.
+//! The baseline: the durable state that a system produces without faults. Durable state means table
+//! rows, external writes and queue messages.
 //!
 //! Two rehearsals without faults are compared to find out which state is deterministic. If a column
-//! differs between them, tests only check that it has a value. If a table, service or queue differs
-//! in size, it is not compared at all.
+//! differs between the two runs, tests only check that the column has a value. If a table, service
+//! or queue differs in size, tests do not compare it at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,14 +27,14 @@ pub(super) struct Baseline {
     ignored: BTreeSet<String>,
     /// Tables that are compared in full, including rows that contain no message ID.
     whole_tables: BTreeSet<String>,
-    /// The writes of the baseline run.
+    /// How often the baseline run made each write.
     pub(super) written: WriteCounts,
-    /// Tables that hold both message data and a process's own bookkeeping.
+    /// Tables that hold both message data and unrelated data, such as heartbeats.
     pub(super) mixed_tables: BTreeSet<String>,
     /// Whether the durable state changed after the system first appeared idle.
     pub(super) has_late_writes: bool,
-    /// After deleting a message, a worker counts as idle once it has done nothing but poll for this
-    /// long. `None` uses the default.
+    /// How long a worker must do nothing but poll after deleting a message before it counts as
+    /// idle. `None` uses the default.
     pub(super) idle_after: Option<Duration>,
 }
 
@@ -63,8 +64,8 @@ impl Baseline {
                 baseline.excluded.insert(Store::Table(table.clone()));
                 continue;
             }
-            // If no row contains a message ID, use all rows: a test may have to compare the whole
-            // table (see `for_trial`).
+            // If no row contains a message ID, use all rows, because `for_trial` may later decide
+            // to compare the whole table.
             let row_values = |durable| values(&rows(durable, table, whole || one.is_empty()));
             let wanted = |column: &str| !baseline.ignored.contains(&format!("{table}.{column}"));
             let mask = Mask::common(&row_values(&first), &row_values(second), &wanted);
@@ -94,7 +95,8 @@ impl Baseline {
         self.whole_tables.contains(table)
     }
 
-    /// Returns the baseline for one test, extended with the tables that only that test wrote to.
+    /// Returns the baseline to use for one test. If the test wrote to a table that the baseline did
+    /// not, and no row contains a message ID, that table is compared in full.
     pub(super) fn for_trial(&self, durable: &DurableState, survey: &[SurveyedCall]) -> Self {
         let written = WriteCounts::from_sites(survey.iter().filter(|site| site.has_id));
         let extra_tables = durable.tables.iter().filter(|table| {
@@ -126,7 +128,7 @@ impl Baseline {
         differences
     }
 
-    /// Returns whether processing a message leaves no trace in the compared state.
+    /// Returns whether the compared state is empty. If it is, a lost message cannot be detected.
     pub(super) fn is_empty(&self) -> bool {
         let empty = DurableState {
             queues: self
@@ -184,7 +186,8 @@ impl Baseline {
             .collect()
     }
 
-    /// Compares durable state with the baseline, ignoring the `excused` messages on both sides.
+    /// Compares `actual` with the baseline. Data that belongs to the `excused` messages is ignored
+    /// in both.
     pub(super) fn differences(
         &self,
         actual: &DurableState,
@@ -252,7 +255,8 @@ impl Baseline {
         let whole = self.is_whole(table);
         let known = !rows(&self.durable, table, whole).is_empty();
         let compared = self.columns.get(table).filter(|_| known);
-        // A row without a message ID may belong to an excused message, so it cannot be compared.
+        // A row without a message ID might belong to an excused message, so skip such rows if any
+        // message is excused.
         let mut rows = rows(durable, table, whole && excused.is_empty());
         rows.retain(|row| !excused.iter().any(|message| row.messages.contains(message)));
         compared.unwrap_or(&Mask::Exact).lines(&values(&rows))

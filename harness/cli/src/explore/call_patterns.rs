@@ -1,4 +1,4 @@
-//! Infers a system's call patterns from the baseline runs.
+//! Analyzes the calls of the baseline runs to learn how the system uses its queues and tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use rehearsal_engine::rehearsal::SurveyedCall;
 
 use super::trial::Trial;
 
-/// Queue calls grouped by their effect, independent of the protocol.
+/// The queue calls that received, deleted or released a message, for any queue protocol.
 #[derive(Default)]
 pub(super) struct QueueCalls {
     pub(super) receives: BTreeSet<CallId>,
@@ -41,7 +41,7 @@ impl QueueCalls {
     }
 }
 
-/// Counts the calls that belong to a message, and tracks which of them were committed.
+/// How often each call was made while processing a message, and which calls committed data.
 #[derive(Clone, Debug, Default)]
 pub(super) struct WriteCounts {
     counts: BTreeMap<NormalizedCall, usize>,
@@ -81,9 +81,12 @@ impl WriteCounts {
             .any(|normalized| normalized.writes_to(table))
     }
 
-    /// Returns whether a write to the table was repeated: the table has more commits than in the
-    /// baseline, and one of the baseline's writes ran more often. Rollbacks and compensating
-    /// statements do not count.
+    /// Returns whether this run repeated a write to `table`.
+    ///
+    /// Two counts must be higher than in `baseline`: the number of commits to the table, and the
+    /// number of times that one of the baseline's statements ran. The first condition rules out
+    /// writes that were rolled back. The second rules out statements that only undo an earlier
+    /// write.
     pub(super) fn repeats(&self, baseline: &Self, table: &str) -> bool {
         let is_repeated = |(normalized, times): (&NormalizedCall, _)| {
             normalized.writes_to(table) && self.counts.get(normalized) > Some(times)
@@ -120,12 +123,12 @@ fn phases(table: &str, trial: &Trial) -> BTreeSet<Phase> {
     phases
 }
 
-/// Finds the tables that are written for messages but whose rows contain no message ID, such as
-/// balances and counters.
+/// Finds aggregate tables, such as balances and counters. Processing a message updates these
+/// tables, but their rows contain no message ID.
 ///
-/// Returns two sets: the tables that can be compared, and those that cannot because they also hold
-/// bookkeeping that changes on every restart. Seed rows that are identical on each start do not
-/// count as bookkeeping.
+/// Returns the tables that can be compared, followed by those that cannot. A table cannot be
+/// compared if a process also writes to it while idle. The same applies to writes at startup,
+/// unless both runs end with identical rows.
 pub(super) fn aggregate_tables(trials: [&Trial; 2]) -> (BTreeSet<String>, BTreeSet<String>) {
     let tables = trials[0].durable.tables.iter().filter(|table| {
         trials.iter().all(|trial| {
@@ -144,8 +147,11 @@ pub(super) fn aggregate_tables(trials: [&Trial; 2]) -> (BTreeSet<String>, BTreeS
     })
 }
 
-/// Returns whether deleting a message is always the last write for it, ignoring timers. If so, a
-/// worker is assumed to do no further work after a delete, even with faults.
+/// Returns whether workers always delete a message after their last write. Periodic background
+/// writes are ignored.
+///
+/// If this holds without faults, tests assume that a worker is also done after a delete when faults
+/// are injected.
 pub(super) fn deletes_last(trial: &Trial) -> bool {
     let QueueCalls {
         receives, deletes, ..

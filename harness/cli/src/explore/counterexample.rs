@@ -19,7 +19,7 @@ use super::results::Outcome;
 /// The expected contents of a table, service or queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expected {
-    /// The kind and name of the store, such as `table parcels`.
+    /// The table, service or queue, such as `table parcels`.
     pub store: String,
     /// The contents in the baseline.
     pub lines: Vec<String>,
@@ -43,8 +43,8 @@ impl Expected {
                     _ => baseline.expected(store),
                 },
             })
-            // Drop expectations that contain a secret. Request paths do not support wildcards, so a
-            // redacted path could never match.
+            // Drop expectations that contain a secret. The secret would be redacted in the feature
+            // file, and a redacted request path could never match.
             .filter(|it| it.lines.iter().all(|line| redactor().text(line) == *line))
             .collect()
     }
@@ -54,11 +54,11 @@ impl Expected {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RerunResult {
-    /// It failed again.
+    /// The counterexample failed again.
     Confirmed,
-    /// It passed, so the failure is not deterministic.
+    /// The counterexample passed, so the failure is not deterministic.
     Flaky,
-    /// It could not run, or its verdict was inconclusive.
+    /// The counterexample could not run, or its verdict was inconclusive.
     Inconclusive,
 }
 
@@ -66,7 +66,8 @@ pub enum RerunResult {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Rerun {
     pub feature: PathBuf,
-    /// The extra `rehearse` arguments that run it on the same deployment.
+    /// The extra `rehearse` arguments needed to run the counterexample with the same manifest and
+    /// driver.
     #[serde(default)]
     pub arguments: Vec<String>,
     pub result: RerunResult,
@@ -167,7 +168,7 @@ fn feature(outcome: &Outcome) -> String {
     text
 }
 
-/// Returns the steps that inject the fault of a test.
+/// Returns the Gherkin steps that inject a test's fault.
 fn fault_steps(point: &Point) -> Vec<String> {
     let crash_point = &point.group.crash_point;
     let target = crash_point

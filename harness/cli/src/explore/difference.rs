@@ -17,7 +17,7 @@ pub struct Difference {
     pub unexpected: Vec<String>,
 }
 
-/// A store of durable state.
+/// A table, service or queue that holds durable state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Store {
     /// The rows of a table.
@@ -29,7 +29,7 @@ pub enum Store {
 }
 
 impl Difference {
-    /// Compares two multisets. Returns `None` if they are equal.
+    /// Compares two lists, ignoring order but not duplicates. Returns `None` if they are equal.
     pub(super) fn between(store: Store, expected: &[String], actual: &[String]) -> Option<Self> {
         let mut counts: BTreeMap<&String, i64> = BTreeMap::new();
         for item in expected {
@@ -56,8 +56,8 @@ impl Difference {
         })
     }
 
-    /// Returns whether an event may have caused the difference, by writing to this store or by
-    /// dropping a message whose work is missing.
+    /// Returns whether `event` may have caused the difference. That is the case if the event wrote
+    /// to this store, or if it may have dropped a message whose data is missing.
     pub(super) fn is_explained_by(&self, event: &Event) -> bool {
         match (&self.store, event) {
             (
@@ -77,13 +77,14 @@ impl Difference {
                 },
             ) => dependency.as_str() == service,
             (Store::Queue(_), Event::Sent { .. }) => true,
-            // Cite these events so that the excerpt extends to the point where the work was lost.
+            // Include deletes and faults, so that the history excerpt shows where the work was
+            // lost.
             (_, Event::Deleted { .. } | Event::Confirmed { .. }) => self.unexpected.is_empty(),
             _ => false,
         }
     }
 
-    /// Classifies this difference on its own.
+    /// Returns the test result that this difference alone would cause.
     pub(super) fn mark(&self) -> Mark {
         match (
             &self.store,

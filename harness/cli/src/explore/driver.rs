@@ -1,4 +1,5 @@
-//! Runs an exploration: two baseline rehearsals, then one rehearsal per test.
+//! Runs `rehearse explore`: first two baseline rehearsals without faults, then one rehearsal per
+//! test. A test injects a fault at one crash point.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -44,7 +45,7 @@ pub struct Request {
     pub seed: u64,
     /// The directory for results and histories.
     pub directory: PathBuf,
-    /// The outcomes of a resumed run, by [`Point::key`].
+    /// The outcomes from the run that is being resumed, keyed by [`Point::key`].
     pub done: BTreeMap<String, Outcome>,
 }
 
@@ -67,14 +68,14 @@ pub enum ExploreError {
         /// The closest known name.
         nearest: Option<String>,
     },
-    /// Every test would pass, regardless of what the system does.
+    /// No state can be compared, so every test would pass regardless of what the system does.
     #[error(
         "cannot detect lost messages: processing a message changes none of the compared tables, \
          services or queues, and the manifest has no terminal state"
     )]
     NothingToCompare,
     /// There is nothing to test.
-    #[error("found no crash points{}: no process made a call that supports the selected faults", .target.as_ref().map(|name| format!(" for {name}")).unwrap_or_default())]
+    #[error("found no crash points{}: the selected faults do not apply to any call that the processes made", .target.as_ref().map(|name| format!(" for {name}")).unwrap_or_default())]
     NoPoints {
         /// The target message.
         target: Option<MessageName>,
@@ -121,7 +122,7 @@ pub struct Exploration {
     pub duration: Duration,
     /// The duration of the baseline.
     pub baseline_time: Duration,
-    /// The number of tests in this run, excluding resumed results.
+    /// The number of tests that ran, excluding results reused from an earlier run.
     pub tested: usize,
     pub interrupted: bool,
 }
@@ -165,7 +166,8 @@ pub fn explore(
     let started = Instant::now();
     let (before, planned) = (outcomes.len(), pending.len());
     let deadline = request.until.map(|until| started + until);
-    // Test pairs last, so that they can be skipped if one of their faults already fails alone.
+    // Test pairs of faults last. A pair can then be skipped if one of its faults already causes a
+    // failure alone.
     let (singles, pairs): (Vec<_>, Vec<_>) = pending
         .into_iter()
         .partition(|(_, point)| point.then.is_none());
@@ -203,11 +205,11 @@ pub fn explore(
     })
 }
 
-/// Values with the index of their point in the plan.
+/// A list of values, each with the index of its test in the plan.
 type Indexed<T> = Vec<(usize, T)>;
 
-/// Removes the pairs in which one fault already fails on its own. Returns a skipped outcome for
-/// each of them, and the remaining points.
+/// Removes each pair of faults in which one fault already causes a failure alone. Returns a skipped
+/// outcome for each removed pair, and the remaining tests.
 fn without_failed_parts<'a>(
     mut points: Indexed<&'a Point>,
     outcomes: &BTreeMap<usize, Outcome>,
@@ -230,7 +232,7 @@ fn without_failed_parts<'a>(
     (known, points)
 }
 
-/// Estimates how long the remaining points take at the pace so far.
+/// Estimates how long the remaining tests will take, based on the average so far.
 fn time_left(
     tested: usize,
     planned: usize,
@@ -243,7 +245,8 @@ fn time_left(
 }
 
 impl Request {
-    /// Returns the outcome from a resumed run. Tests that hit a harness error are run again.
+    /// Returns the outcome from the run that is being resumed. Returns `None` after a harness
+    /// error, so that the test runs again.
     fn previous_outcome(&self, key: &str) -> Option<&Outcome> {
         let known = self.done.get(key);
         known.filter(|outcome| outcome.mark != Mark::Error)

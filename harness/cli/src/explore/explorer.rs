@@ -22,10 +22,11 @@ use super::point::{Plan, PlanOptions, Point};
 use super::results::Outcome;
 use super::trial::{TerminalStates, Trial, TrialConfig, rehearse, rehearse_both};
 
-/// The maximum number of attempts for a test whose fault is not confirmed.
+/// How many times to try a test before giving up because its fault was not confirmed.
 const MAX_ATTEMPTS: u32 = 3;
-/// The starting values of database sequences in the two baseline runs. They are large so that small
-/// numbers are not mistaken for IDs, and different so that generated IDs are not compared.
+/// The starting values of database sequences in the two baseline runs. Large values prevent other
+/// small numbers from being mistaken for IDs. The two values differ, so that generated IDs look
+/// nondeterministic and are not compared.
 const SEQUENCE_OFFSETS: [i64; 2] = [700_000, 810_000];
 
 #[derive(Clone)]
@@ -90,7 +91,8 @@ impl Explorer {
             .collect()
     }
 
-    /// Returns instance counts that provide a second instance to receive a redelivered message.
+    /// Returns the instance counts for these tests. A fault that redelivers a message needs a
+    /// second instance to receive it.
     fn instances_for(&self, points: &[Point]) -> Vec<(RoleName, u32)> {
         let mut roles: BTreeSet<RoleName> = BTreeSet::new();
         for part in points.iter().flat_map(Point::parts) {
@@ -118,8 +120,8 @@ impl Explorer {
             .iter()
             .any(|fault| fault.redelivers())
         {
-            // Run several instances, so that instance-specific values are excluded from the
-            // comparison.
+            // Use more instances in the second run. Values that depend on the instance then differ
+            // between the runs and are not compared.
             second_config.instances = self.doubled_consumers();
         }
         let trials = rehearse_both(&self.environment, [first, second_config], &self.interrupt)?;
@@ -164,8 +166,8 @@ impl Explorer {
         Ok((Arc::new(baseline), plan))
     }
 
-    /// Reruns each failure with only the target message, and keeps that simpler result if it fails
-    /// in the same way.
+    /// Reruns each failed test with only the target message. If the test fails in the same way, the
+    /// simpler result replaces the original.
     pub(super) fn minimize_failures(&self, outcomes: &mut [Outcome]) -> Result<(), ExploreError> {
         if self.request.messages == 1 || !outcomes.iter().any(|outcome| outcome.mark.is_failure()) {
             return Ok(());
@@ -196,7 +198,8 @@ impl Explorer {
     }
 
     /// Runs tests in parallel and yields each outcome with its index in the plan. No test starts
-    /// after `deadline` or an interrupt. An urgent interrupt also cancels running tests.
+    /// after `deadline` or an interrupt. Running tests are canceled only if
+    /// [`Interrupt::is_urgent`] is true.
     pub(super) fn test_points(
         &self,
         points: &[(usize, &Point)],
@@ -243,8 +246,9 @@ impl Explorer {
             let restarts = parts.iter().all(|part| part.fault.stops_process());
             config.idle_after = baseline.idle_after;
             if restarts && !baseline.has_late_writes {
-                // A restarted process has no memory. If the durable state matches the baseline, the
-                // rest of the run will too, so the observation period can be skipped.
+                // A restarted process has lost its in-memory state, so its future behavior depends
+                // only on the durable state. If that matches the baseline, there will be no late
+                // work and the observation period can be skipped.
                 let (baseline, manifest) = (
                     Arc::clone(baseline),
                     Arc::clone(self.environment.manifest()),
@@ -299,8 +303,9 @@ impl Explorer {
         }
     }
 
-    /// Returns the messages to exclude from the comparison: those from [`allowed`], and the target
-    /// message if a permanent fault may have dead-lettered it.
+    /// Returns the messages to exclude from the comparison. These are the messages from
+    /// [`allowed`]. The target message is also excluded if a fault on every attempt may have moved
+    /// it to a dead-letter queue.
     fn excused(&self, trial: &Trial) -> Vec<MessageName> {
         let manifest = self.environment.manifest();
         let mut excused = allowed(manifest, &trial.terminal_states);

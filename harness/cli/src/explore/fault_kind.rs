@@ -34,8 +34,8 @@ pub enum FaultKind {
     Paused,
 }
 
-/// The length of a delay or pause. The visibility timeout expires immediately, so another instance
-/// has this long to process the message.
+/// The length of a delay or pause. The fault expires the visibility timeout first, so another
+/// instance can process the message during this time.
 const STALL_DURATION: Duration = Duration::from_millis(1500);
 
 impl FaultKind {
@@ -66,13 +66,14 @@ impl FaultKind {
         }
     }
 
-    /// Returns whether the fault stops the process. If so, crash points with no commit between them
-    /// are equivalent.
+    /// Returns whether the fault stops the process. For such a fault, two crash points are
+    /// equivalent if nothing is committed between them.
     pub fn stops_process(self) -> bool {
         matches!(self, Self::Kill | Self::Terminate)
     }
 
-    /// Returns the side of a call that the fault applies to, or `None` for both sides.
+    /// Returns whether the fault is injected before or after a call. `None` means that both are
+    /// tested.
     pub fn side(self) -> Option<Side> {
         match self {
             Self::Kill | Self::Terminate => None,
@@ -110,7 +111,8 @@ impl FaultKind {
         }]
     }
 
-    /// Returns a step fragment for each effect of the fault, such as `is killed before`.
+    /// Returns the step text that describes the fault, such as `is killed before`. A fault that
+    /// needs two steps has two fragments.
     pub(super) fn step_fragments(self, side: Side, protocol: &'static dyn Protocol) -> Vec<String> {
         let at = match side {
             Side::Before => "before",

@@ -1,4 +1,5 @@
-//! Compares an exploration with its accepted results.
+//! Implements `--check` and `--accept` for `rehearse explore`, which compare new results with saved
+//! ones.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +18,8 @@ use crate::accepted::{Accepted, Entry, Regression, Subject};
 pub struct PointKind {
     fault: FaultKind,
     process: RoleName,
-    /// Whether the test injects two faults. Pairs are sampled at random, so a later run may not
-    /// include this one.
+    /// Whether the test injects a pair of faults. Pairs are sampled at random, so a later run may
+    /// not test the same pair.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pair: bool,
 }
@@ -32,8 +33,8 @@ impl PointKind {
         }
     }
 
-    /// Returns whether the test uses one of these faults and processes. An empty `processes`
-    /// selects all.
+    /// Returns whether the test matches both `faults` and `processes`. An empty `processes` list
+    /// matches every process.
     pub fn is_selected(&self, faults: &[FaultKind], processes: &[RoleName]) -> bool {
         faults.contains(&self.fault) && (processes.is_empty() || processes.contains(&self.process))
     }
@@ -54,7 +55,8 @@ impl Subject for PointKind {
     }
 }
 
-/// Converts outcomes to accepted results. Pairs are included only if they failed.
+/// Converts outcomes to accepted results. Tests with a pair of faults are included only if they
+/// failed.
 pub fn found(outcomes: &[Outcome]) -> Accepted<PointKind> {
     let listed = outcomes
         .iter()
@@ -63,7 +65,8 @@ pub fn found(outcomes: &[Outcome]) -> Accepted<PointKind> {
     listed.map(|it| (it.point.key(), entry(it))).collect()
 }
 
-/// Lists worse results, tests that no longer exist, and tests of this shard that did not run.
+/// Lists the regressions: tests with a worse result than before, tests that no longer exist, and
+/// tests that this shard should have run but did not.
 pub fn regressions(
     accepted: &Accepted<PointKind>,
     found: &Accepted<PointKind>,

@@ -1,4 +1,5 @@
-//! Classifies the result of a test.
+//! Classifies the result of an `explore` test. The result is called a *mark*, such as `survived` or
+//! `lost`.
 
 use std::fmt;
 
@@ -16,9 +17,9 @@ use super::trial::Trial;
 pub enum Mark {
     /// The durable state matches the baseline, or differs only as the manifest allows.
     Survived,
-    /// The second fault of a pair was never triggered after the first one.
+    /// The test has two faults, and the second was never triggered.
     Unreached,
-    /// The fault was not confirmed, so the test shows nothing.
+    /// The fault was not confirmed, so no conclusion is possible.
     Inconclusive,
     /// The harness or its environment failed, or an observation was ambiguous.
     Error,
@@ -95,7 +96,8 @@ impl Mark {
     /// Returns the mark for a rehearsal, and the reasons for it.
     pub(crate) fn classify(trial: &Trial, differences: &[Difference]) -> (Self, Vec<String>) {
         let check_result = &trial.check_result;
-        // After a fault, a process may exit and be restarted. Only the effect on messages matters.
+        // A process may react to a fault by exiting, and is then restarted. That is not a failure
+        // unless it affects a message.
         let violations = || {
             let all = check_result.violations.iter();
             all.filter(|violation| !(trial.has_faults && violation.rule == Rule::UnexpectedExit))
@@ -114,7 +116,8 @@ impl Mark {
         reasons.extend(differences.iter().map(ToString::to_string));
         if let Some(not_idle) = &trial.not_idle {
             reasons.push(not_idle.text.clone());
-            // With a permanent fault, a system that retries forever counts as stuck.
+            // If the fault is injected on every attempt, a system that retries forever counts as
+            // stuck.
             let mark = match not_idle.blame {
                 Blame::Harness => Self::Error,
                 Blame::Scenario if !trial.has_permanent_fault => Self::Inconclusive,

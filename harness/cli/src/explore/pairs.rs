@@ -1,4 +1,5 @@
-//! Generates pairs of faults. The second fault comes later in the processing, or during the retry.
+//! Generates tests that inject a pair of faults. The second fault occurs later in the same attempt,
+//! or during the retry.
 
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
@@ -6,10 +7,11 @@ use rand::seq::SliceRandom as _;
 
 use super::point::Point;
 
-/// Returns all pairs of these tests.
+/// Combines single-fault tests into all possible pairs.
 ///
-/// After the first fault, the process starts over, so it reaches that crash point and all earlier
-/// ones a second time. Other processes reach their crash points only once.
+/// After the first fault, the affected process starts over. It reaches the same crash point and all
+/// earlier ones again, so these can also get the second fault. Other processes reach their crash
+/// points only once.
 pub(super) fn all_pairs(points: &[Point]) -> Vec<Point> {
     let mut pairs = Vec::new();
     for (first, one) in points.iter().enumerate() {
@@ -34,7 +36,8 @@ pub(super) fn all_pairs(points: &[Point]) -> Vec<Point> {
     pairs
 }
 
-/// Returns a random sample in random order, so that a run that stops early is still unbiased.
+/// Returns a random sample of the pairs. The order is also random, so that a run that stops early
+/// has still tested an unbiased sample.
 pub(super) fn sample(mut pairs: Vec<Point>, max_pairs: usize, seed: u64) -> Vec<Point> {
     pairs.sort_by_cached_key(Point::key);
     pairs.shuffle(&mut StdRng::seed_from_u64(seed));

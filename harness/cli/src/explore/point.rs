@@ -1,8 +1,9 @@
 //! Crash points and the test plan. Each call has two crash points: before it and after it.
 //!
 //! A crashed process leaves only durable state behind. Two crash points with no commit between them
-//! are therefore equivalent, and are merged into one test. Examples are the points after one call
-//! and before the next, and the two sides of a read.
+//! are therefore equivalent, and are merged into one test. For example, crashing after one call is
+//! equivalent to crashing before the next. Crashing before a read is equivalent to crashing after
+//! it.
 
 mod calls;
 
@@ -23,7 +24,7 @@ use super::fault_kind::FaultKind;
 use super::pairs;
 use super::trial::Trial;
 
-/// One side of a call, identified in a way that is stable across rehearsals.
+/// The moment just before or after a call, identified in a way that is stable across rehearsals.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CrashPoint {
     /// The process that makes the call.
@@ -31,9 +32,9 @@ pub struct CrashPoint {
     pub side: Side,
     /// A pattern that matches the normalized call.
     pub call: String,
-    /// The position among the process's matching calls, starting at 1.
+    /// Which of the process's matching calls is meant, counting from 1.
     pub nth: u32,
-    /// The message that the call belongs to, or `None` if it contains no message ID.
+    /// The message that the call belongs to, or `None` if the call contains no message ID.
     pub message: Option<MessageName>,
 }
 
@@ -44,7 +45,8 @@ pub struct CrashPointGroup {
     pub crash_point: CrashPoint,
     /// The other crash points in the group.
     pub merged: Vec<CrashPoint>,
-    /// Whether the call is a poll, a timer or a startup call, rather than work on a message.
+    /// Whether the call is a poll, a periodic background call or a startup call, rather than work
+    /// on a message.
     #[serde(default)]
     pub is_idle: bool,
 }
@@ -69,7 +71,7 @@ pub struct Plan {
     /// All crash points, in call order.
     #[serde(default)]
     pub order: Vec<CrashPoint>,
-    /// The number of possible fault pairs. A sample of them is at the end of `points`.
+    /// The number of possible fault pairs. The sampled pairs are at the end of `points`.
     #[serde(default)]
     pub pairs: usize,
 }
@@ -134,8 +136,8 @@ impl Point {
             .collect()
     }
 
-    /// Returns the faults to arm. The second fault of a pair is optional, because it may never be
-    /// reached.
+    /// Returns the faults to inject. The second fault of a pair is optional, because its crash
+    /// point may never be reached.
     pub(super) fn faults(&self) -> Vec<Fault> {
         let mut faults = self.own_faults(false);
         if let Some(then) = &self.then {
@@ -196,7 +198,8 @@ impl Plan {
             if !options.processes.is_empty() && !options.processes.contains(role) {
                 continue;
             }
-            // An API that crashes on every attempt never accepts the message, so it cannot lose it.
+            // Skip a process that only accepts submissions. If it crashes on every attempt, it
+            // never accepts the message and so cannot lose it.
             let only_accepts =
                 manifest.messages.submit.role() == Some(role) && process.consumes.is_empty();
             if options.every
@@ -230,8 +233,8 @@ impl Plan {
                     {
                         return false;
                     }
-                    // Failing a call every time for any message would prevent all work from
-                    // starting.
+                    // A fault on every attempt must be limited to one message. Otherwise, the
+                    // system could not do any work at all.
                     fault.side().is_none_or(|only| only == side)
                         && (!options.every || group.crash_point.message.is_some())
                 });
@@ -265,8 +268,8 @@ impl Plan {
         })
     }
 
-    /// Returns the tests of a shard with their indexes. Tests are assigned by name, because the
-    /// order of timer calls differs between machines.
+    /// Returns the tests of one shard, each with its index in the plan. Tests are sorted by name
+    /// before they are divided, because the order of background calls differs between machines.
     pub fn for_shard(&self, shard: Option<Shard>) -> Vec<(usize, &Point)> {
         let mut points: Vec<(usize, &Point)> = self.points.iter().enumerate().collect();
         if let Some(shard) = shard {

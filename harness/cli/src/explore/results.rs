@@ -1,4 +1,5 @@
-//! Saves outcomes as they arrive, so that an exploration can be resumed and its shards merged.
+//! Saves each test's outcome as soon as the test finishes, so that runs can be resumed and shards
+//! can be merged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -34,15 +35,15 @@ pub struct Outcome {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only_message: Option<MessageName>,
     pub mark: Mark,
-    /// The violations and differences that led to the mark.
+    /// The rule violations and state differences that explain the result.
     pub reasons: Vec<String>,
-    /// The number of attempts until the fault was confirmed.
+    /// The number of times that the test ran. A test is retried if its fault is not confirmed.
     pub attempts: u32,
     /// The duration of all attempts.
     pub duration: Duration,
-    /// The path of the history. It is not kept for passing tests.
+    /// The path of the history file. Histories of passing tests are not kept.
     pub history: Option<PathBuf>,
-    /// The history lines that explain the mark.
+    /// The history lines that explain the result.
     #[serde(default)]
     pub excerpt: Vec<String>,
     /// The expected contents of each store that differs from the baseline.
@@ -50,7 +51,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Returns the IDs of the rules and diagnostics among the reasons, which are saved as
+    /// Returns the rule and diagnostic IDs in `reasons`. A reason that has an ID is formatted as
     /// `ID: text`.
     pub(super) fn ids(&self) -> impl Iterator<Item = &str> {
         self.reasons.iter().filter_map(|reason| {
@@ -61,7 +62,8 @@ impl Outcome {
         })
     }
 
-    /// Creates the outcome of a pair that is skipped because `part` already fails alone.
+    /// Creates the outcome for a pair of faults that is skipped, because the fault `part` already
+    /// causes a failure alone.
     pub(super) fn skipped(point: &Point, part: &Point) -> Self {
         Self {
             mark: Mark::Unreached,
@@ -87,7 +89,7 @@ impl Outcome {
     }
 }
 
-/// Appends outcomes to a run's directory as they arrive.
+/// A file in the run directory to which outcomes are appended.
 pub(super) struct Journal {
     path: PathBuf,
     file: File,
@@ -102,7 +104,8 @@ impl Journal {
         shard: Option<Shard>,
     ) -> Result<Self, FileError> {
         write_redacted_json(&directory.join(PLAN), plan)?;
-        // Each shard samples its own pairs and may find the crash points in a different order.
+        // Shards must agree on this list. Leave out the fault pairs, which each shard samples
+        // separately, and sort the rest, because the order can vary.
         let single = plan.points.iter().filter(|point| point.then.is_none());
         let keys: BTreeSet<String> = single.map(Point::key).collect();
         ShardFile::new(Command::Explore, system, shard, keys).write(directory)?;
@@ -166,7 +169,7 @@ pub fn merge(runs: &[&Path]) -> Result<Merged, FileError> {
     let mut merged = Merged::default();
     let mut found: BTreeMap<String, Outcome> = BTreeMap::new();
     for run in runs {
-        // Two shards may have sampled the same pair. The worse outcome counts.
+        // Two shards may have sampled the same pair of faults. Keep the worse outcome.
         for (key, outcome) in read_outcomes(run)? {
             if found.get(&key).is_none_or(|it| it.mark < outcome.mark) {
                 found.insert(key, outcome);

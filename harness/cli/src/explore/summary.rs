@@ -1,4 +1,5 @@
-//! Formats the results of an exploration: a table per process, and each failure with its cause.
+//! Formats the results of `rehearse explore`: one table per process, followed by the failures and
+//! their causes.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -30,8 +31,8 @@ pub struct Summary<'a> {
 }
 
 impl Summary<'_> {
-    /// Returns the exit status of a run that should have covered the whole plan, or one shard of
-    /// it.
+    /// Returns the exit status. A run is at best inconclusive if it did not finish all tests in its
+    /// shard.
     pub fn exit(&self, shard: Option<Shard>) -> Exit {
         let exits = self.outcomes.iter().map(|outcome| outcome.mark.exit());
         let worst = exits.max().unwrap_or(Exit::Passed);
@@ -82,7 +83,8 @@ impl Summary<'_> {
         text
     }
 
-    /// Returns the crash points of a process in order, each with its result per fault kind.
+    /// Returns one row per crash point of `role`, in call order. Each row holds the result for each
+    /// kind of fault.
     fn rows(&self, role: &RoleName) -> Vec<(String, BTreeMap<FaultKind, String>)> {
         let mut rows: Vec<(String, BTreeMap<FaultKind, String>)> = Vec::new();
         let found: BTreeMap<String, &Outcome> = self
@@ -109,7 +111,7 @@ impl Summary<'_> {
         rows
     }
 
-    /// Lists the crash points that were merged into each test, with the reason.
+    /// Lists the crash points that each test also covers, and explains why they were merged.
     pub fn describe_merges(&self) -> String {
         let mut text = String::new();
         for point in self
@@ -191,8 +193,8 @@ impl Summary<'_> {
         text
     }
 
-    /// Groups the outcomes that did not pass. Outcomes with the same process, mark and reasons are
-    /// assumed to have the same cause.
+    /// Groups the outcomes that did not pass. Outcomes with the same process, result and reasons
+    /// are assumed to have the same cause.
     fn groups(&self) -> Vec<Vec<&Outcome>> {
         let mut groups: Vec<Vec<&Outcome>> = Vec::new();
         let bad = self.outcomes.iter();

@@ -1,5 +1,5 @@
-//! Runs one rehearsal of an exploration: submits the messages, injects any faults and reads the
-//! final durable state.
+//! Runs a *trial*: one rehearsal for `explore` or `record`. A trial submits the messages, injects
+//! any faults and reads the final durable state.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -17,7 +17,7 @@ use rehearsal_engine::rehearsal::{
 };
 use rehearsal_gherkin::{Interrupt, Scheduler, Slot};
 
-/// The maximum number of times that the client submits a message without getting a job ID.
+/// How many times the client tries to submit a message before it gives up.
 const MAX_SUBMIT_ATTEMPTS: u32 = 20;
 const SUBMIT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
@@ -33,19 +33,20 @@ pub(crate) struct TrialConfig {
     pub(crate) instances: Vec<(RoleName, u32)>,
     /// Whether to keep the full contents of each call.
     pub(crate) recorded: bool,
-    /// After deleting a message, a worker counts as idle once it has done nothing but poll for this
-    /// long. `None` uses the default.
+    /// How long a worker must do nothing but poll after deleting a message before it counts as
+    /// idle. `None` uses the default.
     pub(crate) idle_after: Option<Duration>,
-    /// The kinds of specific messages. Other messages use the first kind in the manifest.
+    /// The entry of `messages.kinds` to use for each message. Messages that are not listed here use
+    /// the first entry.
     pub(crate) kinds: BTreeMap<MessageName, String>,
-    /// Called once the system is idle, to decide whether to keep observing it for `limits.observe`.
+    /// Decides whether to run the observation period. Called when the system first becomes idle.
     pub(crate) should_observe: ObservePredicate,
 }
 
 /// Decides from the durable state and the terminal states whether an observation period is needed.
 pub(crate) type ObservePredicate = Box<dyn Fn(&DurableState, &TerminalStates) -> bool + Send>;
 
-/// The last terminal state of each finished message, once per subscriber.
+/// The last terminal state of each finished message. A message has one entry per subscriber.
 pub(crate) type TerminalStates = Vec<(MessageName, String)>;
 
 /// The state when the system first became idle.
@@ -70,13 +71,14 @@ pub(crate) struct Trial {
     /// The reason that the system did not become idle.
     pub(crate) not_idle: Option<IdleFailure>,
     pub(crate) history: PathBuf,
-    /// Whether any fault was armed.
+    /// Whether the trial was configured with any fault.
     pub(crate) has_faults: bool,
     /// Whether a fault is injected every time.
     pub(crate) has_permanent_fault: bool,
-    /// Whether an optional fault was never reached.
+    /// Whether the crash point of an optional fault was never reached.
     pub(crate) unreached: bool,
-    /// The recorded calls, if requested, and all known IDs.
+    /// The full contents of each call, and a map from each known ID to its message. Calls are
+    /// recorded only on request.
     pub(crate) recording: (Vec<RecordedCall>, BTreeMap<String, MessageName>),
 }
 

@@ -206,8 +206,8 @@ impl Compose {
                 .and_then(|count| u32::try_from(count).ok()),
         };
         self.services.insert(name.to_owned(), read);
-        // A service is one-shot if another service waits for it to complete, or if it has `restart:
-        // no` and a name that suggests a setup job.
+        // A service runs only once if another service waits for it to complete. The same is assumed
+        // if it has `restart: no` and a name such as `migrate`.
         if let Some(Value::Object(services)) = service.get("depends_on") {
             for (other, condition) in services {
                 let waits = condition.get("condition").and_then(Value::as_str);
@@ -298,7 +298,7 @@ fn scalar(value: &Value) -> String {
     }
 }
 
-/// Reads a string, or a list of strings or of mappings with a `path`.
+/// Reads a string or a list. Each list item is a string, or a mapping with a `path` key.
 fn strings(value: Option<&Value>) -> Vec<String> {
     match value {
         Some(Value::Array(items)) => items

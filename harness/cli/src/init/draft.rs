@@ -66,7 +66,7 @@ impl DependencyKind {
     }
 }
 
-/// A Redis queue: a stream if it has a consumer group, or else a list.
+/// A Redis queue. It is a stream if `group` is set, and a list otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RedisQueue {
     pub(super) key: String,
@@ -118,7 +118,7 @@ pub(super) struct Process {
     /// The URL path of the health check.
     pub(super) health: Option<String>,
     pub(super) doc: Option<String>,
-    /// The queues that the process consumes, if that is unambiguous.
+    /// The queues that the process consumes. Empty if they could not be determined.
     pub(super) consumes: Vec<String>,
 }
 
@@ -252,7 +252,7 @@ fn list(args: &[String]) -> String {
     format!("[{}]", args.join(", "))
 }
 
-/// Quotes a string for YAML, unless it is safe as a plain scalar in any context.
+/// Quotes a string for YAML, unless it is always safe without quotes.
 pub(super) fn quoted(text: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_-./".contains(c);
     let has_safe_start = text

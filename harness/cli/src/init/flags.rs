@@ -104,9 +104,9 @@ pub fn from_flags(flags: &Flags) -> Result<Draft, InitError> {
     Ok(draft)
 }
 
-/// Makes the only process the consumer of the Redis and AMQP queues. If there are several
-/// processes, adds a note for the user instead, because `record` cannot reliably detect these
-/// consumers.
+/// Sets the consumer of the Redis and AMQP queues, which `record` cannot detect reliably. If there
+/// is only one process, it must be the consumer. Otherwise, adds a note that asks the user to
+/// choose.
 fn assign_consumers(draft: &mut Draft) {
     let named = |one: &Dependency| match &one.kind {
         DependencyKind::Amqp(queues) => queues
@@ -136,8 +136,9 @@ fn assign_consumers(draft: &mut Draft) {
     ));
 }
 
-/// Removes the port variables from all processes except the one that accepts submissions. Programs
-/// that share a source file appear to read the same variables.
+/// Removes the port variables from all processes except `entry_process`, which accepts submissions.
+/// If several processes share a source file, they all appear to read its port variable, although
+/// usually only one listens.
 fn remove_other_listeners(draft: &mut Draft, entry_process: &str) {
     let Draft {
         processes, notes, ..
@@ -159,8 +160,8 @@ fn remove_other_listeners(draft: &mut Draft, entry_process: &str) {
         environment.retain(|(_, value)| !is_port(value));
         process.listens = false;
         notes.push(format!(
-            "assuming that `{}` does not listen on a port, although its source reads {} like \
-             `{entry_process}`; if it does, add `listens: true` and set that variable",
+            "`{}` appears to read {}, but only `{entry_process}` is assumed to listen on a \
+             port; if both do, add `listens: true` and set that variable",
             process.name,
             ports.join(" and ")
         ));
@@ -296,8 +297,8 @@ fn read_process(
     Ok(process)
 }
 
-/// Guesses the value of a variable from its name. If `may_add` is set and the name suggests an
-/// unknown URL, adds a stub for that service.
+/// Guesses the value of a variable from its name. If the name looks like the URL of an unknown
+/// service and `may_add` is true, also adds a stub for that service.
 fn guess_value(draft: &mut Draft, variable: &str, may_add: bool) -> Option<String> {
     let upper = variable.to_uppercase();
     let words: Vec<&str> = upper.split('_').collect();

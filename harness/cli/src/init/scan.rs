@@ -54,8 +54,8 @@ const SHELL_BUILTINS: &[&str] = &[
     "OPTIND",
 ];
 
-/// Returns the variables that a command reads. Scans the files named in the command, and the files
-/// in the same directory that have the same extension.
+/// Returns the environment variables that a command reads. Scans each file that the command names,
+/// and all files with the same extension in that file's directory.
 pub(super) fn variables(root: &Path, words: &[String]) -> BTreeSet<String> {
     let mut named: Vec<PathBuf> = Vec::new();
     for (index, word) in words.iter().enumerate() {

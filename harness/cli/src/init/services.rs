@@ -14,7 +14,7 @@ use super::{InitError, submit};
 /// The directory of scripts that the PostgreSQL image runs on its first start.
 const INITDB_DIR: &str = "/docker-entrypoint-initdb.d";
 
-/// The role of a service in a rehearsal.
+/// How a Compose service is used in a rehearsal.
 enum ServiceRole {
     Dependency(DependencyKind),
     /// A job that runs once before the processes start.
@@ -149,7 +149,7 @@ impl<'c> Converter<'c> {
         Ok(())
     }
 
-    /// Adds a one-shot service as a `prepare` command, which sets up the template database.
+    /// Adds a service that runs only once, such as a migration, as a `prepare` command.
     fn add_preparation(&mut self, name: &str, service: &Service) -> Result<(), InitError> {
         let (words, image) = self.program(name, service)?;
         let words: Vec<String> = words
@@ -186,7 +186,8 @@ impl<'c> Converter<'c> {
         Ok(())
     }
 
-    /// Converts the value of a variable, and adds a stub if it points to an unknown service.
+    /// Replaces addresses in a variable's value with placeholders. Adds a stub if the value points
+    /// to an unknown service.
     fn convert_value(&mut self, variable: &str, value: &str) -> String {
         match self.known.convert_value(variable, value) {
             Converted::Value(value) => value,
@@ -280,7 +281,8 @@ impl<'c> Converter<'c> {
     }
 }
 
-/// Returns the placeholder to use if this value sets the service's own port or listen address.
+/// Returns `${port}` or `${listen}` if `value` is the port or address on which the service itself
+/// listens.
 fn listen_placeholder(variable: &str, value: &str, ports: &[String]) -> Option<&'static str> {
     let upper = variable.to_uppercase();
     let has_suffix = |words: &[&str]| {
@@ -323,7 +325,8 @@ fn build_command(build: &Build, image: &str) -> Vec<String> {
     words.iter().map(|word| word.replace('$', "$$")).collect()
 }
 
-/// Returns commands for the SQL scripts that the PostgreSQL image would run on its first start.
+/// Returns commands that run the SQL scripts in `INITDB_DIR`, as the PostgreSQL image does on its
+/// first start.
 fn initdb_commands(name: &str, kind: &DependencyKind, service: &Service) -> Vec<Program> {
     if !matches!(kind, DependencyKind::Postgres) {
         return Vec::new();
@@ -364,7 +367,8 @@ fn dependency(name: &str, kind: DependencyKind, service: &Service) -> Dependency
         DependencyKind::Sqs(_) => (
             None,
             Some(format!(
-                "The embedded SQS server replaces {}. It starts instantly and identifies its callers.",
+                "The embedded SQS server replaces {}, because it starts faster and can tell \
+                 which process made each call.",
                 image.unwrap_or_default()
             )),
         ),

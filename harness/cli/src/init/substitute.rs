@@ -1,5 +1,5 @@
-//! Compose variable interpolation (`$NAME`, `${NAME}`, `${NAME:-default}` and so on) and `.env`
-//! files.
+//! Substitutes variables in a Compose file (`$NAME`, `${NAME}`, `${NAME:-default}` and so on), and
+//! parses `.env` files.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +47,7 @@ fn name_end(text: &str) -> usize {
     }
 }
 
-/// Finds the brace that closes an opening brace just before `text`.
+/// Returns the offset of the matching `}`. `text` must start just after the opening `{`.
 fn closing_brace(text: &str) -> Option<usize> {
     let mut depth = 1;
     for (at, c) in text.char_indices() {

@@ -12,7 +12,7 @@ pub(super) struct Services {
     pub(super) processes: Vec<String>,
 }
 
-/// A converted value.
+/// The result of replacing the addresses in a value with placeholders.
 pub(super) enum Converted {
     /// A value for the manifest.
     Value(String),
@@ -21,7 +21,7 @@ pub(super) enum Converted {
 }
 
 impl Services {
-    /// Converts the value of a variable.
+    /// Replaces the addresses in a variable's value with placeholders.
     pub(super) fn convert_value(&mut self, variable: &str, value: &str) -> Converted {
         let unchanged = || Converted::Value(value.replace('$', "$$"));
         if let Some(url) = Address::parse(value) {
@@ -67,7 +67,8 @@ impl Services {
             let Some(scheme) = scheme else {
                 return Some(Converted::Value(at));
             };
-            // Keep the scheme: it selects the driver, and SQLAlchemy rejects `postgres://`.
+            // Keep the original scheme. It may select a database driver, and SQLAlchemy rejects
+            // `postgres://`.
             if dependency.kind == DependencyKind::Postgres && scheme != "postgres" {
                 let login = format!("${{{name}.user}}:${{{name}.password}}@");
                 let login = if value.contains('@') {
@@ -177,7 +178,7 @@ impl Services {
     }
 }
 
-/// Guesses from a variable's name which placeholder of an AMQP broker it needs.
+/// Guesses which AMQP broker setting a variable holds, such as `host` for `RABBITMQ_HOST`.
 pub(super) fn broker_placeholder(variable: &str) -> Option<&'static str> {
     if !["AMQP", "RABBIT", "BROKER"]
         .iter()
@@ -209,7 +210,8 @@ pub(super) fn add_queue(queues: &mut Vec<String>, queue: &str) {
     }
 }
 
-/// Derives the name of an external service from its variable, or else from its host.
+/// Derives a name for an external service, such as `partner` from the variable `PARTNER_URL`. Falls
+/// back to the host name.
 pub(super) fn external_service_name(variable: &str, host: &str) -> String {
     let lower = variable.to_lowercase();
     let suffixes = [

@@ -1,5 +1,5 @@
-//! Controls, which run a scenario without its faults. If the scenario still passes, it is vacuous:
-//! its expectations do not depend on the faults.
+//! Generates controls. A *control* runs a scenario without its faults, and should fail. If the
+//! control passes, the scenario is *vacuous*: its expectations do not depend on the faults.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::mutant::{Mutant, MutantKind};
 const ALWAYS_TAG: &str = "always";
 
 /// Returns the controls for each scenario that has faults. One control removes all fault steps. If
-/// there are several, each step also gets a control that removes only that step.
+/// a scenario has several fault steps, each step also gets a control that removes only that step.
 pub(super) fn controls<W>(
     scenarios: &[Arc<Scenario>],
     library: &CompiledLibrary<W>,
@@ -75,8 +75,8 @@ impl FaultSteps {
         Self { faults, categories }
     }
 
-    /// Returns the indexes of these fault steps and of their follow-up steps, such as `the worker
-    /// resumes`. Returns `None` if `faults` is empty.
+    /// Returns the indexes of the steps to remove: the steps in `faults` and their follow-up steps,
+    /// such as `the worker resumes`. Returns `None` if `faults` is empty.
     fn without(&self, faults: &[usize]) -> Option<Vec<usize>> {
         if faults.is_empty() {
             return None;

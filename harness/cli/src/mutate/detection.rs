@@ -80,7 +80,7 @@ impl RunOutcome {
         }
     }
 
-    /// Returns the mark that this run gives a mutant.
+    /// Returns the result for a mutant that was tested in this run.
     pub fn mark(&self) -> Mark {
         match (&self.detection, self.verdict) {
             (Some(Detection::Rule { .. }), _) => Mark::CaughtByRule,
@@ -91,7 +91,7 @@ impl RunOutcome {
         }
     }
 
-    /// Returns the mark that this run gives a control.
+    /// Returns the result for a control, which is a scenario with its faults removed.
     pub fn control_mark(&self) -> Mark {
         match self.verdict {
             Exit::Passed => Mark::Vacuous,

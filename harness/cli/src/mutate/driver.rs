@@ -30,11 +30,12 @@ pub struct Request {
     pub names: Vec<String>,
     /// The number of scenarios to run in parallel.
     pub jobs: NonZeroUsize,
-    /// How long a mutated scenario waits for the system to become idle. Must be positive. It is
-    /// increased for slow scenarios, and does not override explicit timeouts in steps.
+    /// How long a mutated scenario waits for the system to become idle. Must be positive. Slow
+    /// scenarios get a longer timeout, and a timeout written in a step takes precedence.
     pub idle_timeout: Duration,
     pub shard: Option<Shard>,
-    /// Whether to run other scenarios if the targeted ones miss a mutant.
+    /// Whether to try the remaining scenarios if a mutant is missed by those that are expected to
+    /// catch it.
     pub try_other_scenarios: bool,
     /// If set, skips the mutants that have an up-to-date result in this list.
     pub skip_current: Option<AcceptedMutants>,
@@ -49,7 +50,7 @@ pub enum MutateError {
     /// A code mutant targets a scenario that does not exist.
     #[error("mutant `{name}` targets `{selector}`, which matches no scenario")]
     UnknownScenario { name: String, selector: String },
-    /// A code mutant has no way to be enabled.
+    /// The manifest does not say how to enable a code mutant.
     #[error("mutant `{name}` has no effect: it sets neither `environment` nor `build`")]
     NoEffect { name: String },
     #[error("found no mutants to test")]
@@ -166,9 +167,11 @@ pub fn mutate(
     })
 }
 
-/// Returns the mutants of one shard. Mutants that target the same scenario stay together, so that a
-/// shard does not have to run the whole suite unmutated. Protocol mutants all target one scenario,
-/// so they are spread evenly.
+/// Returns the mutants of one shard.
+///
+/// Each scenario must first run without mutations. Mutants that target the same scenario therefore
+/// go to the same shard, which avoids repeating that run in every shard. Protocol mutants are the
+/// exception: they all target one scenario, so they are spread evenly.
 fn for_shard(mutants: Vec<Mutant>, shard: Shard) -> Vec<Mutant> {
     let is_in_shard = |(index, mutant): &(usize, Mutant)| {
         let first = mutant

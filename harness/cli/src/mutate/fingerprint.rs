@@ -24,8 +24,8 @@ pub fn fingerprint(scenario: &Scenario) -> String {
     hex(&digest.finalize()[..4])
 }
 
-/// Returns a short digest of a manifest, ignoring comments, layout and the sections that do not
-/// affect mutation results.
+/// Returns a short digest of a manifest. Ignores comments, layout, and sections that do not affect
+/// mutation results.
 pub fn manifest_fingerprint(text: &str) -> String {
     let canonical =
         serde_yaml::from_str::<BTreeMap<String, serde_json::Value>>(text).map(|mut all| {

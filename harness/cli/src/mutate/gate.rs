@@ -1,4 +1,5 @@
-//! Keeps the accepted mutation results up to date.
+//! Updates and validates the accepted results of `rehearse mutate`, which are the results that
+//! `--accept` saved.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,8 +42,8 @@ pub fn found(results: &Results) -> AcceptedMutants {
     mutants.map(|it| (it.key(), entry(it))).collect()
 }
 
-/// Adds new results to `list`. The kinds in `complete_kinds` were tested in full, so their old
-/// results are dropped. All other old results are kept.
+/// Adds new results to `list`. Every mutant of the kinds in `complete_kinds` was just tested, so
+/// old results of those kinds are dropped. All other old results are kept.
 pub fn update(
     list: &mut AcceptedMutants,
     found: AcceptedMutants,
@@ -66,8 +67,8 @@ pub fn update(
     }
 }
 
-/// Records the manifest's digest, and returns whether it changed. A change invalidates all scenario
-/// fingerprints.
+/// Records the manifest's digest, and returns whether the digest changed. If it did, all results
+/// are marked as out of date.
 pub fn set_manifest(list: &mut AcceptedMutants, digest: &str) -> bool {
     let before = list.manifest.replace(digest.to_owned());
     let changed = before.is_some_and(|before| before != digest);
@@ -97,9 +98,11 @@ pub fn has_kind(list: &AcceptedMutants, kind: MutantKind) -> bool {
     list.results.values().any(|entry| entry.kind == kind)
 }
 
-/// Lists the mutants that are new, were removed, or were tested with a scenario that has changed.
-/// Only the kinds that appear in `list` are checked. Removed protocol mutants cannot be detected
-/// without a run.
+/// Describes the results that are out of date, because a mutant was added or removed or its
+/// scenario has changed.
+///
+/// Only the mutant kinds that appear in `list` are checked. Removed protocol mutants cannot be
+/// detected without running the system.
 pub fn stale(list: &AcceptedMutants, known: &[Mutant], scenarios: &[Arc<Scenario>]) -> Vec<String> {
     let mut current: BTreeSet<String> = scenarios.iter().map(|it| fingerprint(it)).collect();
     current.insert(fingerprint(&protocol::discovery_scenario()));

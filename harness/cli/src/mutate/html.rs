@@ -66,7 +66,7 @@ fn escape(text: &str) -> String {
     rehearsal_core::escape::html(text).replace('"', "&quot;")
 }
 
-/// Returns the names of all scenarios that ran, by location.
+/// Returns a map from location to name for all scenarios that ran.
 fn columns(results: &Results) -> BTreeMap<&str, &str> {
     let runs = results.mutants.iter().flat_map(|one| &one.runs);
     runs.map(|one| (one.scenario.as_str(), one.name.as_str()))
@@ -103,7 +103,8 @@ fn score(page: &mut String, results: &Results) {
     *page += "</table>";
 }
 
-/// Renders how many mutants each scenario caught, and how many no other scenario caught.
+/// Renders how many mutants each scenario caught, and how many of them were caught by that scenario
+/// alone.
 fn scenario_table(page: &mut String, results: &Results, columns: &BTreeMap<&str, &str>) {
     let mut counts: BTreeMap<&str, (usize, usize, usize)> = BTreeMap::new();
     let mutants_only = results.mutants.iter().filter(|one| !one.kind.is_control());

@@ -62,27 +62,29 @@ pub struct Mutant {
     pub description: String,
     /// The steps to insert before a scenario's own steps.
     pub given: Vec<String>,
-    /// The variables, settings or call sites that the `given` steps change. Mutants that change the
-    /// same thing cannot share a run.
+    /// The variables, settings or calls that the steps in `given` change. Two mutants that change
+    /// the same item cannot share a run.
     pub changes: Vec<String>,
     /// The indexes of the steps to remove.
     pub removed_steps: Vec<usize>,
     /// The indexes of the scenarios that are expected to catch the mutant.
     pub targeted: Vec<usize>,
-    /// The scenarios to try if the targeted ones miss it.
+    /// The indexes of the scenarios to try if the `targeted` scenarios miss the mutant.
     pub others: Vec<usize>,
     /// The change to the build or manifest, if the mutant needs one.
     pub build_change: Option<BuildChange>,
-    /// Whether the mutant corrupts text in a call, and so does not apply to a call without text.
+    /// Whether the mutant corrupts text in a call. Such a mutant does not apply if the call
+    /// contains no text.
     pub needs_text: bool,
 }
 
-/// A change to the build or manifest. Only mutants with the same change can share an environment.
+/// A change to the build or manifest. Mutants can share an environment only if they need the same
+/// change.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BuildChange {
     /// Builds the system with a code mutant.
     Code {
-        /// The build commands. If empty, the shared build commands for mutants are used.
+        /// The build commands. If empty, `mutants.build` from the manifest is used.
         build: Vec<String>,
         /// Extra environment variables for the `prepare` commands.
         prepare: BTreeMap<String, String>,
@@ -141,7 +143,7 @@ pub enum Mark {
 }
 
 impl Mark {
-    /// All marks, best first.
+    /// All results, from best to worst.
     pub const ALL: [Self; 7] = [
         Self::CaughtByRule,
         Self::Caught,
@@ -157,7 +159,7 @@ impl Mark {
         matches!(self, Self::CaughtByRule | Self::Caught)
     }
 
-    /// Returns whether the result shows a gap in the suite.
+    /// Returns whether the result reveals a weakness in the scenarios.
     pub fn is_gap(self) -> bool {
         matches!(self, Self::TimedOut | Self::Missed | Self::Vacuous)
     }

@@ -1,5 +1,8 @@
-//! Protocol mutants, in which the proxy alters a call to imitate a bug. They are derived from the
-//! calls of a run without faults, one per call site and mutation, and need no rebuild.
+//! Generates protocol mutants, in which the proxy alters a call to imitate a bug. They need no
+//! rebuild.
+//!
+//! A *discovery scenario* without faults reveals the system's *call sites*: the distinct normalized
+//! calls of each process. Each call site gets one mutant for every mutation that applies to it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
@@ -46,9 +49,9 @@ fn likeliest_first(scenarios: &[Arc<Scenario>], words: &[&str]) -> Vec<usize> {
 /// The text that describes a protocol mutation in steps and in mutant names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Wording {
-    /// The step text between the process and the call.
+    /// The step text that goes between the process name and the call, such as `keeps polling at`.
     step: &'static str,
-    /// The text between the process and the call in the mutant's name.
+    /// The corresponding text in the mutant's name, such as `skips`.
     name_part: &'static str,
 }
 
@@ -90,7 +93,7 @@ struct Site {
     has_message: bool,
     /// The stages that this call reaches.
     stages: BTreeSet<StageName>,
-    /// Whether the call commits a terminal state or the acceptance of a job.
+    /// Whether the call commits the write that accepts or finishes a job.
     commits_state: bool,
 }
 
@@ -174,7 +177,7 @@ fn sites(manifest: &Manifest, entries: &[Entry]) -> Sites {
     sites
 }
 
-/// Returns the mutations of this call that would break a correct system.
+/// Returns the mutations that would break a correct system if applied to this call.
 fn mutations(manifest: &Manifest, normalized: &NormalizedCall, site: &Site) -> Vec<Wording> {
     let dependency = manifest.dependencies.get(&normalized.dependency);
     let possible = dependency.map_or(&[][..], |one| one.protocol.mutations(&normalized.signature));
@@ -193,8 +196,8 @@ fn mutations(manifest: &Manifest, normalized: &NormalizedCall, site: &Site) -> V
     wordings.collect()
 }
 
-/// Returns whether each fault in a run was confirmed, in the order in which they were armed.
-/// Mutations are armed before the scenario's own faults.
+/// Returns whether each fault in a run was confirmed, in the order in which the faults were set up.
+/// The mutations come first, followed by the scenario's own faults.
 pub(super) fn confirmed_faults(history: Option<&Path>) -> Vec<bool> {
     let entries = history.and_then(entries).unwrap_or_default();
     let events = || entries.iter().map(|entry| &entry.event);

@@ -13,8 +13,8 @@ use crate::accepted::{FileError, read_json, write_file, write_redacted_json};
 
 const FILE: &str = "mutants.json";
 const PAGE: &str = "report.html";
-/// The number of timeouts after which a mutant is abandoned. A system that never becomes idle would
-/// time out in every scenario.
+/// The number of timeouts after which testing of a mutant stops. Without this limit, a mutant that
+/// keeps the system busy forever would time out in every scenario.
 const MAX_TIMEOUTS: usize = 4;
 
 /// The result of running one scenario with one mutant.
@@ -43,7 +43,7 @@ pub struct MutantResult {
     pub kind: MutantKind,
     pub name: String,
     pub description: String,
-    /// The best mark of any run.
+    /// The best result among all runs.
     pub mark: Mark,
     /// The reason that the mutant could not be tested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -63,7 +63,7 @@ pub struct Results {
     /// The protocol mutants that do not apply, because their call has no text to corrupt.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub not_applicable: Vec<String>,
-    /// The manifest entries that no scenario uses, by kind.
+    /// The manifest entries that no scenario uses, grouped under headings such as `stages`.
     pub unused: Vec<(String, Vec<String>)>,
     #[serde(rename = "seconds", with = "seconds")]
     pub duration: Duration,
@@ -82,7 +82,8 @@ impl Results {
         Ok(path)
     }
 
-    /// Combines the results in these run directories. The duration is that of the slowest shard.
+    /// Combines the results in these run directories. The combined duration is the duration of the
+    /// slowest shard.
     ///
     /// # Errors
     /// If a results file cannot be read.
@@ -130,7 +131,7 @@ impl MutantResult {
         self.untested_reason = Some(reason.to_owned());
     }
 
-    /// Sets the overall mark to the best mark of any run.
+    /// Sets the overall result to the best result among all runs.
     pub(super) fn conclude(&mut self) {
         let marks = self.runs.iter().map(|one| one.mark);
         self.mark = marks.min().unwrap_or(Mark::Untested);
@@ -148,7 +149,7 @@ impl MutantResult {
         format!("{}: {}", self.kind, self.name)
     }
 
-    /// Returns the run that determined the overall mark.
+    /// Returns the run that determined the overall result.
     pub fn best(&self) -> Option<&MutantRun> {
         let same_mark = self.runs.iter().filter(|one| one.mark == self.mark);
         // Runs finish in any order, so pick by name to keep the accepted results stable.

@@ -7,7 +7,8 @@ use super::mutant::{Mark, MutantKind};
 
 const END_MARKER: &str = "<!-- end of mutation results -->";
 
-/// Renders the counts per mutant kind as a Markdown table, followed by the run times.
+/// Renders a Markdown table that counts the results for each kind of mutant, followed by the run
+/// times.
 pub(super) fn render_table(list: &AcceptedMutants) -> String {
     let mut table = "| kind | tested | caught by rule | caught by scenario | effective | timed out | missed or vacuous | untested |\n\
                      |---|---|---|---|---|---|---|---|\n"
@@ -52,7 +53,7 @@ pub(super) fn render_table(list: &AcceptedMutants) -> String {
 /// Returns `page` with an updated table between the markers for `system`.
 ///
 /// # Errors
-/// If the markers are missing. The error lists them.
+/// If the markers are missing. The error contains the expected markers.
 pub fn update_page(list: &AcceptedMutants, page: &str, system: &str) -> Result<String, String> {
     let begin = format!("<!-- mutation results: {system} -->");
     let missing_markers = || format!("`{begin}` and `{END_MARKER}`");

@@ -1,4 +1,5 @@
-//! Runs mutants with scenarios in rounds, until each mutant is caught or has no scenarios left.
+//! Tests the mutants in rounds, until each mutant is caught or has no scenarios left to try. A
+//! *batch* is one run of a scenario with one or more mutants enabled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,11 +16,11 @@ use super::results::{MutantResult, MutantRun};
 use super::runner::{OnFinished, Runner};
 use super::schedule::{Batch, Schedule};
 
-/// The factor by which the timeout grows when a timed-out run is retried.
+/// The factor by which the timeout is multiplied when a timed-out run is retried.
 const RETRY_TIMEOUT_FACTOR: u32 = 3;
 
-/// Tests each mutant with its targeted scenarios. If `try_other_scenarios` is set, mutants that
-/// survive are then tested with the remaining scenarios.
+/// Tests each mutant with the scenarios that are expected to catch it. If `try_other_scenarios` is
+/// set, missed mutants are then tested with the remaining scenarios.
 pub(super) fn test_all(
     runner: &mut Runner<'_>,
     mutants: &[Mutant],
@@ -130,7 +131,8 @@ impl Rounds<'_, '_> {
             let batch = &batches[index];
             let scenario = &scenarios[batch.scenario];
             done.0 += 1;
-            // Any mutant in the batch could have caused the failure, so split it to find out which.
+            // Any mutant in the batch could have caused the failure. Split the batch to find out
+            // which one did.
             if batch.mutants.len() > 1 && outcome.verdict != Exit::Passed {
                 self.schedule.split(batch);
                 return;
@@ -149,8 +151,8 @@ impl Rounds<'_, '_> {
                     self.schedule.split(batch);
                     continue;
                 }
-                // The discovery scenario is known to make this call. If the mutation was not
-                // applied there, it cannot be applied in any scenario.
+                // The scenario that was used to generate this mutant is known to make the call. If
+                // the mutation was not applied there, it cannot be applied in any scenario.
                 let Mutant { kind, targeted, .. } = &mutants[mutant];
                 let is_plain = *kind == MutantKind::Protocol && targeted.contains(&batch.scenario);
                 if is_plain && run.mark == Mark::Untested {
@@ -183,8 +185,8 @@ impl Rounds<'_, '_> {
     }
 }
 
-/// Classifies a run for each of its mutants. A protocol mutant that was never applied is untested,
-/// even if the scenario failed.
+/// Returns the result of a run for each mutant in the batch. If the proxy never applied a protocol
+/// mutant, that mutant counts as untested, even if the scenario failed.
 fn classify_run(
     batch: &Batch,
     mutants: &[Mutant],

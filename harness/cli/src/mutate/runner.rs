@@ -1,4 +1,5 @@
-//! Runs batches of scenarios. Each batch gets its own servers, like a normal run of a suite.
+//! Runs groups of scenarios for mutation testing. Each group gets its own servers, as in `rehearse
+//! run`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -36,7 +37,8 @@ pub(super) struct Runner<'a> {
     pub(super) interrupt: &'a Interrupt,
     pub(super) on_progress: &'a mut (dyn FnMut(Progress<'_>) + 'a),
     pub(super) runs: usize,
-    /// The duration of each scenario that has run without mutations, or `None` if it did not pass.
+    /// The duration of each scenario without mutations, keyed by its index. The value is `None` if
+    /// the scenario did not pass.
     pub(super) baseline: BTreeMap<usize, Option<Duration>>,
 }
 
@@ -70,8 +72,8 @@ impl Runner<'_> {
         Ok((scenario, mutants))
     }
 
-    /// Returns the scenarios in `wanted` that pass without mutations, fastest first. Each scenario
-    /// runs once, when it is first needed.
+    /// Returns the scenarios in `wanted` that pass without mutations, fastest first. Results are
+    /// cached, so each scenario runs only once.
     pub(super) fn passing(&mut self, wanted: &BTreeSet<usize>) -> Result<Vec<usize>, MutateError> {
         let unknown = wanted.iter().filter(|it| !self.baseline.contains_key(it));
         let unknown: Vec<usize> = unknown.copied().collect();
@@ -122,8 +124,8 @@ impl Runner<'_> {
         Plan::new(alone, &self.library, self.info.seed).is_ok()
     }
 
-    /// Returns the idle timeout for a mutated scenario: the configured value, doubled until it is
-    /// at least twice the scenario's normal duration.
+    /// Returns the idle timeout for a mutated scenario. Starts with the configured timeout, and
+    /// doubles it until it is at least twice the scenario's normal duration.
     pub(super) fn idle_timeout_for(&self, scenario: usize) -> Duration {
         let duration = self.baseline.get(&scenario).copied().flatten();
         scale_timeout(self.idle_timeout, duration.unwrap_or_default())

@@ -1,14 +1,15 @@
 //! Decides which mutants run with which scenarios in each round.
 //!
 //! Most mutants are caught by the first scenario that they run with, so rounds start small and
-//! grow. After the first round, compatible mutants share one run of a scenario. The batch is split
-//! only if that run does not pass.
+//! grow. After the first round, several compatible mutants share one run of a scenario, called a
+//! *batch*. If that run does not pass, the batch is split in half to find the responsible mutant.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::mutant::{Mutant, MutantKind};
 
-/// The factor by which a mutant's number of scenarios grows in each round.
+/// In each round, a mutant is tested with this many times more scenarios than in the previous
+/// round.
 const GROWTH: usize = 4;
 
 /// One run of a scenario with one or more mutants.
@@ -46,7 +47,8 @@ impl<'a> Schedule<'a> {
         self.waiting[mutant].scenarios.extend(scenarios);
     }
 
-    /// Schedules both halves of a batch for the next round. A batch of one mutant is retried.
+    /// Splits a batch in half and schedules both halves for the next round. A batch with a single
+    /// mutant is scheduled again unchanged.
     pub(super) fn split(&mut self, batch: &Batch) {
         let halves = batch.mutants.chunks(batch.mutants.len().div_ceil(2));
         self.halves.extend(halves.map(|mutants| Batch {
@@ -55,8 +57,7 @@ impl<'a> Schedule<'a> {
         }));
     }
 
-    /// Returns the next round for the mutants that still need runs. It is empty when no work is
-    /// left.
+    /// Returns the batches for the next round. The list is empty when no mutant needs another run.
     pub(super) fn round(&mut self, is_open: impl Fn(usize) -> bool) -> Vec<Batch> {
         let mut round = std::mem::take(&mut self.halves);
         for half in &mut round {
@@ -72,8 +73,8 @@ impl<'a> Schedule<'a> {
             let mutant = &self.mutants[index];
             let is_first = waiting.last == 0;
             waiting.last = match (is_first, mutant.kind) {
-                // Run all scenarios listed for a code mutant in the manifest, so that each gets a
-                // result.
+                // The manifest lists the scenarios that should catch a code mutant. Run all of
+                // them, so that the report shows a result for each.
                 (true, MutantKind::Code) => mutant.targeted.len().max(1),
                 (true, _) => 1,
                 (false, _) => waiting.last.saturating_mul(GROWTH),

@@ -1,5 +1,5 @@
-//! Setting mutants, which give the system a value that differs by 1 from the one a scenario
-//! expects.
+//! Generates setting mutants. Each one adds or subtracts 1 from a numeric setting, while the
+//! scenario still expects the original value.
 
 use std::sync::Arc;
 
@@ -9,7 +9,8 @@ use rehearsal_manifest::Manifest;
 
 use super::mutant::{Mutant, MutantKind};
 
-/// Returns two mutants for each value of each integer setting: one higher and one lower.
+/// Returns the mutants for all integer settings. Each value that is in use gets two mutants: the
+/// value plus 1, and the value minus 1.
 pub(super) fn setting_mutants(manifest: &Manifest, scenarios: &[Arc<Scenario>]) -> Vec<Mutant> {
     let mut mutants = Vec::new();
     for (setting, definition) in &manifest.settings {

@@ -25,7 +25,7 @@ impl Summary<'_> {
         mutants.filter(move |one| one.kind == kind)
     }
 
-    /// Renders the number of results per mutant kind and mark.
+    /// Renders a table that counts the results for each kind of mutant.
     pub fn table(&self) -> String {
         let mut table = Table::new();
         table.load_style(UTF8_FULL_CONDENSED);
@@ -60,7 +60,8 @@ impl Summary<'_> {
         format!("{table}\n")
     }
 
-    /// Describes each mutant that was not caught, and each vacuous control.
+    /// Describes each mutant that was not caught, and each scenario that still passed without its
+    /// faults.
     pub fn gaps(&self) -> String {
         let mut text = String::new();
         for one in &self.results.mutants {

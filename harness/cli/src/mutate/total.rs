@@ -25,8 +25,8 @@ pub(super) fn total_mutants(manifest: &Manifest, scenarios: &[Arc<Scenario>]) ->
         .collect()
 }
 
-/// Creates a mutant that targets the shortest scenario that mentions the total. Scenarios that do
-/// not mention it are tried only if a checker rule verifies the total.
+/// Creates the mutant for the total `name`. The shortest scenario that mentions the total is tried
+/// first. Scenarios that do not mention the total are tried only if a checker rule verifies it.
 fn mutant(name: &str, is_checked_by_rule: bool, scenarios: &[Arc<Scenario>]) -> Mutant {
     let mentions_total =
         |index: &usize| scenarios[*index].steps.iter().any(|it| mentions(it, name));
@@ -34,8 +34,8 @@ fn mutant(name: &str, is_checked_by_rule: bool, scenarios: &[Arc<Scenario>]) -> 
         .filter(|index| is_checked_by_rule || mentions_total(index))
         .collect();
     if others.is_empty() {
-        // No scenario can catch this mutant. Run one anyway, so that it is reported as missed
-        // rather than untested.
+        // No scenario can catch this mutant. Run one scenario anyway, so that the mutant is
+        // reported as missed rather than untested.
         others.extend((0..scenarios.len()).next());
     }
     others.sort_by_key(|index| (!mentions_total(index), scenarios[*index].steps.len()));
@@ -59,7 +59,8 @@ fn is_select(query: &str) -> bool {
     first.eq_ignore_ascii_case("select") || first.eq_ignore_ascii_case("with")
 }
 
-/// Adds 1 to the reported total `name`, for each of its labels.
+/// Adds 1 to the reported total `name`. If the total has labels, adds 1 to the count for each
+/// label.
 pub(super) fn increment(manifest: &mut Manifest, name: &str) {
     let (reported, has_labels) = if let Some(total) = manifest.totals.get_mut(name) {
         (total.reported.as_mut(), !total.labels.is_empty())

@@ -18,7 +18,7 @@ const KINDS: [(&str, &str); 7] = [
     ("command", "commands"),
 ];
 
-/// Returns the unused manifest entries, by kind.
+/// Returns the unused manifest entries, grouped under headings such as `stages`.
 pub fn unused<W>(
     manifest: &Manifest,
     scenarios: &[Arc<Scenario>],
@@ -66,8 +66,8 @@ pub fn unused<W>(
     unused
 }
 
-/// Returns the entries that the manifest itself uses: the stages, observations and totals that
-/// rules check, and the commands behind used observations.
+/// Returns the entries that are used indirectly. These are the stages, observations and totals that
+/// rules check, and any command that a used observation runs.
 fn used_by_manifest<'m>(
     manifest: &'m Manifest,
     used: &BTreeSet<(&'m str, &'m str)>,

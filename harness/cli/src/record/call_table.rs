@@ -14,8 +14,8 @@ use super::observed::{IdLocation, ObservedRun};
 /// The maximum width of a call in a table, in characters.
 const MAX_WIDTH: usize = 72;
 
-/// Renders one table per process, with its calls, their number per message and the location of the
-/// ID.
+/// Renders one table per process. Each row shows a call, how often it is made per message, and
+/// where it contains the message's ID.
 pub fn table(manifest: &Manifest, runs: &[ObservedRun], messages: &[MessageName]) -> String {
     let mut text = String::new();
     for role in manifest.processes.keys() {

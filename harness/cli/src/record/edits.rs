@@ -223,7 +223,7 @@ pub(super) fn put_stages(
         return (added, false);
     }
     let comment =
-        "The last durable write for each message. Check that it means the message is done."
+        "The last durable write for each message. Check that a message is finished after this write."
             .to_owned();
     let value = format!("{}: {}", terminal.key, terminal.value);
     if editor
@@ -281,7 +281,7 @@ pub(super) fn put_candidates(
     // These stages were already reported in an earlier round.
     added.clear();
     if let Some(terminal) = proposed.terminal {
-        let comment = "it failed a trial run without faults";
+        let comment = "the system did not pass with it, even without faults";
         added.push(put_candidate(editor, &terminal, comment));
     }
     added
@@ -317,8 +317,8 @@ pub(super) fn problems(
     let observed_stages = || stages::propose(manifest, runs, messages).names;
     if !editor.has(&["stages"]) && problems.is_empty() && !observed_stages().is_empty() {
         problems.insert(
-            "cannot add the observed stages without changing existing text; add a `stages:` \
-             mapping with one of them"
+            "cannot insert the observed stages into the manifest automatically; add a `stages:` \
+             mapping with one stage, then record again"
                 .to_owned(),
         );
     }

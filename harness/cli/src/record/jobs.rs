@@ -15,8 +15,8 @@ struct Leaf {
     value: String,
 }
 
-/// Returns the selector of the job ID: a response field that differs between messages, preferably
-/// one that appears in later calls.
+/// Returns a selector for the job ID. The ID must be a response field that differs between
+/// messages. Fields whose value appears in later calls are preferred.
 pub(super) fn job_id_selector(manifest: &Manifest, runs: &[ObservedRun]) -> Option<String> {
     let Submit::Request(submit) = &manifest.messages.submit else {
         return None;

@@ -7,8 +7,9 @@
 //!            └────────── add missing entries, until there are none ◀─────────┘
 //! ```
 //!
-//! ID selectors are added first, because calls cannot be correlated with messages without them.
-//! Stages and the terminal state follow, and are checked in one more round before they are kept.
+//! ID selectors are added first, because they are needed to correlate calls with messages. Stages
+//! and the terminal state are added next. One more round then checks that the system still passes
+//! with these entries.
 
 mod call_table;
 mod edits;

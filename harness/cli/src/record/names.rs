@@ -6,8 +6,8 @@ use rehearsal_postgres::proxy::Statement;
 /// The maximum number of words in a statement pattern.
 const MAX_WORDS: usize = 12;
 
-/// Returns the shortest pattern that matches this statement and none of the others, if there is
-/// one.
+/// Returns the shortest pattern that matches `target` but no statement in `others`. Returns `None`
+/// if there is no such pattern.
 pub(super) fn statement(own: &Statement, others: &[&Statement]) -> Option<String> {
     let words = words(own.sql.original());
     let min_words = match words.first().map(String::as_str) {
@@ -67,7 +67,8 @@ fn join_words(words: &[String]) -> String {
     words.join(" ").replace(" , ", ", ")
 }
 
-/// Returns the number of words up to and including the table after `from`.
+/// Returns the number of words from the start of the statement through the table name that follows
+/// `from`.
 fn words_through_table(words: &[String]) -> Option<usize> {
     let at = words
         .iter()

@@ -15,7 +15,8 @@ use super::observed::ObservedRun;
 use crate::explore::{Mark, Trial, TrialConfig, rehearse_both};
 
 const MAX_ROUNDS: u32 = 8;
-/// The idle timeout while the manifest is too incomplete to track all messages.
+/// The idle timeout for the early rounds, when the manifest is still too incomplete to track all
+/// messages.
 const INITIAL_IDLE_TIMEOUT: Duration = Duration::from_secs(6);
 /// The starting values of database sequences in the two runs.
 const SEQUENCE_OFFSETS: [i64; 2] = [700_000, 810_000];
@@ -29,7 +30,7 @@ pub struct Recording {
     rounds: u32,
     /// Whether all ID selectors have been added. Stages can only be proposed after that.
     is_correlated: bool,
-    /// The manifest to restore if the proposed terminal state fails its trial run.
+    /// The manifest to restore if the system does not pass with the proposed terminal state.
     without_terminal: Option<Editor>,
 }
 
@@ -55,8 +56,8 @@ impl Recording {
         }
     }
 
-    /// Returns one message for each kind other than the default, skipping kinds that crash a
-    /// process.
+    /// Returns one extra message for each entry of `messages.kinds` after the first. Skips entries
+    /// that crash a process.
     fn extra_messages(manifest: &Manifest) -> BTreeMap<MessageName, String> {
         let others = manifest.messages.kinds.iter().skip(1);
         let others = others.filter(|(_, kind)| kind.kills.is_none());
@@ -71,8 +72,8 @@ impl Recording {
         Self::messages().into_iter().chain(others).collect()
     }
 
-    /// Returns the messages of the default kind. A call that is made for both of them becomes a
-    /// stage.
+    /// Returns the two messages that use the default content. A call becomes a stage if the system
+    /// makes it for both messages.
     fn messages() -> Vec<MessageName> {
         vec!["M1".into(), "M2".into()]
     }
@@ -108,8 +109,8 @@ impl Recording {
         }
         let last_round = self.rounds >= MAX_ROUNDS;
         if !last_round {
-            // Check in every round: on a slow machine, the first round may time out before some
-            // calls are made.
+            // Look for missing entries in every round. On a slow machine, the first round may time
+            // out before the system has made all its calls.
             let added = edits::put_correlation(&mut self.editor, manifest, runs);
             if !added.is_empty() {
                 self.added.extend(added);
@@ -141,7 +142,8 @@ impl Recording {
             .is_ok_and(|original| original.limits.idle > manifest.limits.idle)
     }
 
-    /// Keeps the proposed terminal state if its trial run passed, or else turns it into a comment.
+    /// Keeps the proposed terminal state if the system passed with it. Otherwise, comments the
+    /// entry out.
     fn confirm_terminal(
         &mut self,
         manifest: &Manifest,
@@ -159,7 +161,7 @@ impl Recording {
         Step::Done
     }
 
-    /// Describes the remaining problems that would prevent an exploration.
+    /// Describes the remaining problems that would prevent `rehearse explore` from running.
     pub fn problems(&self, manifest: &Manifest, runs: &[ObservedRun]) -> Vec<String> {
         let mut problems = edits::problems(&self.editor, manifest, runs, &Self::messages());
         for run in runs {

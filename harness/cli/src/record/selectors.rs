@@ -96,7 +96,8 @@ fn in_requests(
     covering_selectors(payloads)
 }
 
-/// Returns a small set of selectors that identifies a message in every payload that contains an ID.
+/// Chooses a small set of selectors, so that at least one of them finds the ID in each payload.
+/// Payloads without an ID are ignored.
 fn covering_selectors(mut payloads: Vec<Vec<IdMatch>>) -> Option<Proposal> {
     payloads.retain(|finds| finds.iter().any(|find| find.exact));
     let mut selectors: Vec<IdMatch> = Vec::new();
@@ -116,8 +117,9 @@ fn covering_selectors(mut payloads: Vec<Vec<IdMatch>>) -> Option<Proposal> {
     })
 }
 
-/// Returns the selector that identifies the most messages. Ties go to selectors that find an ID
-/// rather than a message name, and then to selectors that do not read a header.
+/// Returns the selector that identifies the most messages. In a tie, prefers a selector that finds
+/// an ID over one that finds a name such as `M1`. After that, prefers a selector that does not read
+/// a header.
 fn best<'f>(finds: impl Iterator<Item = &'f IdMatch>) -> Option<IdMatch> {
     let mut selectors: BTreeMap<&str, (BTreeSet<&MessageName>, &IdMatch)> = BTreeMap::new();
     for find in finds.filter(|find| find.exact) {
@@ -184,8 +186,8 @@ fn in_binds(dependency: &DependencyName, runs: &[ObservedRun]) -> Option<Proposa
     })
 }
 
-/// Lists the bind parameters that held IDs, by statement. A parameter is included only if it held
-/// the ID of every message, which rules out coincidences.
+/// Lists the bind parameters that held IDs, by statement. To rule out coincidences, a parameter is
+/// included only if it held the matching ID for every message.
 fn list_binds(
     statements: &[(&Statement, usize, String, MessageName)],
     runs: &[ObservedRun],

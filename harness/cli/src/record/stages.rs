@@ -23,7 +23,7 @@ struct Candidate {
     call: String,
     /// The preferred stage name.
     name: String,
-    /// Extra detail to use if the name is not unique.
+    /// Extra text that distinguishes this stage if another stage has the same name.
     detail: Option<String>,
     /// The database and table that the call inserts into.
     inserts_into: Option<(DependencyName, String)>,
@@ -39,11 +39,12 @@ pub(super) struct Stages {
     pub(super) terminal: Option<Entry>,
     /// Whether the terminal stage is reached only once, even if the system retries.
     pub(super) is_reached_once: bool,
-    /// A total that compares the terminal stage with the rows in the database.
+    /// A total that compares how many messages reached the terminal stage with the number of rows
+    /// in the database.
     pub(super) total: Option<Entry>,
 }
 
-/// Proposes a stage for each call that is made for every message in every run.
+/// Proposes a stage for each call that the system made for all messages, in all runs.
 pub(super) fn propose(
     manifest: &Manifest,
     runs: &[ObservedRun],
@@ -253,8 +254,8 @@ fn as_pattern(manifest: &Manifest, dependency: &DependencyName, path: &str) -> S
     route.map_or_else(|| path.replace("{}", "*"), |route| route.path.clone())
 }
 
-/// Returns the statement that best describes a commit. Prefers statements that contain a message
-/// ID, and then inserts.
+/// Returns the statement that best describes a committed transaction. The first preference is a
+/// statement that contains a message ID, and the second is an insert.
 fn main_statement<'s>(runs: &[ObservedRun], recorded: &'s RecordedCall) -> Option<&'s Statement> {
     let reply = recorded.reply.as_deref()?.get::<PgReply>()?;
     let has_id = |statement: &&Statement| {
@@ -275,7 +276,7 @@ fn main_statement<'s>(runs: &[ObservedRun], recorded: &'s RecordedCall) -> Optio
         .or_else(|| wrote().next_back())
 }
 
-/// Returns the other statements that a process made.
+/// Returns the other statements that the process executed.
 fn others<'s>(runs: &'s [ObservedRun], role: &RoleName, own: &Statement) -> Vec<&'s Statement> {
     let calls = runs.iter().flat_map(|run| &run.calls);
     let calls = calls.filter(|recorded| ObservedRun::role(recorded) == Some(role));
@@ -325,9 +326,11 @@ fn unique_names(found: &[Candidate]) -> Vec<String> {
         .collect()
 }
 
-/// Returns the index of the candidate that is the last durable call for every message in every run,
-/// if there is one. If a queue is involved, only calls by the process that deleted the last queue
-/// message are considered.
+/// Returns the index of the candidate that always comes last when a message is processed. Returns
+/// `None` if this varies between messages or runs.
+///
+/// Queue calls do not count. If a queue is involved, the call must come from the process that
+/// deleted the last queue message.
 fn last_effect(
     found: &[Candidate],
     runs: &[ObservedRun],

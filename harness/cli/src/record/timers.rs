@@ -18,7 +18,8 @@ use super::selectors::all_statements;
 /// The minimum number of repetitions for a call to count as a poll.
 const MIN_POLLS: usize = 3;
 
-/// Returns the queues that each process receives from, for processes without `consumes`.
+/// Returns the queues that each process receives from. Skips processes that already have a
+/// `consumes` entry.
 pub(super) fn consumers(
     manifest: &Manifest,
     runs: &[ObservedRun],

@@ -11,8 +11,8 @@ use serde_json::json;
 use crate::needs;
 use crate::summary::counts;
 
-/// Creates a project like the repository, but with its dependencies in containers. The manifest has
-/// no build step, because the project is outside the Cargo workspace.
+/// Creates a project for the reference system, with its dependencies in containers. The manifest
+/// has no build step, because the project is outside the Cargo workspace.
 fn containerized_project(root: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
     for name in ["features", "target"] {

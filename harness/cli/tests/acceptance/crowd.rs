@@ -1,5 +1,5 @@
 //! Opens many simultaneous connections to one proxy and checks the replies and the memory use.
-//! Set `CROWD` to change the number. The default of 1,200 exceeds the usual limit on open files.
+//! `CROWD` sets the number of connections. The default of 1,200 exceeds the usual open-file limit.
 
 use std::fs;
 use std::process::Command;

@@ -1,8 +1,9 @@
-//! Tests write detection with many forms of SQL, some of which the proxy cannot fully observe.
+//! Tests how the proxy detects writes in many forms of SQL, including some that it cannot fully
+//! observe.
 //!
-//! Each test patches the order desk, the example system in `tests/python_system/`, to write its
-//! invoices in a different way. A scenario must never fail if the invoice was written, and must
-//! never pass if it was not.
+//! The tests use the order desk, the example system in `tests/python_system/`. Each *form* is a
+//! different way for that system to write an invoice. A scenario must never fail if the invoice was
+//! written, and must never pass if it was not.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -35,7 +36,7 @@ const VISIBLE_WRITES: [&str; 11] = [
     "two-phase",
 ];
 
-/// Forms that write an invoice, but whose reply has no row count for the write.
+/// Forms that write an invoice, although the server's reply does not report the written rows.
 const OPAQUE_WRITES: [&str; 2] = ["cte", "cte-twice"];
 
 /// Forms that do not write an invoice.
@@ -56,7 +57,7 @@ const NON_WRITES: [&str; 11] = [
 const REPORTED_TOTAL: &str =
     "    reported: { dependency: db, query: select count(*) from invoices }\n";
 
-/// The evidence that confirms an order's terminal state, in addition to the observed traffic.
+/// An additional way to confirm that an order finished, besides observing the traffic.
 #[derive(Clone, Copy, PartialEq)]
 enum Confirmation {
     TrafficOnly,
@@ -185,8 +186,8 @@ fn opaque_write_requires_reported_total() {
     assert_verdicts(&["deleted-later"], Confirmation::ReportedTotal, "failed");
 }
 
-/// The total can be correct even if the invoices belong to the wrong orders. Only a per-order query
-/// under `observations` detects that.
+/// The total can be correct even if the invoices belong to the wrong orders. To detect this, the
+/// manifest needs a query under `observations` that checks each order.
 #[test]
 fn observation_confirms_each_terminal_state() {
     let Some(summary) =

@@ -1,7 +1,7 @@
 //! Runs the code blocks of Markdown pages, so that their commands and output cannot go stale.
 //!
 //! The blocks of a page run in order in one temporary directory. A comment on the line before a
-//! block sets its action:
+//! block selects the action:
 //!
 //! | Comment | Action |
 //! |---|---|
@@ -14,7 +14,7 @@
 //! Add `, in the repository` to use the root of the repository instead of the temporary directory.
 //!
 //! A command must exit with 0 unless `$ echo $?` follows it. In the expected output, `...` matches
-//! any text within a line, or any number of lines if it is alone on its line. Run IDs, durations
+//! any text within a line. A line with only `...` matches any number of lines. Run IDs, durations
 //! and process IDs match any value.
 
 use std::ffi::OsStr;
@@ -27,7 +27,7 @@ use tempfile::TempDir;
 
 use crate::python::Programs;
 
-/// The pages need the same packages as this fixture, so they share its virtual environment.
+/// The fixture whose Python virtual environment the code blocks use. They need the same packages.
 const PACKAGES: Programs = Programs {
     directory: "python_system",
     imports: "import boto3, psycopg",

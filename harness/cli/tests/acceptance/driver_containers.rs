@@ -140,8 +140,8 @@ async fn connection_survives_partition() {
     fixture.finish().await;
 }
 
-/// The test runtime has one thread, so this would deadlock if Docker calls did not use their own
-/// runtime.
+/// Docker calls must run on their own runtime. Otherwise this test would deadlock, because its
+/// runtime has only one thread.
 #[tokio::test]
 async fn immediate_exit_does_not_block() {
     let Some(fixture) = fixture("immediate-exit").await else {
@@ -171,7 +171,7 @@ async fn removes_network_after_concurrent_use() {
     let churn = async |_| {
         for _ in 0..ITERATIONS {
             let placement = with_timeout(fixture.driver.placement()).await.unwrap();
-            // A placement is not reused after a partition, so each iteration creates a new one.
+            // A partitioned container is never reused, so each iteration creates a new container.
             with_timeout(placement.partition()).await.unwrap();
             with_timeout(placement.heal()).await.unwrap();
         }
@@ -300,7 +300,7 @@ async fn sweeps_leftovers_by_label() {
         .await;
     let dependency = start_postgres(&fixture, "forgotten").await;
     let run = fixture.run.id().to_string();
-    // Finish the run without closing anything.
+    // Finish the run without stopping its containers first.
     let swept = with_timeout(fixture.run.finish()).await;
     assert_eq!(swept.problems, [""; 0]);
     for kind in ["container", "network", "volume"] {

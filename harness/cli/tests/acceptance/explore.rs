@@ -62,7 +62,7 @@ impl System {
     }
 }
 
-/// Returns the crash points that have the result `mark`, formatted as `SIDE CALL`.
+/// Returns the crash points whose result is `mark`, each as `before CALL` or `after CALL`.
 fn crash_points_with(outcomes: &[Value], mark: &str) -> Vec<String> {
     let matching = outcomes.iter().filter(|outcome| outcome["mark"] == mark);
     let mut crash_points: Vec<String> = matching
@@ -247,7 +247,7 @@ fn merges_and_resumes_shards() {
         output_text(&resumed)
     );
     assert_eq!(resumed.status.code(), Some(0), "{}", output_text(&resumed));
-    // Match the wording, because no report marks the results that a resumed run reused.
+    // Match the wording, because the JSON reports do not show which results were reused.
     assert!(
         output_text(&resumed).contains("reused from the earlier run"),
         "{}",

@@ -1,8 +1,8 @@
-//! Runs small systems that reproduce public bug reports (`tests/foreign/`). The harness knows each
-//! one only through its manifest and feature files.
+//! Runs small systems that reproduce public bug reports (`tests/foreign/`). Each system is tested
+//! with only a manifest and feature files.
 //!
-//! Each fixture's `expected.json` gives the verdict and the required `evidence` for each variant of
-//! the system. A scenario's name identifies its variant.
+//! A system has several variants, such as `broken` and `fixed`, and each scenario's name says which
+//! variant it runs. `expected.json` gives the verdict and the required `evidence` for each variant.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -96,8 +96,8 @@ fn infers_consumers_and_ids() {
     }
 }
 
-/// A rule that can be configured under `findings` only warns by default. Setting it to `fail` fails
-/// the scenario, and `off` silences it.
+/// By default, the rules under `findings` only produce warnings. With `fail`, a violation fails the
+/// scenario. With `off`, it is not reported.
 #[test]
 fn finding_severity_is_configurable() {
     let fails = "findings: { finished_dead_letter: fail }";

@@ -1,5 +1,5 @@
-//! Checks that cleanup never removes a container that a user started from one of the harness's
-//! images, even if it has the labels of a run.
+//! Checks that cleanup never removes a user's container. The container may use one of the harness's
+//! images, and may even have the labels of a run.
 
 use std::path::Path;
 use std::process::Command;
@@ -106,7 +106,7 @@ async fn cleanup_keeps_user_containers() {
         .unwrap();
     let stdout = String::from_utf8_lossy(&cleaned.stdout);
     let expected = format!(
-        "skipped container {own} because its run has no record on this machine; remove it with \
+        "skipped container {own} because it belongs to an unknown run; remove it with \
          `docker rm --force --volumes {own}`\n"
     );
     docker(&["rm", &own]);

@@ -1,5 +1,5 @@
-//! Runs each manifest in `docs/guides/patterns.md` against its programs in `tests/how_to/`. Each
-//! must pass both without faults and with a crash.
+//! Runs each manifest in `docs/guides/patterns.md` with the programs in `tests/how_to/`. Each
+//! system must pass both without faults and with a crash.
 
 use std::collections::BTreeSet;
 use std::fs;

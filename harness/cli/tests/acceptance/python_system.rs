@@ -1,6 +1,6 @@
-//! Tests the harness on the order desk, an example system in Python that shares no names, routes or
-//! ID formats with the reference system. The system must pass with only a manifest, and bugs added
-//! to it must be caught.
+//! Tests the harness on the order desk, an example system in Python. It shares no names, routes or
+//! ID formats with the reference system. The order desk must pass without any custom steps, and the
+//! harness must catch the bugs that these tests add.
 //!
 //! Skipped without Python and its packages (see `python`).
 
@@ -113,7 +113,7 @@ fn detects_stale_mutation_results() {
     let output = desk.rehearse(&current);
     let printed = output_text(&output);
     assert_eq!(output.status.code(), Some(1), "{printed}");
-    // Match the wording, because the reasons for a stale result have no IDs.
+    // Match the wording, because no ID says why a result is out of date.
     assert!(printed.contains("its scenario has changed"), "{printed}");
     assert!(
         printed.contains("--only protocol --stale --accept"),
@@ -165,7 +165,7 @@ fn catches_attempt_counted_after_work() {
     );
 }
 
-/// The built-in rule catches these bugs, regardless of the feature's own assertions.
+/// The `wrong-exhaustion-record` rule catches these bugs, even if no step checks for them.
 #[test]
 fn catches_truncated_or_early_exhaustion_record() {
     let changes = [
@@ -278,7 +278,7 @@ fn unreached_stage_suggests_observed_calls() {
     );
 }
 
-/// Without this check, a step that expects 0 calls would always pass if the call is misspelled.
+/// A step that expects 0 calls would always pass if it misspelled the call's name.
 #[test]
 fn rejects_misspelled_call_in_zero_count() {
     let Some(desk) = Desk::new() else { return };

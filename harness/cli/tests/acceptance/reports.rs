@@ -220,7 +220,7 @@ fn regenerates_reports_from_run_directory() {
     assert_eq!(output.exit, Exit::Passed, "{}", output.err);
     assert_eq!(output.out, "DIR/reports/latest/report.html\n");
     for (name, before) in names.iter().zip(before) {
-        // Reports refer to the directory by the path that was passed in, so normalize it.
+        // Reports contain the run directory's path as it was given, so normalize that path.
         let directory = fs::read_link(&latest).unwrap();
         let expected = before.replace(directory.to_str().unwrap(), "RUN");
         let regenerated = read(name)

@@ -90,11 +90,12 @@ impl Project {
         server
     }
 
-    /// Asserts that neither `output` nor any report contains a secret, and that `output` has no
-    /// terminal escapes or CI commands.
+    /// Asserts that neither `output` nor any report contains a secret. Also asserts that `output`
+    /// has no terminal escapes or CI commands.
     ///
-    /// The fixture prints each generated password backward, as `reversed:...`, so that this test
-    /// can learn it despite the masking. Returns the number of such passwords.
+    /// The harness masks passwords, so the fixture also prints each generated password backward, as
+    /// `reversed:...`. That tells this test what to search for. Returns the number of such
+    /// passwords.
     fn assert_clean(&self, output: &Output) -> usize {
         let text = output_text(output);
         for forbidden in ["\x1b", "\x07", "\u{9b}", "\u{202e}", "##["] {
@@ -109,8 +110,7 @@ impl Project {
             .flat_map(|content| content.split("reversed:").skip(1))
             .filter_map(|rest| rest.split(|c: char| !c.is_ascii_alphanumeric()).next())
             .filter(|reversed| reversed.len() >= 32)
-            // Search for a prefix, to also catch a secret that escaped masking because it was
-            // truncated.
+            // Search for a prefix, because a truncated secret may have escaped masking.
             .map(|reversed| reversed.chars().rev().take(10).collect())
             .collect();
         let canary_in_hex = "43414e415259";
@@ -125,7 +125,7 @@ impl Project {
     }
 }
 
-/// Reads every file, and unpacks gzip files and the base64 strings in them.
+/// Reads every file. Also decompresses gzip files and decodes the base64 strings in them.
 fn read_all(directory: &Path, contents: &mut Vec<(PathBuf, String)>) {
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
@@ -154,7 +154,7 @@ fn unpack(bytes: &[u8]) -> String {
     }
 }
 
-/// Writes the record of a crashed run into `state`.
+/// Writes a run record into `state`, as if the harness had crashed and left `leftovers` behind.
 fn write_run_record(state: &Path, leftovers: &[Value]) {
     let record = state.join("planted");
     fs::create_dir_all(&record).unwrap();
@@ -370,7 +370,7 @@ fn redis_proxy_distrusts_other_users() {
     if !Uid::effective().is_root() {
         return;
     }
-    // The background process is not a descendant once its parent has exited.
+    // `bash` exits at once, so its background process is no longer a descendant of this test.
     let script = format!(
         "exec 3<>/dev/tcp/127.0.0.1/{}; cat <&3 >/dev/null 2>&1 &",
         address.port()

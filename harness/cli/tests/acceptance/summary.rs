@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::mentions::mentions;
 
-/// Reads the file `name` from the latest run under `project/reports` that has it.
+/// Reads the report `name` from the latest run that wrote one. Runs are in `project/reports`.
 pub(crate) fn latest_report(project: &Path, name: &str) -> String {
     let runs = fs::read_dir(project.join("reports")).unwrap();
     let files = runs.map(|run| run.unwrap().path().join(name));
@@ -45,7 +45,7 @@ pub(crate) fn confirmed_counterexamples(project: &Path) -> Vec<Value> {
         .collect()
 }
 
-/// Returns whether the output of an exploration reports that all crash points are covered.
+/// Returns whether the output of `explore` says that all crash points are covered.
 pub(crate) fn has_full_coverage(output: &str) -> bool {
     output.replace(' ', "").contains("100%")
 }
@@ -57,7 +57,7 @@ pub(crate) fn has_full_coverage(output: &str) -> bool {
 struct Pattern {
     /// The ID of the violated rule.
     rule: Option<String>,
-    /// The ID of the reason for `error` or `inconclusive`.
+    /// The ID of the finding that caused an `error` or `inconclusive` verdict.
     finding: Option<String>,
     /// Whether the item is a timeout.
     timed_out: Option<bool>,
@@ -65,7 +65,7 @@ struct Pattern {
     step: Option<usize>,
     /// The number of history entries that the item cites.
     entries: Option<usize>,
-    /// The name of a total whose value is not the expected one.
+    /// The name of a total that has an unexpected value.
     differs: Option<String>,
     /// Data in the item's message, such as message names, manifest keys or SQL.
     mentions: Vec<String>,
@@ -101,8 +101,8 @@ impl Pattern {
     }
 }
 
-/// Returns whether an item of the scenario's `evidence` or `warnings` matches a [`Pattern`], given
-/// as JSON.
+/// Returns whether any item in the scenario's `evidence` or `warnings` matches `pattern`, which is
+/// a [`Pattern`] in JSON form.
 pub(crate) fn has_evidence(scenario: &Value, pattern: &Value) -> bool {
     let pattern = Pattern::deserialize(pattern).unwrap();
     let lists = [&scenario["evidence"], &scenario["warnings"]];

@@ -1,4 +1,5 @@
-//! Tests TLS on both sides of the proxies, with real servers and client libraries (`tests/tls/`).
+//! Tests TLS from client to proxy and from proxy to server, with real servers and client libraries
+//! (`tests/tls/`).
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -135,7 +136,7 @@ fn kills_are_exact_over_tls() {
         return;
     };
     assert_passes(&mut project.rehearse("template.yaml", &[], "kills"));
-    // The service writes this file itself, so it is independent of the proxies.
+    // The service writes this file itself, so this check does not rely on the proxies.
     let charges = fs::read_to_string(project.root.path().join("charges")).unwrap();
     assert_eq!(charges.lines().count(), 3);
     assert_no_credentials_in_files(project.root.path());
@@ -172,7 +173,7 @@ fn connection_failures_are_harness_errors() {
         (
             "REDIS_PORT",
             "MUTUAL_PORT",
-            "client certificates are not supported",
+            "the server requires a client certificate",
         ),
         ("pg%40secret", "incorrect", "password authentication failed"),
         ("eu-north-1", "eu-west-1", "token ***"),

@@ -1,5 +1,5 @@
-//! Tests `rehearse analyze` on stored histories, whose verdicts must not change, and on invalid
-//! files.
+//! Tests `rehearse analyze`. Stored histories must keep their verdicts, and invalid files must be
+//! rejected.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -26,8 +26,8 @@ fn check_fixture(name: &str) -> CheckResult {
     })
 }
 
-/// Runs `rehearse analyze` in an empty directory with an empty environment. Also returns the files
-/// that it created there.
+/// Runs `rehearse analyze` in an empty directory with an empty environment. Returns the output and
+/// the files that the command created.
 fn run_analyze(name: &str) -> (Output, Vec<PathBuf>) {
     let directory = tempfile::tempdir().unwrap();
     let output = Command::new(env!("CARGO_BIN_EXE_rehearse"))
@@ -76,7 +76,7 @@ fn inconclusive_history_is_inconclusive() {
     assert_eq!(result.inconclusive.len(), 1, "{:?}", result.inconclusive);
 }
 
-/// Removing an event kind or changing its fields requires a new schema version. Adding a kind does
+/// Removing an event type or changing its fields requires a new schema version. Adding a type does
 /// not. Fields that have their default value may be omitted.
 #[test]
 fn every_event_kind_round_trips() {
@@ -129,7 +129,7 @@ fn rejects_file_that_is_not_a_history() {
     let (output, _) = run_analyze("rehearsal.yaml");
     assert_eq!(output.status.code(), Some(2));
     let text = String::from_utf8(output.stderr).unwrap();
-    // Undo the wrapping of long paths. The line number shows that the file was found and parsed.
+    // Undo the wrapping of long paths. If the error has a line number, the file was found and read.
     let text = text.replace([' ', '\n', '│'], "");
     assert!(text.contains("rehearsal.yaml:1"), "{text}");
     let (output, _) = run_analyze("missing.jsonl");

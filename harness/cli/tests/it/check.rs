@@ -15,8 +15,8 @@ fn fixture(name: &str) -> String {
     fs::read_to_string(fixtures.join(name)).unwrap()
 }
 
-/// Runs `command` on `feature`, using the fixture manifest with an observation added to each
-/// terminal state. Also returns whether a run was started.
+/// Runs `command` on `feature`. Returns the output and whether a run was started. Uses the fixture
+/// manifest, with an observation added to each terminal state.
 fn rehearse(command: &[&str], feature: &str) -> (Output, bool) {
     let manifest = fixture("rehearsal.yaml")
         .replace(
@@ -53,8 +53,8 @@ pub(crate) fn scenario(steps: &str) -> String {
     format!("Feature: F\n  Scenario: S\n{}\n", steps.join("\n"))
 }
 
-/// Asserts that `check` and a run both reject the steps with the diagnostics in the snapshot `name`.
-/// `data` lists the locations and suggestions that the diagnostics must contain.
+/// Asserts that `check` and `run` both reject `steps`. The diagnostics must match the snapshot
+/// `name` and contain the locations and suggestions in `data`.
 fn assert_rejected(name: &str, steps: &str, data: &[&str]) {
     let feature = scenario(steps);
     let [check_stderr, run] = [&["check"][..], &[]].map(|command| {

@@ -1,5 +1,5 @@
-//! A connection that bypasses the proxies makes the verdict an error, because its calls were not
-//! observed.
+//! If a connection bypasses the proxies, the harness cannot observe its calls. The verdict must
+//! then be `error`.
 
 use std::path::Path;
 use std::process::Command;
@@ -14,8 +14,8 @@ use crate::environment::{idle_manifest, idle_system_with, open, start};
 use crate::needs;
 use crate::wording::assert_wording;
 
-/// Runs an empty rehearsal and calls `action` with the log directory while it is running. Returns
-/// `None` if the manifest needs a container engine and none is available.
+/// Runs an empty rehearsal. While the rehearsal runs, calls `action` with the log directory.
+/// Returns `None` if the manifest needs a container engine and none is available.
 async fn rehearse(
     run: &str,
     manifest: &Path,
@@ -95,7 +95,7 @@ async fn harness_calls_are_not_a_bypass() {
     assert_eq!(result.verdict, Verdict::Inconclusive);
 }
 
-/// Returns the idle system with a database and a queue that run in containers.
+/// Returns a system whose process only sleeps, with a database and a queue in containers.
 fn containerized_system() -> tempfile::TempDir {
     let queue = "queue: { protocol: sqs, provide: embedded,";
     let both = "database: { protocol: postgres, provide: container }\n  \
@@ -103,8 +103,8 @@ fn containerized_system() -> tempfile::TempDir {
     idle_system_with(&[(queue, both)])
 }
 
-/// Returns the IP address of a dependency's container and the value of one of its environment
-/// variables.
+/// Inspects the container of `dependency`. Returns its IP address and the value of the environment
+/// variable `variable`.
 fn inspect_container(run: &str, dependency: &str, variable: &str) -> (String, String) {
     let docker = |arguments: &[&str]| {
         let output = Command::new("docker").args(arguments).output().unwrap();

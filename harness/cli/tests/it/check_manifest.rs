@@ -1,4 +1,4 @@
-//! Manifest checks of `rehearse check`, both static and against a prepared database.
+//! Tests how `rehearse check` validates a manifest, both statically and against a database.
 
 use std::fs;
 use std::process::Command;
@@ -54,7 +54,7 @@ fn run_check(manifest: &str, options: &[&str]) -> (Option<i32>, String) {
 fn validates_queries_against_prepared_database() {
     let (code, text) = run_check(MANIFEST, &[]);
     assert_eq!(code, Some(0), "{text}");
-    // Matches wording because `check` has no JSON output that shows whether queries were validated.
+    // Match the wording, because no JSON output shows whether the queries were validated.
     if text.contains("skipped validating") {
         // No PostgreSQL server is available, so only the static checks ran. Other tests report the
         // missing server.

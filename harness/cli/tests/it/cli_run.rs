@@ -315,18 +315,18 @@ fn check_passes_only_accepted_failures() {
     );
     let repeated = ["--tags", "not @broken", "--repeat", "2", "--check", file];
     assert_eq!(run(&repeated), Exit::Passed);
-    // A harness error cannot be accepted.
+    // `--check` never tolerates a harness error, even after `--accept`.
     assert_eq!(run(&["--check", file]), Exit::HarnessError);
     assert_eq!(run(&["--check", "DIR/missing.json"]), Exit::Invalid);
 
-    // Accepting part of the suite keeps the other entries.
+    // Running `--accept` on part of the suite keeps the saved results of the other scenarios.
     assert_eq!(run(&["--tags", "@fast", "--accept", file]), Exit::Passed);
     assert_eq!(
         run(&["--tags", "not @broken", "--check", file]),
         Exit::Passed
     );
 
-    // The same scenario fails with a different cause than the accepted one.
+    // The same scenario now fails for a different reason than the one in the accepted results.
     let path = sandbox.path("accepted.json");
     let other_cause = std::fs::read_to_string(&path)
         .unwrap()

@@ -22,7 +22,7 @@ struct Fixture {
 
 fn fixture(label: &str) -> Fixture {
     let directory = tempfile::tempdir().unwrap();
-    // Under root, the server runs as another user, who needs access to this directory.
+    // If the test runs as root, the server runs as another user and needs access to this directory.
     std::process::Command::new("chmod")
         .arg("755")
         .arg(directory.path())

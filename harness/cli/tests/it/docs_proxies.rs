@@ -20,7 +20,7 @@ fn module_files(module: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Returns the files that `word` refers to, or `None` if it is not a path.
+/// Returns the files that `word` refers to, or `None` if `word` is not a path.
 fn resolve_path(word: &str) -> Option<Vec<PathBuf>> {
     let cli = Path::new(env!("CARGO_MANIFEST_DIR"));
     let module = if word.contains("/src/") || word.starts_with("fixtures/") {

@@ -144,7 +144,7 @@ async fn memory(fixture: Fixture) {
     fixture.finish().await;
 }
 
-/// Every waiter gets the exit code, and the output is complete by then.
+/// Every task that waits for the process gets its exit code. By then, the output is complete.
 async fn exit_codes(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
     let child = fixture
@@ -217,7 +217,7 @@ async fn descendants(fixture: Fixture) {
     fixture.finish().await;
 }
 
-/// SIGSTOP and SIGCONT are observed, and a suspended process can be killed.
+/// The driver reports SIGSTOP and SIGCONT, and can kill a suspended process.
 async fn suspension(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
     let script = "while :; do echo tick; sleep 0.01; done";
@@ -265,7 +265,7 @@ async fn graceful_stops(fixture: Fixture) {
     fixture.finish().await;
 }
 
-/// Successive incarnations can share a placement and a log.
+/// A restarted process can reuse its `Placement` and its log file.
 async fn restarts(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
     let log = Logs::combined(fixture.path().join("all.log"));
@@ -334,8 +334,8 @@ async fn handles(fixture: Fixture) {
     fixture.finish().await;
 }
 
-/// A process gets its configured variables and the run ID, but no proxy settings or unrelated
-/// variables of the harness.
+/// A process gets its configured environment variables and the run ID. It does not inherit proxy
+/// settings or other unrelated variables from the harness.
 async fn environments(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
     let script =
@@ -382,7 +382,7 @@ async fn proxies(fixture: Fixture) {
     fixture.finish().await;
 }
 
-/// A process that listens on its assigned port is reachable, at the same IP address after a
+/// A process that listens on its assigned port is reachable. It keeps its IP address after a
 /// restart.
 async fn ports(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
@@ -411,8 +411,8 @@ async fn ports(fixture: Fixture) {
     fixture.finish().await;
 }
 
-/// The child that owns a connection can be killed on its own. The parent is never mistaken for a
-/// child.
+/// The harness can find the child process that owns a connection and kill only that child. It never
+/// mistakes the parent for a child.
 async fn children(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
     let listener = tokio::net::TcpListener::bind((fixture.driver.host_address(), 0));

@@ -16,8 +16,8 @@ use crate::driver_support::{
 /// A script that daemonizes by starting a new session and clearing its environment.
 const DAEMON_SCRIPT: &str = "setsid env -i sh -c 'echo pid $$; exec sleep 100'";
 
-/// Simulates a running harness and waits to be killed. It owns a directory and a process whose
-/// descendants have left their process group.
+/// Simulates a running harness and waits to be killed. The fake harness owns a directory and a
+/// process. The descendants of that process have left its process group.
 #[tokio::test]
 #[ignore = "helper process started by other tests"]
 async fn fake_harness() {
@@ -157,7 +157,7 @@ async fn sweep_cleans_up_run_with_killed_watchdog() {
     };
     assert_eq!(swept.problems, [""; 0]);
     assert_eq!(swept.removed.len(), 1);
-    // Matches wording because `killed` holds only descriptions.
+    // Match the wording, because `killed` holds only descriptions.
     assert!(
         swept
             .killed
@@ -208,7 +208,7 @@ async fn finish_kills_and_reports_daemon() {
     assert_eq!(swept.killed, [""; 0], "the daemon belongs to another run");
     assert!(procfs::stat(daemon).is_some_and(|stat| !stat.is_dead()));
     let swept = with_timeout(run.finish()).await;
-    // Matches wording because `killed` holds only descriptions.
+    // Match the wording, because `killed` holds only descriptions.
     let description = format!("escaped process ({daemon})");
     assert!(swept.killed.contains(&description), "{:?}", swept.killed);
     wait_for_cleanup(root.path(), &[daemon, child.pid()]).await;

@@ -70,7 +70,7 @@ async fn reports_each_fatal_signal() {
         let outcome = with_timeout(child.exited()).await;
         assert!(outcome.is_signal(signal), "{outcome}");
     }
-    // The exit must be observed even though nix has no name for this signal.
+    // The driver must report the exit even though the `nix` crate has no name for this signal.
     let child = fixture.start("kill -40 $$").await;
     assert_eq!(with_timeout(child.exited()).await, ExitOutcome::Signal(40));
     with_timeout(fixture.run.finish()).await;

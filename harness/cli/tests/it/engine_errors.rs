@@ -21,7 +21,7 @@ const ALTERNATIVE: &str = "--driver processes";
 /// Maps a request's method and path to a status and a body.
 type Handler = dyn Fn(&str, &str) -> (u16, String) + Send + Sync;
 
-/// A directory with an idle system, a feature and the fake engine's socket.
+/// A directory with a minimal system, a feature file and the fake engine's socket.
 struct Fixture {
     root: TempDir,
 }
@@ -76,7 +76,7 @@ impl Fixture {
         command
     }
 
-    /// Runs against the fixture's socket and returns the error output.
+    /// Runs `rehearse` with the fixture's socket as its container engine. Returns the error output.
     fn run_expecting_error(&self) -> String {
         let host = format!("unix://{}", self.socket().display());
         harness_error(&self.command(&host).output().unwrap())
@@ -134,8 +134,8 @@ fn harness_error(output: &Output) -> String {
         .join(" ")
 }
 
-/// Asserts that the output matches the snapshot `name` and contains [`ALTERNATIVE`] and each item
-/// of `data` exactly once.
+/// Asserts that the output matches the snapshot `name`. [`ALTERNATIVE`] and each item of `data`
+/// must appear exactly once.
 fn assert_error(name: &str, text: &str, data: &[&str]) {
     for part in data.iter().chain(&[ALTERNATIVE]) {
         assert_eq!(
@@ -164,7 +164,7 @@ fn reports_missing_engine() {
     assert_error("connection_refused", &fixture.run_expecting_error(), &[]);
 }
 
-/// Root can use a socket regardless of its permissions, so under root this test switches users.
+/// If run as root, this test switches to another user, because root ignores socket permissions.
 #[test]
 fn reports_permission_denied() {
     const UNPRIVILEGED_ID: u32 = 65534;

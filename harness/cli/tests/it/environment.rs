@@ -29,8 +29,8 @@ pub(crate) fn idle_manifest() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/judge/idle.yaml")
 }
 
-/// Copies the idle system, a fixture whose process only sleeps, to a temporary directory and
-/// applies replacements to its manifest.
+/// Copies a fixture whose process only sleeps into a temporary directory, and applies
+/// `replacements` to the copied manifest.
 pub(crate) fn idle_system_with(replacements: &[(&str, &str)]) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let mut text = std::fs::read_to_string(idle_manifest()).unwrap();
@@ -87,8 +87,9 @@ pub(crate) async fn start(
     Rehearsal::start(environment, &Plan::default(), &title, scenario_directory).await
 }
 
-/// A custom driver. It runs processes on the host, puts the proxies on another loopback address,
-/// and sets the environment variable `TOY` to a request path.
+/// A custom driver that runs processes on the host and puts the proxies on another loopback
+/// address. It also sets the environment variable `TOY`, which the test script uses as its URL
+/// path.
 const TOY_DRIVER: DriverKind = DriverKind {
     name: "toy",
     needs_engine: false,

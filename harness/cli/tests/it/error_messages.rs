@@ -128,7 +128,7 @@ fn readiness_timeout_names_unused_queue_address() {
         printed.contains(LEGEND) && printed.contains("/history.jsonl"),
         "{printed}"
     );
-    // The second scenario refers to the first instead of repeating its error.
+    // The second scenario points to the first scenario's error instead of repeating it.
     let referring = printed
         .lines()
         .filter(|line| line.contains("`worker-1#1`") && line.contains("a.feature:"));
@@ -151,7 +151,7 @@ fn unresponsive_dependency_times_out() {
             let printed = String::from_utf8_lossy(&output.stdout).into_owned();
             assert_eq!(output.status.code(), Some(3), "{printed}");
             assert_mentions(&printed, &["`remote`", &address]);
-            // Matches wording because errors outside a scenario have no IDs.
+            // Match the wording, because errors outside a scenario have no IDs.
             assert!(printed.contains("did not respond"), "{printed}");
             assert!(!printed.contains("s3cret"), "{printed}");
         })
@@ -198,6 +198,7 @@ fn failed_readiness_check_shows_status() {
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(3), "{printed}");
     assert_mentions(&printed, &["/missing", "2xx", "404"]);
-    // The process responded, so the hint must not blame its unused queue address.
+    // The process never used its queue URL. But it did respond over HTTP, so the hint must not
+    // suggest the queue URL as the cause.
     assert!(!printed.contains("ORDERS"), "{printed}");
 }

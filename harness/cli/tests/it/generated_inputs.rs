@@ -1,5 +1,5 @@
-//! Property tests: no input makes the parsers for features, histories and stage announcements panic
-//! or hang. `PROPTEST_CASES` sets the number of cases (default 256).
+//! Property tests for the parsers of features, histories and checkpoint requests. No input may make
+//! them panic or hang. `PROPTEST_CASES` sets the number of cases (default 256).
 
 use bytes::Bytes;
 use proptest::prelude::*;

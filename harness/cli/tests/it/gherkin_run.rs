@@ -1,4 +1,5 @@
-//! Runs toy scenarios to every possible outcome and checks that the world is closed each time.
+//! Runs toy scenarios with every possible outcome. Checks that the per-scenario state (the `World`)
+//! is always closed.
 
 use std::fmt::Write as _;
 use std::num::NonZeroUsize;

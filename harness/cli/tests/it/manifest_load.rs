@@ -101,7 +101,7 @@ background:
 limits: { step: 5s }
 "#;
 
-/// Loads `text` as if it were in the fixture directory, which has a content file.
+/// Loads `text` as a manifest in the fixture directory, so that relative file paths resolve.
 fn load(text: &str) -> Manifest {
     let path = Path::new("../fixtures/manifests/rehearsal.yaml");
     Manifest::parse(path, text).unwrap_or_else(|error| panic!("{}", error.to_plain_text()))
@@ -113,7 +113,7 @@ fn repository_manifest_loads() {
     let original = concat!(env!("CARGO_MANIFEST_DIR"), "/../../rehearsal.yaml");
     let path = directory.path().join("rehearsal.yaml");
     std::fs::copy(original, &path).unwrap();
-    // Create the missing content files, so that only the manifest itself is checked.
+    // Create any message content files that are missing, so that only the manifest is checked.
     if let Err(error) = Manifest::load(&path) {
         for problem in error.problems() {
             let ManifestErrorKind::FileNotFound { path } = &problem.kind else {

@@ -1,8 +1,8 @@
 //! Skips tests whose requirements are not installed.
 //!
 //! A skipped test prints `SKIPPED` directly to stderr, bypassing the test runner's capture. If the
-//! requirement is listed in `REHEARSE_REQUIRE`, the test fails instead. `.ci/run` lists every
-//! requirement that the machine has.
+//! requirement is listed in `REHEARSE_REQUIRE`, the test fails instead. `.ci/run` sets that
+//! variable to everything that is installed on the machine.
 
 use std::io::Write as _;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! The HTTP proxy and the checkpoint endpoint, tested with plain sockets on both sides.
+//! The HTTP proxy and the checkpoint endpoint, tested with plain sockets as client and server.
 #![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod checkpoint;

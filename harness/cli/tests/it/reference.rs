@@ -246,7 +246,7 @@ fn kebab_case(name: &str) -> String {
     boundary.replace_all(name, "$1-$2").to_lowercase()
 }
 
-/// Replaces the Rust names in a doc comment with what a history contains.
+/// Rewrites a doc comment to use JSON terms instead of Rust names, such as "unset" for `None`.
 fn json_terms(doc: &str) -> String {
     let link = Regex::new(r"\[`Event::(\w+)`\]").unwrap();
     link.replace_all(doc, |name: &regex::Captures<'_>| {

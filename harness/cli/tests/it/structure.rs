@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use regex::Regex;
 
-/// The source of one crate without tests and comments, by path relative to `src`.
+/// The source files of one crate, without tests and comments. Keys are paths relative to `src`.
 type Sources = BTreeMap<PathBuf, String>;
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
@@ -112,7 +112,7 @@ fn imports(sources: &Sources) -> Imports {
     imports
 }
 
-/// Lists the modules that are in a cycle or import one.
+/// Lists the modules that are part of an import cycle or depend on a cycle.
 fn cyclic(mut imports: Imports) -> Vec<String> {
     loop {
         let remaining: BTreeSet<String> = imports.keys().cloned().collect();

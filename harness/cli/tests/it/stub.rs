@@ -50,8 +50,8 @@ async fn stub() -> (Stub, Log) {
     stub_with_key_header("Idempotency-Key").await
 }
 
-/// Starts a stub whose payment route reads idempotency keys from `header`. An empty name disables
-/// the keys.
+/// Starts a stub whose payment route reads idempotency keys from `header`. If `header` is empty,
+/// the route does not use idempotency keys.
 async fn stub_with_key_header(header: &str) -> (Stub, Log) {
     let path = vec![PathStep::Member("job_id".to_owned())];
     let job = Selector::Body(Pipeline(vec![PipelineStep::Select(path)]));

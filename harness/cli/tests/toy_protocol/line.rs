@@ -150,8 +150,8 @@ impl ProtocolResponse for LineReply {
     }
 }
 
-/// Proxies one request at a time, calling the interceptor before it is forwarded and before its
-/// reply is delivered.
+/// Proxies one request at a time. Calls the interceptor before forwarding each request and before
+/// delivering each reply.
 async fn serve(client: &Stream, connection: &ConnectionContext) -> io::Result<()> {
     let ProxyContext {
         interceptor, gate, ..

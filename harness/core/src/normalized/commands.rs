@@ -12,7 +12,7 @@ pub fn without_ids(key: &str) -> String {
     key.join(":").replace(char::is_whitespace, "_")
 }
 
-/// Returns the short name for a list of commands, which is the name of the last one.
+/// Returns a short name for a list of commands. The name of the last command is used.
 pub(crate) fn names(commands: &[String]) -> Vec<String> {
     let last = commands.last().into_iter();
     last.filter_map(|command| command.split(' ').next())
@@ -20,7 +20,7 @@ pub(crate) fn names(commands: &[String]) -> Vec<String> {
         .collect()
 }
 
-/// Returns whether every command in `wanted` matches one in `actual`.
+/// Returns whether every command in `expected` matches a command in `actual`.
 pub fn contains_all(wanted: &[String], actual: &[String]) -> bool {
     wanted.iter().all(|wanted| {
         actual.iter().any(|actual| {

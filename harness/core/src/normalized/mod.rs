@@ -1,5 +1,5 @@
-//! Normalized calls: the part of a call that stays the same when the same line of code makes it
-//! again, for another message or in another run.
+//! Normalized calls. Normalizing removes IDs and other variable data from a call. The result is the
+//! same each time that a line of code makes the call, for any message and in any run.
 //!
 //! | protocol | normalized form |
 //! |---|---|
@@ -40,7 +40,7 @@ pub struct NormalizedCall {
 pub enum Signature {
     /// The statements of one PostgreSQL round trip, joined by `; `.
     Statements(String),
-    /// A `COMMIT`, with the statements in its transaction that may write.
+    /// A `COMMIT`. The text lists the statements in the transaction that may write.
     Commit(String),
     /// An SQS action or an AMQP method.
     Action {
@@ -132,16 +132,17 @@ impl fmt::Display for Signature {
     }
 }
 
-/// Keywords and common PostgreSQL functions that can precede a parenthesis and never write. A
-/// missing entry only makes `explore` test an extra crash point.
+/// Keywords and common PostgreSQL functions that can precede a parenthesis and never write. The
+/// list does not have to be complete. A missing entry only makes `explore` test an extra crash
+/// point.
 const READ_ONLY_WORDS: &str = "all and any array array_agg as avg bool_and bool_or by cast \
     clock_timestamp coalesce count current_database current_schema current_setting else exists \
     extract filter from greatest hashtext hashtextextended in join lateral least length lower \
     make_interval max min not now nullif on or over select set_config string_agg sum then \
     unnest upper using values version when where";
 
-/// Returns whether a statement calls a function or procedure that may write. The command tag does
-/// not reveal such writes.
+/// Returns whether a statement calls a function or procedure that may write. PostgreSQL's reply
+/// does not reveal such writes.
 pub fn calls_function(statement: &str) -> bool {
     has_call(&tokens(statement))
 }

@@ -5,8 +5,8 @@ use crate::url::match_path;
 /// The placeholder for an ID.
 pub(crate) const ID: &str = "{}";
 
-/// Replaces each ID in a path with `{}`. IDs are the segments that look like one, and the variable
-/// segments of the first matching route.
+/// Replaces each ID in a path with `{}`. A segment is an ID if it looks like one, or if the first
+/// matching route has a placeholder in that position.
 pub fn without_ids<'a>(path: &str, routes: impl IntoIterator<Item = &'a str>) -> String {
     let route = routes
         .into_iter()

@@ -16,7 +16,7 @@ pub enum SignaturePattern {
     Action(String, Option<String>),
     /// Matches this HTTP method and normalized path. `*` matches any method or path.
     Request(String, String),
-    /// Matches these Redis commands, including their keys if the pattern has any.
+    /// Matches these Redis commands. If the pattern includes keys, the keys must match too.
     Commands(Vec<String>),
 }
 

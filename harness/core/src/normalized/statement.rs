@@ -224,8 +224,8 @@ fn sort_insert(tokens: Vec<String>) -> Vec<String> {
     result
 }
 
-/// Sorts each list that follows `word`. A list ends at one of `ends`, a closing parenthesis or the
-/// end of the statement.
+/// Sorts each list that follows `word`. A list ends at a keyword in `ends`, at a closing
+/// parenthesis, or at the end of the statement.
 fn sort_between(tokens: &[String], word: &str, ends: &[&str]) -> Vec<String> {
     let mut sorted = Vec::with_capacity(tokens.len());
     let mut at = 0;

@@ -1,4 +1,5 @@
-//! Detects idempotent updates, whose new column values do not depend on the old ones.
+//! Detects idempotent updates. An update is idempotent if the new column values do not depend on
+//! the old values.
 
 use std::iter::Peekable;
 use std::vec::IntoIter;
@@ -73,8 +74,9 @@ const VALUE_KEYWORDS: [&str; 20] = [
 type AssignedTokens<'a> = Peekable<IntoIter<Token<'a>>>;
 
 impl Assignments {
-    /// Parses an `update` or an upsert. Returns `None` for any other statement, if it involves
-    /// other tables, or if a new value may depend on the database's contents.
+    /// Parses an `update` or an upsert. Returns `None` for any other statement. Also returns `None`
+    /// if the statement involves other tables, or if a new value may depend on the database's
+    /// contents.
     pub(super) fn parse(sql: &str) -> Option<Self> {
         let tokens: Vec<Token<'_>> = Lexer::new(sql).map(|(token, _)| token).collect();
         let mut tokens = tokens.into_iter().peekable();

@@ -1,13 +1,16 @@
-//! A canonical form of SQL, used to find a pattern from the manifest in an executed statement.
+//! Converts SQL to a canonical form, so that the harness can search executed statements for the
+//! patterns in the manifest.
 //!
 //! - Tokens are joined by a separator, so a match starts and ends at token boundaries.
 //! - Keywords and unquoted names are in lower case. Unnecessary quotes and the schema `public` are
 //!   removed.
-//! - Comments are removed, and a literal is a single token, so SQL inside either does not match.
-//! - SQL that a statement only defines or explains is removed.
+//! - Comments are removed, and each literal is a single token. SQL inside a comment or a literal
+//!   therefore never matches.
+//! - SQL that is not executed is removed, such as a function body or the query after `EXPLAIN`.
 //!
-//! If a session has set its `search_path`, unqualified tables belong to the first schema in it. In
-//! such a session, an unqualified table in a pattern is ambiguous: see [`Found::Unqualified`].
+//! If a session has set its `search_path`, unqualified tables belong to the first schema in the
+//! path. In such a session, an unqualified table in a pattern is ambiguous: see
+//! [`Found::Unqualified`].
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -24,16 +27,16 @@ const SEPARATOR: char = '\u{1}';
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Canonical {
     text: String,
-    /// The offset of the main statement, after any `WITH` list. The command tag describes this
-    /// statement.
+    /// The offset of the main statement, after any `WITH` list. PostgreSQL's command tag, such as
+    /// `UPDATE 1`, describes only the main statement.
     main: usize,
     /// Whether any table lacks a schema.
     unqualified: bool,
     tokens: TokenFilter,
 }
 
-/// A Bloom filter of the tokens in a text. Every call is searched for the pattern of every stage,
-/// and the filter rules out most patterns cheaply.
+/// A Bloom filter of the tokens in a text. The harness compares every call with every stage's
+/// pattern, and the filter rules out most patterns cheaply.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct TokenFilter([u64; 4]);
 
@@ -97,7 +100,7 @@ impl Canonical {
         self.unqualified
     }
 
-    /// Searches for the pattern `wanted`. An empty pattern never matches.
+    /// Searches for `pattern`. An empty pattern never matches.
     pub(super) fn find(&self, wanted: &Self) -> Option<Found> {
         if wanted.text.is_empty()
             || !self.tokens.may_include(&wanted.tokens)
@@ -105,7 +108,8 @@ impl Canonical {
         {
             return None;
         }
-        // The separator before the main statement belongs to both parts.
+        // A pattern starts with a separator, so `main` points at the separator before the main
+        // statement.
         let is_main = self.text[self.main..].contains(&wanted.text);
         Some(if is_main {
             Found::Main
@@ -219,7 +223,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Adds the session's schema to the table name before `next`, unless it already has one.
+    /// Adds the session's schema to the previous table name, unless `next` shows that the name is
+    /// already qualified.
     fn qualify(&mut self, next: Token<'_>) {
         let Some(start) = self.table.take() else {
             return;
@@ -235,8 +240,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Removes a trailing `public` schema and any database name before it. Returns whether there
-    /// was one.
+    /// Removes a trailing `public` schema and any database name before it. Returns whether anything
+    /// was removed.
     fn drop_public(&mut self) -> bool {
         const PUBLIC: &str = "\u{1}public\u{1}";
         if !self.text.ends_with(PUBLIC) {

@@ -1,9 +1,9 @@
-//! Finds the part of a statement that is executed, as opposed to defined or explained, and the
-//! start of its main statement.
+//! Finds the part of a statement that is actually executed, which excludes function bodies and
+//! queries after `EXPLAIN`. Also finds where the main statement starts after a `WITH` list.
 
 use super::lexer::Token;
 
-/// Detects the start of SQL that a statement only defines or explains.
+/// Detects the start of SQL that is not executed, such as a function body.
 #[derive(Default)]
 pub(super) struct DefinitionScanner {
     words: usize,
@@ -80,7 +80,8 @@ impl DefinitionScanner {
     }
 }
 
-/// Consumes the options of an `EXPLAIN` and returns whether it executes the statement.
+/// Consumes the options of an `EXPLAIN` and returns whether they include `ANALYZE`, which executes
+/// the statement.
 fn executes<'a>(rest: &mut impl Iterator<Item = Token<'a>>) -> bool {
     let is_analyze = |token: Token<'_>| token.is("analyze") || token.is("analyse");
     match rest.next() {
@@ -103,8 +104,8 @@ fn is_off(value: Token<'_>) -> bool {
     value.is("off") || value.is("false") || value == Token::Number("0")
 }
 
-/// Detects the start of the main statement after a `WITH` list. Any other use of `WITH` comes later
-/// in a statement.
+/// Detects the start of the main statement after a `WITH` list. The keyword has other uses, such as
+/// `WITH TIME ZONE`, but those never start a statement.
 #[derive(Default)]
 pub(super) struct MainScanner {
     state: Position,

@@ -5,7 +5,7 @@ use std::iter::Peekable;
 use super::lexer::{Lexer, Token};
 use super::rows::{Cell, cells};
 
-/// The effect of a statement on its session and on the tables that it inserts into or deletes from.
+/// The effect of a statement on its session, or on the tables that it modifies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StatementKind {
     Plain,
@@ -34,8 +34,8 @@ pub enum StatementKind {
     DeallocateAll,
     DiscardAll,
     DiscardTemporary,
-    /// A change of `search_path`. `schema` is the first schema in the path, unless that is a
-    /// default one.
+    /// A change of `search_path`. `schema` is the first schema in the path, or `None` if that
+    /// schema is `public`.
     SearchPath {
         schema: Option<String>,
         until_commit: bool,
@@ -54,7 +54,7 @@ pub enum StatementKind {
     CopyIn(CopyFormat),
 }
 
-/// A table name, qualified by its schema unless that is `public`.
+/// A table name. It includes the schema unless the schema is `public`.
 pub(crate) type Table = String;
 
 /// The row format of a `COPY`.
@@ -145,14 +145,14 @@ impl StatementKind {
     }
 }
 
-/// Returns the first schema in a `search_path` value, unless it is a default one.
+/// Returns the first schema in a `search_path` value, or `None` if that schema is `public`.
 pub fn search_path_schema(path: &str) -> Option<String> {
     let names = Lexer::new(path).filter_map(|(token, _)| Some(token.name()?.into_owned()));
     first_schema(names)
 }
 
-/// Returns the first schema unless it is `public`, the default. Skips `$user`, because the text
-/// does not show whether that schema exists.
+/// Returns the first schema, or `None` if that schema is `public`. Skips `$user`, because the SQL
+/// text does not show whether the user has a schema.
 fn first_schema(path: impl IntoIterator<Item = String>) -> Option<String> {
     let mut schemas = path
         .into_iter()
@@ -341,8 +341,8 @@ impl Parser<'_> {
         StatementKind::CreateTemporary { name, until_commit }
     }
 
-    /// Parses a `WITH` statement for the table that its main statement inserts into, or else the
-    /// tables that it deletes from.
+    /// Parses a `WITH` statement. If the main statement is an insert, returns its table. Otherwise
+    /// returns the tables that the statement deletes from.
     fn with(&mut self) -> StatementKind {
         let (mut deleted, mut inserted, mut depth) = (Vec::new(), None, 0_usize);
         while let Some(token) = self.0.next() {

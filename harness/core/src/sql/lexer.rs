@@ -220,8 +220,8 @@ impl<'a> Lexer<'a> {
         (Token::Text { raw, escapes }, end)
     }
 
-    /// Returns the text between the quote at `start` and its closing quote, and the offset after
-    /// that.
+    /// Returns the text between the quote at `start` and its closing quote. Also returns the offset
+    /// after the closing quote.
     fn quoted(&self, start: usize, quote: u8, backslashes: bool) -> (&'a str, usize) {
         let bytes = self.bytes();
         let mut position = start + 1;
@@ -256,8 +256,8 @@ impl<'a> Lexer<'a> {
         Some((token, end))
     }
 
-    /// Returns the end of an operator. As in PostgreSQL, it ends before a comment or the sign of a
-    /// number.
+    /// Returns the end of an operator. As in PostgreSQL, an operator does not include a following
+    /// comment or the sign of a number.
     fn operator(&self, start: usize) -> usize {
         let bytes = self.bytes();
         let mut end = self.scan_while(start, is_operator);
@@ -290,8 +290,8 @@ impl<'a> Iterator for Lexer<'a> {
     }
 }
 
-/// Returns whether a byte can be part of a keyword or an unquoted identifier. All non-ASCII bytes
-/// can.
+/// Returns whether a byte can be part of a keyword or an unquoted identifier. This is true for all
+/// non-ASCII bytes.
 fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
 }

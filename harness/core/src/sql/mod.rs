@@ -27,8 +27,8 @@ use rows::Rows;
 pub use split::prepared_text;
 pub use split::split;
 
-/// The text of a statement or a pattern. All executions of a statement share one value, so it is
-/// parsed only once.
+/// The text of a statement or a pattern. Repeated executions share one `Sql` value, so each
+/// statement is parsed only once.
 #[derive(Clone, Debug)]
 pub struct Sql(Arc<Texts>);
 
@@ -77,8 +77,8 @@ impl Sql {
         Self::new(self.original().to_owned(), scope)
     }
 
-    /// Searches the statement for a pattern. Names are resolved as in PostgreSQL, and SQL that is
-    /// only quoted, defined or explained does not match.
+    /// Searches the statement for a pattern. Names are resolved as in PostgreSQL. SQL that is not
+    /// executed, such as a string literal or a function body, does not match.
     pub fn find(&self, pattern: &Self) -> Option<Found> {
         let wanted = &pattern.0.canonical;
         let Some(qualified) = &self.0.qualified else {

@@ -69,7 +69,7 @@ fn literal(token: Token<'_>) -> Option<String> {
     }
 }
 
-/// Parses the cells of a list, from after its opening parenthesis to the closing one.
+/// Parses the cells of a parenthesized list. The opening parenthesis must already be consumed.
 pub(super) fn cells<'a>(tokens: &mut impl Iterator<Item = Token<'a>>) -> Vec<Cell> {
     let mut cells = Vec::new();
     let mut cell = CellBuilder::default();

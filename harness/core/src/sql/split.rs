@@ -4,8 +4,8 @@ use super::lexer::{Lexer, Token};
 
 /// Returns the non-empty statements of a simple query.
 ///
-/// `standard` is the session's `standard_conforming_strings` setting. If it is off, backslash
-/// escapes apply in every string.
+/// `standard` is the session's `standard_conforming_strings` setting. If the setting is off,
+/// backslash escapes apply in every string.
 pub fn split(sql: &str, standard: bool) -> Vec<&str> {
     let mut statements = Vec::new();
     let mut statement = StatementState::default();

@@ -1,6 +1,8 @@
-//! The armed faults of a rehearsal and their phases.
+//! Tracks whether each fault of a rehearsal is waiting, active or ended.
 //!
-//! Trigger and confirmation counts come from the history: see [`rehearsal_checker::model`].
+//! A fault is *armed* once it is registered here. A *hit* occurs each time a process reaches the
+//! stage or call that a fault targets. The history records how often each fault was triggered and
+//! confirmed: see [`rehearsal_checker::model`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,26 +19,28 @@ use super::{CallFilter, Effect, Fault, Point, Trigger};
 #[derive(Default)]
 pub(crate) struct Faults {
     armed: Vec<ArmedFault>,
-    /// Whether fault timers are running. They start when the system is ready.
+    /// Whether the clock is running for time-based triggers. It starts when the system is ready.
     timers_running: bool,
 }
 
 pub(crate) struct ArmedFault {
     pub(crate) id: FaultId,
     pub(crate) fault: Fault,
-    /// The side of the call that the fault acts on. `None` means the side that its stage is bound
-    /// to.
+    /// Whether the fault acts before or after the call. If `None`, the definition of the stage
+    /// decides.
     pub(crate) side: Option<Side>,
     pub(crate) phase: Phase,
     /// The phase for which a timer has been started.
     pub(crate) timer_phase: Option<Phase>,
-    /// The targeted messages, as a set because a range can contain thousands.
+    /// The targeted messages. This is a set because a scenario can target thousands of messages.
     targets: FxHashSet<MessageName>,
     /// The number of stage hits counted toward the next trigger.
     trigger_hits: u32,
-    /// The number of hits in scope, per message unless the fault targets any message.
+    /// The number of hits so far for each message. If the fault targets any message, all hits are
+    /// counted under `None`.
     hits: BTreeMap<Option<MessageName>, u32>,
-    /// The decision for each SDK invocation, so that its retries get the same treatment.
+    /// Whether the fault acted on each SDK invocation. When the SDK retries a call, the fault
+    /// reuses this decision.
     invocations: BTreeMap<(String, Option<MessageName>), bool>,
 }
 
@@ -49,8 +53,8 @@ pub(crate) enum Phase {
     Ended,
 }
 
-/// A trigger that a stage hit has fired. For a [`Trigger::Total`], the caller must still check the
-/// value.
+/// A trigger that has fired because a process reached a stage. For a [`Trigger::Total`], the caller
+/// must still check that the total has reached its value.
 pub(crate) struct DueTrigger {
     pub(crate) fault: FaultId,
     /// The phase that the trigger ends.
@@ -179,7 +183,8 @@ impl Faults {
             .collect()
     }
 
-    /// Returns the dependencies with an outage that only a step can end, optionally for one role.
+    /// Returns the dependencies whose outage lasts until a scenario step ends it. If `role` is set,
+    /// only outages that affect that role count.
     pub(crate) fn indefinite_outages(&self, role: Option<&RoleName>) -> Vec<&DependencyName> {
         let indefinite = self.outages().filter(|(armed, calls)| {
             let caller = calls.caller.as_ref().zip(role);
@@ -192,8 +197,8 @@ impl Faults {
 
     /// Counts a stage hit toward every trigger and returns the triggers that are due.
     ///
-    /// `late` means that the hit was counted earlier without its message. Triggers that accept any
-    /// message do not count it again.
+    /// If `late` is true, this hit was already counted once, before its message was known. Triggers
+    /// that accept any message do not count the hit again.
     pub(crate) fn count_stage(
         &mut self,
         stage: &StageName,
@@ -229,7 +234,7 @@ impl Faults {
                 }
             }
         }
-        // Sort total triggers last, because the caller still has to compute their values.
+        // Sort `Trigger::Total` last, because the caller still has to compute those totals.
         due.sort_by_key(|due| matches!(due.trigger, Trigger::Total { .. }));
         due
     }
@@ -294,7 +299,7 @@ impl ArmedFault {
         !targets.is_empty() && targets.iter().all(is_done)
     }
 
-    /// Counts a hit in scope and returns its 1-based number.
+    /// Counts a hit and returns its number, starting at 1.
     fn count(&mut self, message: Option<MessageName>) -> u32 {
         let hits = self.hits.entry(message).or_default();
         *hits += 1;
@@ -308,7 +313,8 @@ impl ArmedFault {
         ends.any(|end| matches!(end, Trigger::Calls(last) if calls >= *last))
     }
 
-    /// Counts a hit that was correlated too late. Returns whether the fault would have acted on it.
+    /// Counts a hit whose message was identified only after the call had continued. Returns whether
+    /// the fault would have acted on that hit.
     pub(crate) fn count_late_hit(&mut self, message: &MessageName) -> bool {
         let filter = &self.fault.scope.messages;
         if !self.is_active() || !(*filter == MessageFilter::Each || self.targets_message(message)) {
@@ -318,7 +324,7 @@ impl ArmedFault {
         self.fault.scope.times.includes(number)
     }
 
-    /// Counts a hit in scope and returns whether the fault acts on it.
+    /// Counts a hit and returns whether the fault acts on it.
     pub(crate) fn acts_on(
         &mut self,
         invocation: Option<&str>,

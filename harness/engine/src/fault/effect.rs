@@ -12,14 +12,14 @@ use rehearsal_core::ids::{MessageName, StageName};
 pub enum Effect {
     /// Sends a signal to the process that reaches the stage.
     ///
-    /// For SIGKILL, the call is held until the process has exited and is then dropped. For SIGSTOP,
-    /// it is held until the process resumes. Any other signal is delivered before the call
-    /// continues.
+    /// For SIGKILL, the proxy holds the call until the process has exited, and then drops the call.
+    /// For SIGSTOP, the proxy holds the call until the process resumes. Any other signal is
+    /// delivered before the call continues.
     Signal(Signal),
-    /// Sends SIGKILL only to the child process that made the call. The call is held until the child
-    /// has exited and is then dropped.
+    /// Sends SIGKILL only to the child process that made the call. The proxy holds the call until
+    /// the child has exited, and then drops the call.
     KillChild,
-    /// Holds the process at the stage until the condition is met or a step releases it.
+    /// Holds the process at the stage until the condition is met or a step releases the process.
     Hold(Option<HoldCondition>),
     /// Ends the visibility timeout, so that the queue redelivers a message that is still in flight.
     Redeliver,
@@ -30,8 +30,8 @@ pub enum Effect {
     /// Replies with an error instead of forwarding the request. The code is an HTTP status, an SQS
     /// error name or a PostgreSQL SQLSTATE.
     ErrorReply(String),
-    /// Delays the request. For a receive it delays the reply, because only the reply identifies the
-    /// message.
+    /// Delays the request. If the call receives from a queue, delays the reply instead, because
+    /// only the reply identifies the message.
     Delay(Duration),
     /// Suspends the process for this long (SIGSTOP, then SIGCONT) before the call continues.
     Pause(Duration),
@@ -43,10 +43,10 @@ pub enum Effect {
     EarlyReply(Duration),
     /// Changes one character of the data that the request stores.
     Corrupt,
-    /// Repeats the process's last receive, to simulate a consumer that keeps polling after a stop
-    /// request or during a pause.
+    /// Repeats the process's last receive call. This simulates a consumer that keeps polling when
+    /// it should have stopped or paused.
     KeepPolling,
-    /// Raises the visibility timeout that the call sets to twelve hours.
+    /// Changes the visibility timeout in the request to twelve hours.
     ExtendVisibility,
     /// Replays the request after this delay and discards the second reply. HTTP and SQS only.
     Replay(Duration),
@@ -76,18 +76,19 @@ pub enum Effect {
     Partition,
 }
 
-/// The stage hit that releases a held process.
+/// The condition that releases a held process: `message` must reach `stage`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HoldCondition {
     pub message: MessageName,
     pub stage: StageName,
-    /// Whether a hit from before the hold also counts.
+    /// Whether the condition is also met if `message` reached `stage` before the hold began.
     pub include_past: bool,
 }
 
 impl Effect {
-    /// Returns the side of the call that the effect acts on, or `None` for the side that its stage
-    /// is bound to. For a redelivery, the fault schedule always chooses the side before the call.
+    /// Returns whether the effect acts before or after the call. `None` means that the definition
+    /// of the stage decides. A redelivery returns `None` here, and `FaultSchedule` chooses its
+    /// timing.
     pub fn side(&self) -> Option<Side> {
         match self {
             Self::Signal(_)
@@ -123,7 +124,8 @@ impl Effect {
         matches!(self, Self::Freeze | Self::Crash)
     }
 
-    /// Describes the effect with a dependency as the subject, such as `responds with 503`.
+    /// Describes the effect as a phrase that follows a dependency's name, such as `responds with
+    /// 503`.
     pub fn describe_as_outage(&self) -> String {
         match self {
             Self::ErrorReply(code) => format!("responds with {code}"),

@@ -11,7 +11,7 @@ const READ_ONLY: &str = "25006";
 /// The visibility timeout that [`Effect::ExtendVisibility`] sets. It is the maximum that SQS allows.
 pub(crate) const MAX_VISIBILITY_SECONDS: u64 = 43_200;
 
-/// An instruction for the proxy, and the way to confirm that it took effect.
+/// An instruction for the proxy, and the condition that confirms that the fault took effect.
 pub(crate) struct Injection {
     pub(crate) decision: RequestAction,
     pub(crate) confirmation: Confirmation,
@@ -20,7 +20,7 @@ pub(crate) struct Injection {
 /// The point at which an injection counts as confirmed.
 #[derive(Clone)]
 pub(crate) enum Confirmation {
-    /// Immediately, with this evidence.
+    /// Immediately. The string describes what the fault did.
     Immediate(String),
     /// When both copies of a duplicated call have a reply.
     BothCopies,
@@ -46,13 +46,14 @@ impl Injection {
     }
 }
 
-/// Returns whether the call is a replay that this effect caused. A replay must not trigger the
-/// fault again.
+/// Returns whether this effect created the call by repeating an earlier request. The repeated call
+/// must not trigger the fault again.
 pub(crate) fn is_replayed_call(effect: &Effect, call: &Call) -> bool {
     matches!(effect, Effect::Replay(_)) && call.request.inner().is_repetition()
 }
 
-/// Returns the injection for an effect, or the reason why it cannot apply to this call.
+/// Returns the proxy instruction that applies `effect` to `call`, or the reason why that is
+/// impossible.
 pub(crate) fn for_request(effect: &Effect, call: &Call) -> Result<Injection, String> {
     let request = call.request.inner();
     let dropped = RequestAction::Disconnect(CloseMode::Close);

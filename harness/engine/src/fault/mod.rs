@@ -3,11 +3,11 @@
 //! A [`Fault`] is a plain value that can be printed, compared and repeated. It has three phases:
 //!
 //! ```text
-//! armed ── trigger ──▶ active: the effect applies to its scope ── until ──▶ ended
+//! waiting ── trigger ──▶ active ── until ──▶ ended
 //! ```
 //!
-//! `armed` tracks the phase of each fault, and `inject` translates an effect into an instruction
-//! for the proxy. The rehearsal's coordinator drives both.
+//! The `armed` module tracks the phase of each fault. The `inject` module translates a fault into
+//! an instruction for the proxy. The coordinator calls both modules.
 
 pub(crate) mod armed;
 mod effect;
@@ -30,7 +30,8 @@ pub struct Fault {
     pub scope: Scope,
     /// The event that activates the fault. `None` activates it immediately.
     pub trigger: Option<Trigger>,
-    /// The events that end the fault, whichever comes first. If empty, only a step ends it.
+    /// The events that can end the fault. The first event to occur ends it. If the list is empty,
+    /// the fault lasts until a scenario step ends it.
     pub until: Vec<Trigger>,
     pub effect: Effect,
     /// Whether the scenario can pass even if the fault never triggers.
@@ -38,7 +39,7 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// Creates a required fault that stays active until it is disarmed.
+    /// Creates a fault that stays active until it is disarmed. The fault is not optional.
     pub fn new(effect: Effect, point: Point, messages: MessageFilter, times: Times) -> Self {
         Self {
             scope: Scope {
@@ -68,13 +69,13 @@ impl Fault {
     }
 
     /// Returns whether the fault is an outage or a partition. These trigger once, when they begin.
-    /// Any other fault triggers on each hit in its scope.
+    /// Other faults can trigger each time a process reaches their stage or call.
     pub fn is_continuous(&self) -> bool {
         matches!(self.scope.point, Point::Dependency(_) | Point::Network(_))
     }
 
-    /// Returns the number of confirmations needed for a conclusive result, given the number of
-    /// declared messages.
+    /// Returns how often the fault must be confirmed to avoid an inconclusive verdict. `message_count`
+    /// is the number of messages in the scenario.
     pub fn required_confirmations(&self, declared: usize) -> u32 {
         if self.optional || self.is_continuous() {
             return u32::from(!self.optional);

@@ -9,7 +9,7 @@ use rehearsal_manifest::protocol::CallPattern;
 
 use super::Times;
 
-/// The calls or stage hits that an active fault affects.
+/// The location, messages and occurrences that an active fault affects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scope {
     pub point: Point,
@@ -20,7 +20,7 @@ pub struct Scope {
 /// The point at which a fault acts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Point {
-    /// A stage. An effect on a call applies to the call that the stage is bound to.
+    /// A stage. If the fault modifies a call, it modifies the call that defines the stage.
     Stage {
         stage: StageName,
         /// Limits the fault to one instance.
@@ -53,14 +53,14 @@ pub struct CallFilter {
     pub only: Option<String>,
     /// The calling role, and optionally one instance of it.
     pub caller: Option<(RoleName, Option<u32>)>,
-    /// Whether to select only the instance whose stage hit triggered the outage.
+    /// Whether to select only the instance that triggered the outage by reaching a stage.
     pub triggering_instance_only: bool,
     /// Selects the calls for every Nth declared message.
     pub one_in: Option<u32>,
 }
 
 impl Scope {
-    /// Returns whether the scope covers every call to a dependency by the selected callers.
+    /// Returns whether the scope covers every call that the selected callers make to a dependency.
     pub(crate) fn is_whole_dependency(&self) -> bool {
         matches!(&self.point, Point::Dependency(calls)
             if calls.only.is_none() && calls.one_in.is_none() && self.messages == MessageFilter::Any)
@@ -68,7 +68,7 @@ impl Scope {
 }
 
 impl Point {
-    /// Returns the point for a stage of any instance.
+    /// Returns the point at which any instance reaches `stage`.
     pub fn stage(stage: impl Into<StageName>) -> Self {
         Self::Stage {
             stage: stage.into(),

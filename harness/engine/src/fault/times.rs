@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// The matching hits that a fault acts on. Hits are numbered from 1.
+/// The occurrences that a fault acts on. Each time a process reaches the fault's stage or call is
+/// one *hit*, and hits are numbered from 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Times {
     Every,
@@ -26,7 +27,7 @@ impl Times {
         }
     }
 
-    /// Returns the number of confirmations needed for a conclusive result.
+    /// Returns how often the fault must be confirmed to avoid an inconclusive verdict.
     pub fn required_confirmations(&self) -> u32 {
         match self {
             Self::Every | Self::Nth(_) => 1,

@@ -17,7 +17,7 @@ pub enum Trigger {
     /// A stage has been reached this many times.
     StageReached {
         stage: StageName,
-        /// Counts only the hits of this message. `None` counts all hits.
+        /// The message that must reach the stage, or `None` for any message.
         message: Option<MessageName>,
         times: u32,
     },
@@ -31,7 +31,7 @@ pub enum Trigger {
 #[derive(Clone, Debug, Default)]
 pub struct TriggerNames {
     pub stages: Vec<StageName>,
-    /// The totals that the harness counts from stage hits.
+    /// The totals that the harness counts by observing stages.
     pub totals: Vec<String>,
 }
 
@@ -129,12 +129,12 @@ impl Trigger {
         }
     }
 
-    /// Returns whether the trigger counts the stage hits of any message.
+    /// Returns whether the trigger waits for a stage, regardless of which message reaches it.
     pub fn accepts_any_message(&self) -> bool {
         matches!(self, Self::StageReached { message: None, .. })
     }
 
-    /// Returns whether a stage hit counts toward the trigger.
+    /// Returns whether the trigger counts the event that `hit_message` reached the stage `reached`.
     pub fn counts(&self, reached: &StageName, hit_message: Option<&MessageName>) -> bool {
         match self {
             Self::StageReached { stage, message, .. } => {

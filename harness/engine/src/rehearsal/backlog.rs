@@ -1,4 +1,6 @@
-//! Measures how much background work is waiting. These queries bypass the proxies and the history.
+//! Measures the *backlog* of a background task: the number of items that it has yet to process.
+//!
+//! These measurements bypass the proxies and do not appear in the history.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -21,7 +23,7 @@ use super::process_error::ProcessError;
 use super::processes::Processes;
 use super::resources::Resources;
 
-/// The timeout for an HTTP backlog request.
+/// The timeout for reading a backlog over HTTP.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Measures the backlogs that the manifest declares.
@@ -74,7 +76,7 @@ impl BacklogProbe {
         let mut words = rendered.words.into_iter();
         let base = self.directory.join("processes").join("backlog");
         let logs = Logs::capturing(&base);
-        // Logs are appended to, so remove the output of the previous measurement.
+        // The log files are opened in append mode, so remove the previous measurement's output.
         let _ = fs::remove_file(&logs.stdout);
         let _ = fs::remove_file(&logs.stderr);
         let environment = rendered.environment.into_iter();

@@ -1,7 +1,7 @@
 //! Detects connections that bypassed the proxies, and queues that the manifest does not declare.
 //!
-//! Each dependency keeps its own record of its clients. That record is compared with the ports of
-//! the proxies after all processes have exited.
+//! Each dependency records the ports that its clients connected from. After all processes have
+//! exited, the harness checks that each of those ports belonged to a proxy.
 
 use std::sync::Arc;
 
@@ -58,8 +58,9 @@ impl Audit {
         }
     }
 
-    /// Reports undeclared queues. Creating or sending to such a queue is a warning. Receiving from
-    /// it is a harness error, because those messages were not checked.
+    /// Reports the queues that the manifest does not declare. Creating or sending to such a queue
+    /// causes a warning. Receiving from one causes a harness error, because its messages were not
+    /// checked.
     pub(super) fn record_undeclared_queues(&self) {
         for warning in self.coordinator.pending_work().check_consumers() {
             self.environment.record_inferred(&warning);

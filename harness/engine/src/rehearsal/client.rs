@@ -138,7 +138,8 @@ impl Client {
         let keep_going = AtomicBool::new(true);
         let should_start =
             || keep_going.load(Ordering::Relaxed) && self.observer.unexpected_stop().is_none();
-        // Wait for submissions that have started, because their replies contain the job IDs.
+        // Let the submissions that have already started finish, because their replies contain the
+        // job IDs.
         let outcomes = futures::stream::iter(messages)
             .take_while(|_| future::ready(should_start()))
             .map(|message| async move { (message, self.submit(message).await) })
@@ -240,8 +241,8 @@ impl Client {
             .max(FAULT_REPLY_TIMEOUT)
     }
 
-    /// Completes after [`FAULT_REPLY_TIMEOUT`] if a fault may be blocking the reply. Otherwise
-    /// never completes.
+    /// Completes after [`FAULT_REPLY_TIMEOUT`] if a fault may be blocking the reply. Otherwise the
+    /// future never completes.
     async fn fault_timeout(&self, message: &MessageName) {
         tokio::time::sleep(FAULT_REPLY_TIMEOUT).await;
         if self.observer.rejection_cause(message, None) == RejectionCause::System
@@ -262,8 +263,8 @@ impl Client {
         }
     }
 
-    /// Submits a message by sending it straight to a queue. The job ID is the message's key, or its
-    /// UUID if the body contains only the UUID.
+    /// Submits a message by sending it straight to a queue. The message's key serves as the job ID.
+    /// If the body contains the message's UUID but not its key, the UUID is used instead.
     async fn send_to_queue(
         &self,
         put: &SubmitToQueue,

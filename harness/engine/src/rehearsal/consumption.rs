@@ -10,7 +10,7 @@ use super::dependencies::Dependencies;
 use super::error::RehearsalError;
 use super::resources::Resources;
 
-/// Reads the consumption mode.
+/// Reads the consumption mode, which says whether the system's consumers are running.
 pub(super) struct ConsumptionMode {
     manifest: Arc<Manifest>,
     coordinator: Coordinator,
@@ -53,8 +53,8 @@ impl ConsumptionMode {
         }
     }
 
-    /// Returns whether consumption is paused until an operator acts or a step ends an outage.
-    /// Messages may stay in their queues during such a pause.
+    /// Returns whether the consumers will stay paused until an operator acts or a step ends an
+    /// outage. Messages may stay in their queues during such a pause.
     pub(super) async fn is_paused_indefinitely(&self) -> Result<bool, RehearsalError> {
         let Some(consumption) = &self.manifest.consumption else {
             return Ok(false);

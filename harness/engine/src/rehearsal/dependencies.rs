@@ -83,7 +83,7 @@ impl Dependencies {
         self.provided[name].server.address()
     }
 
-    /// Returns a dependency's placeholder values for a client that connects to `at`.
+    /// Returns a dependency's placeholder values for a client that connects to the given address.
     pub(super) fn values(&self, name: &DependencyName, at: SocketAddr) -> Vec<(String, String)> {
         let values = self.provided[name].values(name, at);
         self.encryption.values(name, values)
@@ -121,7 +121,8 @@ impl Dependencies {
         self.queues(dependency).server_name(queue)
     }
 
-    /// Returns the server-side name of every queue, by dependency and name in the manifest.
+    /// Returns the name that each queue has on its server. The key is the dependency and the
+    /// queue's name in the manifest.
     pub(super) fn queue_names(&self) -> BTreeMap<(DependencyName, String), String> {
         let named = self.manifest.queues().map(|(dependency, queue)| {
             let at_server = self.queue_name(dependency, queue);
@@ -202,7 +203,8 @@ impl Dependencies {
         released.map_err(|failure| queue_error(dependency, &queues.server_name(queue), failure))
     }
 
-    /// Returns the server-side queue name and ID of every queue message that one put created.
+    /// Returns the queue messages that one `put` created. Each pair is a server-side queue name and
+    /// a queue message ID.
     pub(super) fn created_queue_messages(
         &self,
         dependency: &DependencyName,
@@ -226,8 +228,8 @@ impl Dependencies {
         counted.map_err(|failure| queue_error(dependency, queue, failure))
     }
 
-    /// Returns how many seconds a message may stay invisible after its consumer exits: the queue's
-    /// visibility timeout or `limits.visibility`, whichever is longer.
+    /// Returns how many seconds a message may stay invisible after its consumer exits. This is the
+    /// queue's visibility timeout or `limits.visibility`, whichever is longer.
     pub(super) fn max_visibility_timeout(
         &self,
         manifest: &Manifest,
@@ -317,7 +319,7 @@ impl Dependencies {
         Ok(tables)
     }
 
-    /// Advances every sequence of every database by at least `by`.
+    /// Advances all sequences in all databases by at least `offset`.
     pub(super) async fn advance_sequences(&self, by: i64) -> Result<(), DependencyError> {
         for dependency in self.databases() {
             let advanced = self.database(dependency).advance_sequences(by).await;

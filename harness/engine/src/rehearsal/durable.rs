@@ -39,8 +39,8 @@ pub struct DurableState {
 /// A row of a table.
 #[derive(Clone, Debug)]
 pub struct Row {
-    /// The table name. It includes the schema unless that is `public`, and the dependency if there
-    /// are several databases.
+    /// The table name. It includes the schema, except for `public`. If there are several databases,
+    /// it also includes the dependency's name.
     pub table: String,
     /// The JSON value of each column, with every ID of M1 replaced by `<M1>`, and so on.
     pub columns: BTreeMap<String, String>,

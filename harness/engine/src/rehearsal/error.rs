@@ -25,7 +25,7 @@ pub enum RehearsalError {
     /// A request to a dependency failed.
     #[error(transparent)]
     Dependency(#[from] DependencyError),
-    /// A backlog could not be measured.
+    /// The pending items of a background task could not be counted.
     #[error(transparent)]
     Backlog(#[from] BacklogError),
     /// The stable address of a process could not be bound.
@@ -46,30 +46,30 @@ pub enum RehearsalError {
     },
 }
 
-/// A failure to measure a backlog.
+/// A failure to count the pending items (the `backlog`) of a background task.
 #[derive(Debug, thiserror::Error)]
 pub enum BacklogError {
-    #[error("the backlog command `{command}` {outcome}: {output}")]
+    #[error("the `backlog` command `{command}` {outcome}: {output}")]
     Command {
         command: String,
         outcome: String,
         output: String,
     },
     #[error(
-        "the backlog command `{command}` timed out after {timeout:?} (`limits.idle`): {output}"
+        "the `backlog` command `{command}` timed out after {timeout:?} (`limits.idle`): {output}"
     )]
     TimedOut {
         command: String,
         timeout: Duration,
         output: String,
     },
-    #[error("invalid backlog from {probe}: expected an integer, found `{output}`")]
+    #[error("cannot read the `backlog` from {probe}: expected an integer, found `{output}`")]
     NotANumber {
         /// The command or request that measures the backlog.
         probe: String,
         output: String,
     },
-    #[error("the backlog request `GET {path}` to the {role} failed: {reason}")]
+    #[error("cannot read the `backlog` from `{role}`: `GET {path}` failed: {reason}")]
     Request {
         role: RoleName,
         path: String,

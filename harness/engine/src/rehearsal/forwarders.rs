@@ -1,7 +1,8 @@
 //! Stable addresses for processes that other processes connect to.
 //!
-//! Each address stays the same across restarts and forwards to the current incarnation. A forwarder
-//! records nothing. If the process is also a dependency, the proxies connect to its forwarder.
+//! A *forwarder* listens on an address that stays the same across restarts, and passes each
+//! connection to the current incarnation. It records nothing. If the process is also a dependency,
+//! the proxies connect to its forwarder.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -2,12 +2,16 @@
 //!
 //! The system is idle when all of these hold:
 //!
-//! - No fault is in progress, no call is held, and no live process holds a delivery.
-//! - Each consumer has begun a receive since its last effect, and its queues are empty.
-//! - Each background timer has ticked since the last effect.
+//! - No fault is in progress, no call is held, and no live process has a message in flight.
+//! - Each consumer has started to poll again since its last effect, and its queues are empty.
+//! - Each timer has ticked since the last effect.
 //!
-//! An *effect* is a queue operation, a stage hit or a write for a message. If an accepted message
-//! is unfinished and in no queue, the wait continues until the time limit.
+//! An *effect* is anything that changes the state of a message: a queue operation, a write or
+//! reaching a stage. A *timer* is a periodic task under `background` in the manifest. A *tick* is
+//! one run of that task, and its *backlog* is the number of items that it has yet to process.
+//!
+//! If an accepted message is unfinished and is not in any queue, the wait continues until the time
+//! limit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -57,8 +61,8 @@ pub(super) struct IdleWaiter {
     backlog: Arc<BacklogProbe>,
     consumption: Arc<ConsumptionMode>,
     report: Arc<IdleReport>,
-    /// How long a process must do nothing but poll to count as idle after it deleted a message
-    /// early.
+    /// A process may delete a message and then keep working on it. Such a process counts as idle
+    /// only after it has done nothing but poll for this long.
     idle_after: Duration,
 }
 
@@ -135,8 +139,8 @@ impl IdleWaiter {
             }
             let ahead = reasons.is_empty() && self.is_table_ahead_of_history().await;
             let timed_out = Instant::now() >= deadline;
-            // A consumer that polls in a tight loop keeps appending entries, so ignore plain calls
-            // once the deadline has passed.
+            // A consumer that polls in a tight loop keeps adding history entries. Once the deadline
+            // has passed, ignore the calls that had no effect.
             let is_unchanged = self.coordinator.history().last() == before
                 || (timed_out
                     && self.coordinator.pending_work().last_effect() == latest_effect
@@ -178,7 +182,7 @@ impl IdleWaiter {
         }
     }
 
-    /// Ends each long poll once, if those polls are the only pending work.
+    /// Ends open long polls early if they are the only pending work. Each poll is ended only once.
     async fn release_stale_polls(
         &self,
         reasons: &[Reason],
@@ -230,8 +234,8 @@ impl IdleWaiter {
         Ok(reasons)
     }
 
-    /// Returns whether an unfinished message has not been enqueued yet, or was deleted by a process
-    /// that may still be working on it.
+    /// Returns whether an unfinished message is outside the queues but may still finish. Either it
+    /// has not been enqueued yet, or the process that deleted it is still working.
     fn has_message_in_transit(&self) -> bool {
         let is_working = |process: &Incarnation| {
             self.coordinator.processes().is_registered(process)
@@ -256,8 +260,8 @@ impl IdleWaiter {
         })
     }
 
-    /// Returns whether the table queues hold fewer rows than the history predicts. This happens
-    /// briefly because a commit is visible in the table before the proxy sees its reply.
+    /// Returns whether the tables that serve as queues hold fewer rows than the history predicts.
+    /// This can happen briefly, because a commit becomes visible before the proxy sees its reply.
     async fn is_table_ahead_of_history(&self) -> bool {
         let has_tables = self.manifest.dependencies.values().any(|dependency| {
             dependency.protocol.receive_mode() == Some(ReceiveMode::Claimed)
@@ -271,7 +275,8 @@ impl IdleWaiter {
         observed > 0 && self.queues.count_messages().await.is_ok_and(fewer)
     }
 
-    /// Returns the backlogs of live timers, except those that an indefinite outage blocks.
+    /// Returns a reason for each running timer that has a backlog. Skips timers that are blocked
+    /// until a step ends an outage.
     async fn backlogs(&self, progress: &mut Progress) -> Result<Vec<Reason>, RehearsalError> {
         let mut reasons = Vec::new();
         for background in &self.manifest.background {
@@ -302,8 +307,8 @@ impl IdleWaiter {
     /// Returns two lists: the reasons that can be ignored because their timer is idle, and the
     /// backlogs of timers that still have work waiting.
     ///
-    /// A timer is idle if its backlog is empty, it has no open work, and it has either ticked since
-    /// the last effect or made no call for a while.
+    /// A timer is idle if its backlog is empty and it has no unfinished call or transaction. In
+    /// addition, it must have ticked since the last effect or made no call for a while.
     async fn idle_timers(
         &self,
         reasons: &[Reason],
@@ -317,7 +322,8 @@ impl IdleWaiter {
                 continue;
             };
             let backlog = self.manifest.background[*timer].backlog.as_ref();
-            // A query is cheap. Measure other backlogs only if the timer has gone silent.
+            // A SQL query is cheap. Run a command or HTTP request only if the timer has stopped
+            // making calls.
             let should_measure = |backlog: &Backlog| {
                 matches!(backlog, Backlog::Query(_))
                     && self
@@ -356,8 +362,8 @@ impl IdleWaiter {
         Ok(())
     }
 
-    /// Records the number of orphaned attempts. Only a consumer in normal mode is expected to
-    /// reclaim them.
+    /// Records the number of attempts that were started and then abandoned. Does nothing unless the
+    /// consumers are running normally, because only then must they reclaim those attempts.
     async fn record_orphaned_attempts(&self, mode: &str) -> Result<(), RehearsalError> {
         let consumption = self.manifest.consumption.as_ref();
         let normal = consumption.filter(|consumption| consumption.normal == mode);
@@ -378,7 +384,8 @@ impl IdleWaiter {
         Ok(())
     }
 
-    /// Returns the non-empty queues that have a live consumer or lack a required one.
+    /// Returns a reason for each non-empty queue that has a live consumer. Also includes non-empty
+    /// queues that need a consumer and have none.
     async fn unsettled_queues(&self) -> Result<Vec<Reason>, RehearsalError> {
         let mut reasons = Vec::new();
         for (dependency, queue) in self.coordinator.pending_work().without_consumer() {
@@ -414,8 +421,8 @@ impl IdleWaiter {
     }
 }
 
-/// Logs the kind of each reason. The details can contain the text of calls, so they are
-/// left to the report.
+/// Logs the variant name of each reason. The details are left out because they can contain the text
+/// of calls.
 fn log_timeout(reasons: &[Reason]) {
     for reason in reasons {
         let described = format!("{reason:?}");

@@ -1,7 +1,7 @@
 //! Explains each reason why the system is not idle, using the history.
 //!
-//! An explanation says how long the reason has applied, which error came with it, and whether only a
-//! visibility timeout can end it.
+//! An explanation says how long the work has been pending and which call failed last. It also says
+//! whether the system is only waiting for a visibility timeout.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -79,8 +79,9 @@ impl IdleReport {
         })
     }
 
-    /// Returns the time until a visibility timeout resolves this reason, or `None` if a process has
-    /// to act. `invisible` holds the deliveries that the reason refers to.
+    /// Returns how long the system must wait for a visibility timeout to expire. Returns `None` if
+    /// it is waiting for a process instead. `invisible` holds the deliveries that `reason` refers
+    /// to.
     fn time_until_visible(
         &self,
         index: &HistoryIndex<'_>,
@@ -183,8 +184,8 @@ fn describe_details(manifest: &Manifest, index: &HistoryIndex<'_>, reason: &Reas
     }
 }
 
-/// Returns the sequence number at which a message finished, if its consumer has polled again since
-/// without deleting or releasing it.
+/// Detects a finished message that its consumer forgot to delete or release: the consumer has
+/// already polled again. Returns the sequence number at which the message finished.
 fn finished_at(index: &HistoryIndex<'_>, reason: &Reason) -> Option<u64> {
     let Reason::InFlight {
         owner,
@@ -195,7 +196,8 @@ fn finished_at(index: &HistoryIndex<'_>, reason: &Reason) -> Option<u64> {
         return None;
     };
     let end = index.finish_position(message, owner)?;
-    // Another queue message for a finished job may have just arrived.
+    // The job may have been delivered again after it finished, so require a poll after that
+    // delivery too.
     let delivered = index.delivery(receipt)?;
     let has_polled = index.has_polled_since(owner, end.max(delivered.position));
     has_polled.then_some(index.entries[end].seq)
@@ -207,8 +209,8 @@ fn describe_age(entries: &[Entry], entry: &Entry) -> String {
     format!(" after {} (history: {})", format_seconds(ago), entry.seq)
 }
 
-/// Returns the start (in microseconds) and length (in seconds) of a delivery's latest visibility
-/// timeout.
+/// Returns the latest visibility timeout of a delivery, as its start in microseconds and its length
+/// in seconds.
 fn visibility_window(
     index: &HistoryIndex<'_>,
     receipt: &str,

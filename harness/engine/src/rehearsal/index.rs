@@ -1,7 +1,7 @@
-//! An index of the deliveries in a history and of their consumers.
+//! An index for looking up deliveries, polls and failed calls in a history.
 //!
-//! It is built in advance because thousands of messages may be in flight when the idle wait times
-//! out.
+//! The index is built once for the whole report, because thousands of messages may be in flight
+//! when the system fails to become idle.
 
 use rehearsal_checker::history::{Entry, Event};
 use rehearsal_core::ids::{CallId, Incarnation, RoleName};
@@ -18,9 +18,9 @@ pub(super) struct HistoryIndex<'e> {
     last_polls: FxHashMap<&'e Incarnation, usize>,
     /// The position at which each message last finished, per role if there are subscribers.
     finishes: FxHashMap<(&'e str, Option<&'e RoleName>), usize>,
-    /// The failed calls of each process, with the latest request first. A failure is dropped when a
-    /// later request fails after it. The list is therefore sorted, and a binary search finds the
-    /// last failure since any position.
+    /// The failed calls of each process, with the newest request first. Each new failure removes
+    /// the entries for older requests. The list therefore stays sorted, and a binary search finds
+    /// the last failure since any position.
     failed_calls: FxHashMap<&'e Incarnation, Vec<FailedCall<'e>>>,
 }
 
@@ -110,14 +110,15 @@ impl<'e> HistoryIndex<'e> {
         lookup(None).or_else(|| lookup(Some(&owner.role)))
     }
 
-    /// Returns whether a process has polled since a position.
+    /// Returns whether `owner` has polled at or after the position `since`.
     pub(super) fn has_polled_since(&self, owner: &Incarnation, since: usize) -> bool {
         self.last_polls
             .get(owner)
             .is_some_and(|last| *last >= since)
     }
 
-    /// Returns the most recent failure among the calls that a process made since a position.
+    /// Returns the last call that failed, among those that `owner` made at or after the position
+    /// `since`.
     pub(super) fn last_failed_call(
         &self,
         owner: &Incarnation,

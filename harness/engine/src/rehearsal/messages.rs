@@ -31,7 +31,8 @@ struct MessageContent {
 struct ContentsState {
     by_name: BTreeMap<MessageName, Arc<MessageContent>>,
     jobs: BTreeMap<String, MessageName>,
-    /// The content files by message kind. All messages of a kind share one buffer.
+    /// The content file for each entry in `messages.kinds`. Messages of the same kind share one
+    /// buffer.
     files: BTreeMap<String, Arc<MessageContent>>,
 }
 
@@ -151,7 +152,7 @@ pub(super) fn message_placeholders(message: &MessageName) -> [(&'static str, Str
     ]
 }
 
-/// Returns a UUID for a message that is the same in every rehearsal.
+/// Returns a message's UUID. The UUID is the same in every rehearsal.
 pub(super) fn uuid_of(message: &MessageName) -> String {
     let digest = Sha256::digest(key_of(message));
     let bytes = std::array::from_fn(|index| digest[index]);

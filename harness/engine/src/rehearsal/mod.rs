@@ -121,8 +121,8 @@ pub struct Rehearsal {
     audit: Audit,
     /// The latest snapshot and the sequence number at which it was taken.
     snapshot: Option<(u64, Snapshot)>,
-    /// The only strong reference to the injector, so that faults stop acting when the rehearsal is
-    /// dropped.
+    /// The only strong reference to the object that carries out faults. Dropping the rehearsal
+    /// therefore stops all faults.
     _injector: Arc<dyn Injector>,
     /// The stable addresses at which processes reach each other.
     _forwarders: RunningForwarders,
@@ -313,7 +313,7 @@ impl Rehearsal {
         Ok(self.wait_until_ready(starting).await?)
     }
 
-    /// Arms a fault in the running deployment.
+    /// Registers a fault in the running deployment.
     pub fn arm(&mut self, fault: Fault) -> FaultId {
         self.coordinator.faults().arm(fault)
     }
@@ -330,7 +330,7 @@ impl Rehearsal {
         Ok(self.dependencies.select(database, query).await?)
     }
 
-    /// Disarms every fault except outages and partitions.
+    /// Disables every fault except outages and partitions.
     pub fn disarm_all(&mut self) {
         self.coordinator.faults().disarm_all();
     }
@@ -403,7 +403,7 @@ impl Rehearsal {
         tracing::info!(history = %self.history().path().display(), "rehearsal ended");
     }
 
-    /// Returns the normalized calls, if the plan enabled the survey.
+    /// Returns every call in normalized form. Requires [`Plan::enable_survey`].
     pub fn survey(&self) -> Vec<SurveyedCall> {
         self.coordinator.call_survey().calls()
     }
@@ -413,7 +413,8 @@ impl Rehearsal {
         self.coordinator.log().has_only_optional_unconfirmed()
     }
 
-    /// Returns the complete calls, if the plan enabled recording, and all known IDs.
+    /// Returns the complete calls and all known IDs. Calls are stored only after
+    /// [`Plan::enable_recording`].
     pub fn recording(&self) -> (Vec<RecordedCall>, BTreeMap<String, MessageName>) {
         (
             self.coordinator.call_recording().calls(),
@@ -453,10 +454,10 @@ impl Rehearsal {
             .map(|content| content.bytes.to_vec())
     }
 
-    /// Waits for the system to start, then starts the fault timers.
+    /// Waits for the system to start, then starts the clock for time-based faults.
     ///
-    /// The timers also start after half of the shortest readiness timeout, because the system may
-    /// be waiting for an outage to end.
+    /// The system may be unable to start until a timed outage ends. The clock therefore starts
+    /// anyway after half of the shortest readiness timeout.
     pub(crate) async fn wait_until_ready<T>(&self, starting: impl Future<Output = T>) -> T {
         let processes = self.manifest.processes.values();
         let shortest = processes.map(|process| process.ready_within).min();
@@ -469,7 +470,8 @@ impl Rehearsal {
         }
     }
 
-    /// Injects a fault into the running deployment. It is active on return unless it has a trigger.
+    /// Injects a fault into the running deployment. The fault is active immediately unless it has a
+    /// trigger.
     pub async fn inject(&mut self, fault: Fault) {
         self.coordinator.faults().inject(fault).await;
     }
@@ -498,7 +500,7 @@ impl Rehearsal {
         self.coordinator.effects().release(role);
     }
 
-    /// Ends the visibility timeout of every in-flight delivery of a message.
+    /// Ends the visibility timeout wherever `message` is in flight.
     pub async fn end_visibility(&self, message: &MessageName) -> Result<(), ExpireError> {
         self.coordinator
             .redelivery()
@@ -640,19 +642,19 @@ impl Rehearsal {
         Ok(Ok(snapshot))
     }
 
-    /// Returns the body of the first delivery of a message.
+    /// Returns the body that `message` had when it was first delivered.
     pub fn delivered_body(&self, message: &MessageName) -> Option<String> {
         self.coordinator.messages().delivered_body(message)
     }
 
-    /// Returns whether a required fault has not been triggered yet.
+    /// Returns whether a non-optional fault has not been triggered yet.
     pub fn has_untriggered_fault(&self) -> bool {
         self.coordinator.log().has_untriggered_fault()
     }
 
-    /// Waits for the observation period (`limits.observe`), so that undeclared timers can run.
-    /// First waits up to twice that long for any untriggered fault, which may depend on such a
-    /// timer.
+    /// Waits for the observation period (`limits.observe`), so that background tasks can run even
+    /// if the manifest does not declare them. A fault may be waiting for such a task. If any fault
+    /// has not triggered yet, first waits up to two extra periods for it.
     pub async fn wait_observation_period(&self) {
         let period = self.manifest.limits.observe;
         let mut changes = self.coordinator.history().watch();
@@ -663,25 +665,25 @@ impl Rehearsal {
         tokio::time::sleep(period).await;
     }
 
-    /// Describes the faults that are still active, starting with a newline. Empty if there are
-    /// none.
+    /// Describes the faults that are still active. The text starts with a newline, or is empty if
+    /// no fault is active.
     pub fn describe_active_faults(&self) -> String {
         describe_active_faults(&self.observer.active_faults())
     }
 
-    /// Calls `f` with the history so far and the ledger for exactly that history.
+    /// Calls `f` with the history so far and the [`Ledger`] that summarizes it.
     pub fn with_ledger<T>(&self, f: impl FnOnce(Evidence<'_>, &Ledger) -> T) -> T {
         self.observer.with_ledger(f)
     }
 
-    /// Returns the job ID of a message: the one that the client received, or else the one that the
-    /// system stored. For a message that the harness enqueued, this is its `MessageId`.
+    /// Returns the job ID that the client received for a message. Falls back to the ID that the
+    /// system stored. If the harness enqueued the message, returns its `MessageId`.
     pub fn job_of(&self, message: &MessageName) -> Option<String> {
         self.observer.job_of(message)
     }
 
-    /// Describes the stages that a fault waits for but were never reached, with the similar calls
-    /// that were made instead.
+    /// Describes each stage that a fault is waiting for and that was never reached. Each
+    /// description lists the most similar calls.
     pub fn unreached_stages(&self) -> Vec<String> {
         self.observer.unreached_stages()
     }
@@ -754,8 +756,8 @@ impl Rehearsal {
         self.observer.captured(message, stage, name)
     }
 
-    /// Returns the output tail and log path of a role's latest process, starting with a newline.
-    /// Empty if the process printed nothing.
+    /// Returns the last output and the log path of a role's latest process. The text starts with a
+    /// newline, or is empty if the process printed nothing.
     pub fn output_tail(&self, role: &RoleName) -> String {
         self.observer.output_tail(role)
     }
@@ -773,8 +775,8 @@ impl Rehearsal {
         self.client.submit(message).await
     }
 
-    /// Submits messages concurrently. Starts no new submissions after one is rejected, and returns
-    /// the first rejected message with its outcome.
+    /// Submits messages concurrently. After the first rejection, starts no more submissions and
+    /// returns the rejected message with its outcome.
     ///
     /// # Errors
     /// Fails if the process that accepts submissions is not running.
@@ -815,17 +817,18 @@ impl Rehearsal {
         self.client.submit_concurrently(message, times).await
     }
 
-    /// Returns the reason why the latest submission of a message returned no job ID.
+    /// Returns why the system gave no job ID when `message` was last submitted.
     pub fn rejection_cause(&self, message: &MessageName, status: Option<u16>) -> RejectionCause {
         self.observer.rejection_cause(message, status)
     }
 
-    /// Returns the observed value of a total for each message, or `None` if it is not observed.
+    /// Returns each message's contribution to a total, or `None` if the total has no observed
+    /// value.
     pub fn total_of_each(&self, name: &str, messages: &[MessageName]) -> Option<Vec<i64>> {
         self.observer.total_of_each(name, messages)
     }
 
-    /// Calls `f` with the up-to-date ledger.
+    /// Calls `f` with the [`Ledger`], which summarizes what has happened to each message so far.
     pub fn ledger<T>(&self, f: impl FnOnce(&Ledger) -> T) -> T {
         self.observer.ledger(f)
     }
@@ -923,8 +926,8 @@ impl Rehearsal {
         self.observer.unexpected_stop()
     }
 
-    /// Waits until a role has made `calls` more calls. Returns descriptions of the stage hits,
-    /// queue effects, exits and external writes that happened in the meantime.
+    /// Waits until `role` has made `calls` more calls. Describes what happened in the meantime:
+    /// stages reached, deliveries, deletions, exits and external writes.
     pub async fn events_during_calls(&self, role: &RoleName, calls: usize) -> Vec<String> {
         self.observer.events_during_calls(role, calls).await
     }

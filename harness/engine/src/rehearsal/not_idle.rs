@@ -1,5 +1,8 @@
 //! The reasons why the system is not idle.
 //!
+//! An *effect* is anything that changes the state of a message. A *timer* is a periodic task under
+//! `background` in the manifest, and a *tick* is one run of that task.
+//!
 //! Code must match on these types, and never parse their display text.
 
 use std::fmt;
@@ -16,7 +19,7 @@ pub enum Reason {
     Submitting { message: MessageName },
     /// The harness is holding a call.
     Held {
-        /// A description of the call, its caller and the side at which it is held.
+        /// A description of the call, its caller, and whether the request or the reply is held.
         description: String,
     },
     /// An outage is in progress and will end on its own.
@@ -72,11 +75,11 @@ pub enum Reason {
         queue: String,
         count: i64,
     },
-    /// The settle time has not passed since the last effect.
+    /// The manifest's `settle` time has not passed since the last effect.
     Settling { duration: Duration },
     /// The process that reports a backlog is not reachable.
     BacklogUnavailable { role: RoleName },
-    /// A live timer has a backlog.
+    /// A running timer still has items to process.
     Backlog { role: RoleName, waiting: i64 },
 }
 
@@ -125,7 +128,7 @@ impl fmt::Display for Reason {
                     None => f.write_str("its queue")?,
                 }
                 if *observed_before {
-                    write!(f, " since its last effect (history: {effect})")
+                    write!(f, " since it last worked on a message (history: {effect})")
                 } else {
                     f.write_str(" since it started")
                 }
@@ -141,8 +144,8 @@ impl fmt::Display for Reason {
             } => {
                 write!(
                     f,
-                    "the timer of {incarnation} ({call}) has not completed a tick since the \
-                     last effect"
+                    "the background task of {incarnation} ({call}) has not completed a run \
+                     since the system last worked on a message"
                 )?;
                 if !observed_before {
                     f.write_str(
@@ -174,13 +177,13 @@ impl fmt::Display for Reason {
             ),
             Self::Settling { duration: timeout } => write!(
                 f,
-                "the last effect was less than {} ago (`settle` in the manifest)",
+                "the system last worked on a message less than {} ago (`settle` in the manifest)",
                 format_seconds(*timeout)
             ),
             Self::BacklogUnavailable { role } => {
                 write!(
                     f,
-                    "the backlog of the {role} cannot be measured because its endpoint is not reachable"
+                    "cannot read the `backlog` from `{role}`: its HTTP endpoint is not reachable"
                 )
             }
             Self::Backlog { role, waiting } => write!(f, "the {role} has a backlog of {waiting}"),
@@ -221,12 +224,13 @@ impl std::error::Error for NotIdle {}
 #[derive(Clone, Debug)]
 pub struct ExplainedReason {
     pub reason: Reason,
-    /// A suffix that says how long the reason has applied and why. Empty if nothing is known.
+    /// Text to append to the reason, such as how long the work has been pending. Empty if nothing
+    /// is known.
     pub details: String,
-    /// Whether the message finished and its consumer has polled again without deleting it. More
-    /// time would not fix this.
+    /// Whether the consumer finished the message and polled again without deleting it. Waiting
+    /// longer would not help.
     pub is_finished_but_held: bool,
-    /// Whether only a queue's timeout can resolve the reason.
+    /// Whether the work can continue only after a timeout in the queue expires.
     pub awaits_queue_timeout: bool,
 }
 
@@ -307,7 +311,7 @@ pub(super) fn describe_active_faults(active_faults: &[String]) -> String {
     )
 }
 
-/// The cause that is blamed when the system does not become idle in time.
+/// The party that is responsible when the system does not become idle in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Blame {
     /// The system is stuck or looping.
@@ -338,8 +342,9 @@ impl NotIdle {
                 .any(|explained| explained.is_finished_but_held)
     }
 
-    /// Returns whether the system is not looping and only waits for queue timeouts. The harness
-    /// cannot know what would happen after they expire.
+    /// Returns whether the system is only waiting for timeouts in the queue, and is not
+    /// redelivering a message in a loop. The harness cannot know what would happen after those
+    /// timeouts expire.
     fn waits_for_queue_timeout(&self) -> bool {
         let is_looping = matches!(
             &self.progress,
@@ -381,7 +386,7 @@ impl NotIdle {
     }
 }
 
-/// The reason why a wait for the system to become idle failed.
+/// The reason why the system did not become idle.
 #[derive(Debug, thiserror::Error)]
 pub enum PendingWork {
     /// The time limit expired.

@@ -1,4 +1,4 @@
-//! Read-only queries on the history, the ledger and the process logs of a rehearsal.
+//! Read-only queries on the history and the process logs of a rehearsal.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -27,13 +27,13 @@ const OUTPUT_TAIL_LINES: usize = 10;
 /// The reason why a submission returned no job ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RejectionCause {
-    /// The system rejected it or did not reply in time.
+    /// The system rejected the submission or did not reply in time.
     System,
     /// A fault replied in place of the system, or dropped the call or its reply.
     Scenario,
     /// The harness is holding the process that should reply.
     Harness,
-    /// The system accepted it, but the manifest's selector does not find the job ID.
+    /// The system accepted the submission, but the manifest's selector does not find the job ID.
     Manifest,
     /// No submission has been accepted, and the system reports that the request is malformed.
     Request,
@@ -93,7 +93,8 @@ impl Observer {
         Some(format!("{stop}, which the scenario did not expect"))
     }
 
-    /// Returns whether the history has only calls, steps and connection events after `at`.
+    /// Returns whether the only history entries after sequence number `since` are calls, steps and
+    /// connection events.
     pub(super) fn unchanged_since(&self, at: u64) -> bool {
         self.coordinator.history().read(|entries| {
             entries
@@ -177,7 +178,7 @@ impl Observer {
         }
     }
 
-    /// Returns the IDs of a message's queue messages, in the order in which they were sent.
+    /// Returns the ID of each queue message that was sent for `message`, oldest first.
     pub(super) fn queue_message_ids(&self, message: &MessageName) -> Vec<String> {
         let mut message_ids: Vec<String> = self.coordinator.history().read(|entries| {
             let sent = entries.iter().filter_map(|entry| match &entry.event {
@@ -276,7 +277,8 @@ impl Observer {
             entries[later..]
                 .iter()
                 .filter_map(|entry| match &entry.event {
-                    // A global stage that is bound to a receive is only a poll.
+                    // Ignore a stage that every poll reaches, because it shows no work on a
+                    // message.
                     Event::Stage {
                         stage,
                         message: None,

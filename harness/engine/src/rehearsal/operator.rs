@@ -284,7 +284,7 @@ impl Operator {
     }
 }
 
-/// Decodes the value of an observation. Base64 may contain line breaks.
+/// Decodes the value of an observation. Line breaks in base64 are ignored.
 fn decode_value(
     observation: &str,
     message: &MessageName,

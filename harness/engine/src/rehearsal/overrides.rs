@@ -44,7 +44,8 @@ impl Overrides {
     }
 }
 
-/// Returns the role's values followed by the instance's, so that the instance's take precedence.
+/// Returns the values for the role, followed by the values for the instance. The later values take
+/// precedence.
 fn values_for<'a>(
     values: &'a BTreeMap<Instances, BTreeMap<String, String>>,
     incarnation: &Incarnation,

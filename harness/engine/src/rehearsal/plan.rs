@@ -14,7 +14,7 @@ use crate::fault::Fault;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedMessage {
     pub name: MessageName,
-    /// One of the manifest's message kinds, which determines the content.
+    /// An entry of `messages.kinds` in the manifest. It determines the message's content.
     pub kind: String,
 }
 
@@ -68,7 +68,8 @@ impl Plan {
         self.messages.insert(name.clone(), planned);
     }
 
-    /// Arms a fault before startup. A freeze or crash gives its dependency a dedicated server.
+    /// Adds a fault before startup. If the fault freezes or crashes a dependency, that dependency
+    /// gets a dedicated server.
     ///
     /// # Errors
     /// Fails if the fault targets an undeclared message.
@@ -139,8 +140,8 @@ impl Plan {
         self.survey_offset = Some(offset);
     }
 
-    /// Sets how long a process must do nothing but poll to count as idle after it deleted a message
-    /// early.
+    /// Sets how long a process must do nothing but poll before it counts as idle. This applies to a
+    /// process that deleted a message before finishing it.
     pub fn set_idle_after(&mut self, idle_after: Duration) {
         self.idle_after = Some(idle_after);
     }
@@ -203,7 +204,8 @@ impl Plan {
             .unwrap_or(process.instances)
     }
 
-    /// Returns the values of `${setting.…}`, using the manifest's default for any that is not set.
+    /// Returns the values of `${setting.…}`. Settings that the scenario did not set use their
+    /// default.
     pub(super) fn settings(&self, manifest: &Manifest) -> BTreeMap<String, String> {
         manifest
             .settings

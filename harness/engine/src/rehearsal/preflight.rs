@@ -1,7 +1,7 @@
 //! Checks that run before a rehearsal starts.
 //!
-//! They warn if a redrive policy allows too few receives for the system's attempts, or if the
-//! system cannot confirm a terminal state.
+//! One check warns if a queue would dead-letter a message before the system has used all its
+//! attempts. Others warn if the harness cannot confirm a terminal state.
 
 use nix::sys::signal::Signal;
 use rehearsal_manifest::protocol::DeadLetter;
@@ -29,7 +29,7 @@ pub(super) fn warnings(manifest: &Manifest, plan: &Plan) -> Vec<String> {
     warnings
 }
 
-/// Returns a warning for each redrive policy that allows too few receives.
+/// Returns a warning for each queue that could dead-letter a message too early.
 fn redrive_warnings(manifest: &Manifest, plan: &Plan) -> Vec<String> {
     let settings = plan.settings(manifest);
     let number = |template: &Template| -> Option<u64> {
@@ -71,8 +71,8 @@ fn redrive_warnings(manifest: &Manifest, plan: &Plan) -> Vec<String> {
         .collect()
 }
 
-/// Returns how many extra receives of one message a fault causes, not counting those that are
-/// failed attempts.
+/// Returns how many extra times a message is received because of `fault`. Receives that the system
+/// counts as failed attempts are excluded.
 fn extra_receives_of(manifest: &Manifest, fault: &Fault) -> u64 {
     let uses_receive = match (&fault.effect, &fault.scope.point) {
         // A graceful stop causes an extra receive. A crash counts as a failed attempt instead.

@@ -4,8 +4,8 @@
 //! and restarts it. A kill goes through these steps:
 //!
 //! ```text
-//! gate closed ─▶ signal ─▶ reaped ─▶ held call dropped ─▶ proxies drained ─▶ orphans
-//! expired ─▶ next incarnation
+//! traffic blocked ─▶ signal sent ─▶ process reaped ─▶ held call dropped
+//!   ─▶ connections closed ─▶ in-flight messages requeued ─▶ process restarted
 //! ```
 
 mod injector;
@@ -136,8 +136,8 @@ impl Processes {
             .collect()
     }
 
-    /// Returns a handle to an incarnation, or `None` if it has exited. A process can make a call
-    /// before its driver reports that it started, so this may wait.
+    /// Returns a handle to an incarnation, or `None` if it has exited. This function may wait,
+    /// because a process can make a call before the driver has reported its start.
     async fn current(&self, incarnation: &Incarnation) -> Option<ProcessHandle> {
         let slot = self.slot(&incarnation.role, incarnation.instance)?;
         let mut current = slot.current.subscribe();
@@ -232,7 +232,8 @@ impl Processes {
         Ok(())
     }
 
-    /// Returns the address of the client proxy for the first running instance of a role.
+    /// Returns the proxy address at which the client reaches `role`. Uses the first running
+    /// instance.
     pub(super) async fn client_address(&self, role: &RoleName) -> Result<SocketAddr, ProcessError> {
         for slot in self.slots_of(role) {
             if *slot.should_run.borrow() {
@@ -247,8 +248,8 @@ impl Processes {
         })
     }
 
-    /// Returns the address that a role's first instance listens on, bypassing its proxy. Waits for
-    /// the first start, and returns `None` if the instance is down.
+    /// Returns the address that a role's first instance listens on, bypassing the proxy. Waits if
+    /// the instance is starting for the first time. Returns `None` if the instance is down.
     pub(super) async fn direct_address(&self, role: &RoleName) -> Option<SocketAddr> {
         let slot = self.slots_of(role).into_iter().next()?;
         let first = slot
@@ -317,7 +318,7 @@ impl Processes {
             .collect()
     }
 
-    /// Returns the error of an instance that its supervisor gave up on.
+    /// Returns the error that made a supervisor stop restarting its instance, if there is one.
     pub(super) fn failure(&self) -> Option<Arc<ProcessError>> {
         locked(&self.0.slots)
             .values()
@@ -356,7 +357,7 @@ impl Processes {
         Ok(())
     }
 
-    /// Partitions one incarnation. Like any fault, a partition is armed and must be confirmed.
+    /// Partitions one incarnation. The partition is recorded as a fault, so it must be confirmed.
     async fn partition_one(
         &self,
         placement: &dyn Placement,
@@ -549,7 +550,7 @@ impl Processes {
             ..
         } = &running.current;
         let timeout = process.ready_within;
-        // The first start happens within a step, so it must fit in the step timeout.
+        // The first start happens during a scenario step, so it must fit in the step timeout.
         let step = self.0.coordinator.manifest().limits.step.mul_f64(0.9);
         let max_wait = readiness::max_timeout(timeout).min(step).max(timeout);
         let condition = self.ready_condition(process, running);
@@ -579,9 +580,9 @@ impl Processes {
         }
     }
 
-    /// Adds the unused dependencies to the diagnosis of a process that is not ready. They are left
-    /// out if it answered its HTTP probe, because its configuration is then unlikely to be the
-    /// cause.
+    /// Explains why a process is not ready, and mentions the dependencies that it never connected
+    /// to. If the process answered its HTTP probe, those dependencies are unlikely to be the cause
+    /// and are left out.
     fn diagnose(
         &self,
         process: &Process,
@@ -597,7 +598,8 @@ impl Processes {
         }
     }
 
-    /// Describes the dependencies whose address a process was given but never connected to.
+    /// Lists the dependencies that a process never connected to, although it was given their
+    /// address.
     fn unused_dependencies(&self, process: &Process, incarnation: &Incarnation) -> Option<String> {
         let mut uses: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         let words = process
@@ -747,8 +749,8 @@ impl Processes {
         }
     }
 
-    /// Cleans up after an exit: closes the gate, waits for the connections to close on both sides,
-    /// and makes the in-flight messages visible.
+    /// Cleans up after an exit. Blocks any remaining traffic, waits for the connections to close at
+    /// both ends, and makes the in-flight messages visible again.
     async fn clean_up(&self, slot: &Slot, running: Running) -> ExitOutcome {
         let Running {
             current,
@@ -805,8 +807,8 @@ impl Processes {
         outcome
     }
 
-    /// Makes orphaned deliveries visible immediately. In real-time mode, their visibility timeouts
-    /// are left to expire instead.
+    /// Makes deliveries that have lost their consumer visible immediately. With `--real-time`,
+    /// their visibility timeouts expire normally instead.
     async fn expire_all(&self, orphans: Vec<Delivery>) {
         if !self.0.real_time {
             self.force_visible(orphans).await;
@@ -842,7 +844,7 @@ impl Processes {
                 .expire(&dependency, &queue, &receipt)
                 .await
             {
-                // The system is responsible for reclaiming this delivery.
+                // The harness cannot release this delivery. The system must reclaim it.
                 Ok(Expiry::Unchanged) => {}
                 Ok(Expiry::Lost(call)) => {
                     self.0.coordinator.history().append(Event::Deleted {
@@ -894,7 +896,7 @@ const MAX_FAILED_STARTS: u32 = 5;
 /// The number of output lines that are reported after an unexpected exit.
 const OUTPUT_TAIL_LINES: usize = 10;
 
-/// Describes the addresses that a process listens on, if none has its assigned port.
+/// Lists the addresses that a process listens on, if it is not listening on its assigned port.
 fn wrong_listen_address(running: &Running) -> Option<String> {
     let assigned = running.current.direct_address?;
     let found = sockets::listening(running.current.child.pid());

@@ -23,7 +23,7 @@ const MIN_STUCK_TIME: Duration = Duration::from_secs(2);
 pub(super) struct Progress {
     /// The sequence number of the last entry that was read.
     read: u64,
-    /// The hashes of all progress events. There are about twenty per message.
+    /// The hashes of the events that have counted as progress. There are about twenty per message.
     seen: HashSet<u64>,
     backlogs: BTreeMap<RoleName, i64>,
     /// The time of the latest progress. `seq` is its history entry.
@@ -93,7 +93,7 @@ impl Progress {
         self.read = entries.last().map_or(self.read, |last| last.seq);
     }
 
-    /// Records the size of a backlog. A shrinking backlog counts as progress.
+    /// Records how many items a background task has yet to process. A decrease counts as progress.
     pub(super) fn record_backlog(&mut self, role: &RoleName, waiting: i64) {
         let before = self.backlogs.insert(role.clone(), waiting);
         if before.is_some_and(|before| waiting < before) {
@@ -101,7 +101,8 @@ impl Progress {
         }
     }
 
-    /// Returns the history entry of the latest start that is still within its readiness timeout.
+    /// Finds the newest process that is still starting and has not timed out. Returns the sequence
+    /// number of its start.
     pub(super) fn pending_start(&self, manifest: &Manifest) -> Option<u64> {
         let is_pending = |(incarnation, (_, since)): &(&Incarnation, &(u64, Instant))| {
             let process = manifest.processes.get(&incarnation.role);
@@ -134,8 +135,8 @@ impl Progress {
     }
 }
 
-/// Returns the key that identifies an event for tracking progress. Queue messages are keyed by
-/// their message, so re-enqueuing a message is not progress.
+/// Returns a key that is equal for repetitions of the same event. The key names the message instead
+/// of the queue message, so enqueuing a message again is not progress.
 fn progress_key(event: &Event) -> Option<ProgressKey<'_>> {
     fn subject<'e>(message: Option<&'e MessageName>, id: &'e str) -> &'e str {
         message.map_or(id, MessageName::as_str)

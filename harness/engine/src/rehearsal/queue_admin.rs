@@ -1,7 +1,7 @@
 //! Operations that a scenario performs on queues directly, bypassing the proxies.
 //!
-//! The operations put messages on a queue, redrive dead letters, and end delays, deduplication
-//! windows and long polls early.
+//! These operations enqueue messages and redrive dead letters. They can also cut short a delay, a
+//! deduplication window or a long poll.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -135,8 +135,8 @@ impl QueueAdmin {
         self.end_timer(message, MessageTimer::Deduplication).await
     }
 
-    /// Ends the delay or deduplication timer of a message. If none of its queue messages has that
-    /// timer yet, waits for more sends.
+    /// Ends the delay or the deduplication window of `message`. If there is none yet, waits until
+    /// the message is sent with one.
     async fn end_timer(
         &self,
         message: &MessageName,
@@ -164,7 +164,8 @@ impl QueueAdmin {
         }
     }
 
-    /// Returns the queue messages of a message, as a map from ID to server-side queue name.
+    /// Returns the queue messages that were sent for `message`. The map goes from ID to server-side
+    /// queue name.
     fn queue_messages(&self, sends: &mut Sends, message: &MessageName) -> BTreeMap<String, String> {
         self.coordinator
             .history()
@@ -180,7 +181,7 @@ impl QueueAdmin {
             .collect()
     }
 
-    /// Ends the long polls on a queue as if they had timed out. Does nothing in real-time mode or
+    /// Ends the long polls on a queue as if they had timed out. Does nothing with `--real-time` or
     /// on an external queue server.
     pub(super) async fn release_polls(
         &self,

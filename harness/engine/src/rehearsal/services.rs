@@ -49,8 +49,8 @@ pub(super) async fn start_stubs(
     Ok(stubs)
 }
 
-/// Returns an observer for each service that is not a stub. An error includes the name of the
-/// service whose routes are invalid.
+/// Returns an observer for each service that is not a stub. If a service has invalid routes, the
+/// error includes that service's name.
 pub(super) fn observed_services(
     manifest: &Manifest,
     settings: &BTreeMap<String, String>,

@@ -1,4 +1,6 @@
-//! The settle time: an extra wait after the last effect, for work that the proxies cannot observe.
+//! Waits for the manifest's `settle` time, to allow for work that the proxies cannot observe.
+//!
+//! The wait restarts after each *effect*, which is any event that changes the state of a message.
 
 use std::time::Duration;
 
@@ -14,7 +16,8 @@ pub(super) struct SettleTimer {
 }
 
 impl SettleTimer {
-    /// Starts the wait at `now`, because `effect` is a sequence number whose time is unknown.
+    /// Starts the wait at `now`. The time of the last effect is unknown, because `effect` is only a
+    /// sequence number.
     pub(super) fn new(duration: Option<Duration>, effect: u64, now: Instant) -> Self {
         Self {
             duration,

@@ -138,7 +138,8 @@ impl Accounting {
         }
     }
 
-    /// Reports a label that the manifest does not list, because every comparison would skip it.
+    /// Reports a label that the manifest does not list. Otherwise its count would be silently
+    /// ignored.
     fn check_label(&self, name: &str, total: &Total, label: &str) {
         if label.is_empty() || total.labels.iter().any(|known| known == label) {
             return;
@@ -177,8 +178,8 @@ impl Accounting {
         Ok((left, dead))
     }
 
-    /// Records the system's data about each message that used up its attempts, for the checker. A
-    /// value that cannot be read is an ambiguous observation.
+    /// Reads what the system stored about each message that used up its attempts, and records it
+    /// for the checker. If a value cannot be read, records an ambiguous observation.
     async fn record_exhausted(&self) -> Result<(), RehearsalError> {
         let attempts = self.manifest.attempts.clone();
         let Some(exhausted) = attempts.and_then(|attempts| attempts.exhausted) else {
@@ -232,8 +233,8 @@ impl Accounting {
         Ok(())
     }
 
-    /// Records the observation of each finished message, for the checker. Also checks whether the
-    /// system reports an unfinished message as finished.
+    /// Reads the terminal state's observation for each finished message, and records it for the
+    /// checker. Also checks whether the system reports an unfinished message as finished.
     async fn record_observations(&self) -> Result<(), RehearsalError> {
         let terminal_states = self.manifest.terminal.clone();
         for (state, observed) in terminal_states

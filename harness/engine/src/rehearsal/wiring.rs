@@ -1,7 +1,8 @@
 //! Connects one incarnation to the harness.
 //!
-//! Each incarnation gets a proxy for every dependency, a checkpoint server, and the values of its
-//! command's placeholders. If it listens, it also gets a port with a proxy in front of it.
+//! Each incarnation gets a proxy for every dependency, a checkpoint server, and values for the
+//! placeholders in its command. A process that accepts connections also gets a port and a proxy for
+//! that port.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -193,7 +194,7 @@ impl Wiring {
         })
     }
 
-    /// Waits until every connection has closed on both sides. Call this after the process exits.
+    /// Waits until every connection has closed at both ends. Call this after the process exits.
     pub(super) async fn drain(&self) {
         futures::future::join_all(self.proxies.iter().map(Proxy::drain)).await;
         self.checkpoint.drain().await;

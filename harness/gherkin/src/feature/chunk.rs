@@ -51,8 +51,8 @@ fn parse_chunked(text: &str) -> Option<Feature> {
 
 /// Finds the first invalid scenario, or an invalid preamble, in a large file.
 ///
-/// Returns that part as a standalone feature, and the offset to add to its line numbers to get
-/// those of the original file.
+/// Returns that part as a standalone feature, together with a line offset. Add the offset to a line
+/// number in the part to get the line number in the file.
 pub(crate) fn find_invalid_chunk(text: &str) -> Option<(String, usize)> {
     if text.len() < MIN_CHUNKED_SIZE {
         return None;

@@ -9,8 +9,8 @@ use super::{chunk, heading};
 use crate::library::parameter::nearest;
 use crate::scenario::FeatureText;
 
-/// Returns the line number of each row of the table at byte offset `start`. Blank lines and
-/// comments between rows are skipped.
+/// Returns the line numbers of the rows in the table that begins at byte offset `start`. Blank
+/// lines and comments between rows are skipped.
 pub(crate) fn row_lines(text: &FeatureText, start: usize, rows: usize) -> Vec<usize> {
     let first = text.line(start);
     (first..)
@@ -130,7 +130,8 @@ impl Lint<'_> {
         }
     }
 
-    /// Checks for a first step with a misspelled keyword, which the parser treats as description.
+    /// Checks whether the first step has a misspelled keyword. The parser would treat that step as
+    /// part of the description.
     fn check_description(&mut self, start: usize, description: Option<&str>) {
         const KEYWORDS: [&str; 5] = ["Given", "When", "Then", "And", "But"];
         if description.is_none() {
@@ -184,9 +185,11 @@ fn cells(row: &str) -> usize {
     bars.saturating_sub(1)
 }
 
-/// Locates a syntax error at the first line after the longest prefix that parses.
+/// Locates a syntax error by finding the longest prefix of the file that parses. The error is on
+/// the next line.
 ///
-/// The parser's own position is not useful, because it points to the last alternative it tried.
+/// The position in the parser's own error is not useful, because it points to the last alternative
+/// that the parser tried.
 pub(crate) fn locate_syntax_error(text: &Arc<FeatureText>) -> Vec<Problem> {
     let Some((chunk, before)) = chunk::find_invalid_chunk(&text.text) else {
         return locate(text);

@@ -132,10 +132,10 @@ impl Expander<'_> {
         scenarios
     }
 
-    /// Converts the steps of one block.
+    /// Converts the steps of one background or scenario.
     ///
-    /// The parser classifies `*`, and any `And` or `But` after it, as `Given`. These steps take the
-    /// kind of the previous step instead.
+    /// The parser classifies a `*` step as `Given`, along with any `And` or `But` that follows it.
+    /// This function gives those steps the keyword of the previous step instead.
     fn steps(&self, steps: &[gherkin::Step], row: &ExampleRow<'_>) -> Vec<StepText> {
         let mut previous_kind = StepKind::Given;
         let mut starred = false;
@@ -154,8 +154,9 @@ impl Expander<'_> {
 
     /// Returns whether the step's keyword means `And` or `But`, in any language.
     ///
-    /// The parser does not expose this for other languages, so it is inferred. Only a conjunction
-    /// can be parsed as `Given` here and as `When` or `Then` elsewhere in the file.
+    /// The parser does not expose this for languages other than English. However, a conjunction
+    /// inherits the type of the previous step. So a keyword must be a conjunction if it is parsed
+    /// as `Given` here and as `When` or `Then` elsewhere.
     fn is_conjunction(&self, step: &gherkin::Step) -> bool {
         let keyword = step.keyword.trim();
         let scenarios = self.feature.rules.iter().flat_map(|rule| &rule.scenarios);
@@ -203,8 +204,8 @@ impl Expander<'_> {
         }
     }
 
-    /// Clamps the end of a span, because the parser counts a final newline even if the file has
-    /// none.
+    /// Returns the end of `span`, limited to the length of the file. The parser counts a final
+    /// newline even if the file has none.
     fn end(&self, span: gherkin::Span) -> usize {
         span.end.min(self.text.text.len())
     }

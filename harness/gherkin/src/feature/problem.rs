@@ -97,7 +97,7 @@ pub enum ProblemKind {
     },
     #[error("unknown {kind} `{text}`")]
     UnknownName {
-        /// The kind of name, such as `stage`.
+        /// What the name should refer to, such as `stage`.
         kind: String,
         text: String,
         /// The most similar known name.

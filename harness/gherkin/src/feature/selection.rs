@@ -43,7 +43,7 @@ pub enum Selector {
     Path(PathBuf),
     /// The scenario, example row, rule or feature at a line of a file.
     Line(PathBuf, usize),
-    /// A file with one selector per line, such as `rerun.txt`.
+    /// A file that lists one `PATH` or `PATH:LINE` per line, such as `rerun.txt`.
     List(PathBuf),
 }
 
@@ -55,7 +55,7 @@ impl FromStr for Selector {
             return Ok(Self::List(list.into()));
         }
         let normalize = |path: &str| PathBuf::from(path.strip_prefix("./").unwrap_or(path));
-        // Ignore a trailing column, so that locations can be pasted from error messages.
+        // Ignore a trailing column number, so that locations can be pasted from error messages.
         let ends_with_number = |text: &str| {
             text.rsplit_once(':')
                 .is_some_and(|(_, number)| number.parse::<usize>().is_ok())
@@ -152,7 +152,7 @@ impl Selection {
     /// current directory.
     ///
     /// # Errors
-    /// Fails if a selector or a feature file is invalid, or if no scenario matches.
+    /// Fails if a path or a feature file is invalid, or if no scenario matches.
     pub fn select(&self) -> Result<Vec<Arc<Scenario>>, SelectionError> {
         let mut selectors = Vec::new();
         for selector in &self.selectors {
@@ -323,8 +323,8 @@ fn feature_files(path: &Path) -> Result<Vec<PathBuf>, SelectionError> {
     Ok(files)
 }
 
-/// Returns the scenarios of the innermost element at `line`: an example row, an `Examples` table, a
-/// scenario, a rule or the feature.
+/// Returns the scenarios that `line` selects. The innermost element that contains the line decides:
+/// an example row, an `Examples` table, a scenario, a rule or the feature.
 fn scenarios_at_line(feature: &Feature, line: usize) -> Option<Vec<Arc<Scenario>>> {
     let matching = |predicate: &dyn Fn(&Scenario) -> bool| {
         let found: Vec<_> = feature

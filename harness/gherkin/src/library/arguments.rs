@@ -32,8 +32,8 @@ impl Arguments {
         }
     }
 
-    /// Returns whether this is a custom step, whose arguments and effects are unknown until it
-    /// runs.
+    /// Returns whether the arguments belong to a custom step. A custom step parses its own
+    /// arguments, so they are unknown before it runs.
     pub fn is_custom(&self) -> bool {
         self.custom
     }
@@ -90,8 +90,8 @@ arguments! {
     DependencyName: "dependency"; Value::Name(name) => DependencyName::new(name.as_str());
 }
 
-/// Consumes no parameter. This lets expressions share a generic handler even if only some of them
-/// have a parameter at this position.
+/// An argument that consumes no parameter. A generic handler uses `()` for expressions that lack a
+/// parameter at this position.
 impl Argument for () {
     const KINDS: &[&str] = &[];
 

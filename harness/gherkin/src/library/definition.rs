@@ -60,8 +60,8 @@ impl From<StepIssue> for StepError {
     }
 }
 
-/// The kind of block that a step accepts below its text. An unexpected table or doc string is an
-/// error, because it would otherwise be silently ignored.
+/// The type of block that a step accepts below its text. Any other block is an error, because it
+/// would otherwise be silently ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attachment {
     None,
@@ -83,13 +83,13 @@ impl Attachment {
         Some(StepIssue {
             row: None,
             message: format!("this step takes {accepted}, but {unexpected} follows it"),
-            help: Some("remove it, or use a different step".to_owned()),
+            help: Some("remove the table or doc string, or use a different step".to_owned()),
         })
     }
 }
 
-/// The purpose of a step. Mutation testing uses it to remove a scenario's faults and check that the
-/// scenario then stops passing.
+/// The purpose of a step. Mutation testing uses the category to remove a scenario's faults, and
+/// then checks that the scenario no longer passes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StepCategory {
     /// Any other step, such as setup, a wait or an assertion.
@@ -330,8 +330,9 @@ impl<W> Step<W> {
         }
     }
 
-    /// Adds a check that runs immediately before the handler. It receives the world and the step's
-    /// expression, arguments and table. If it fails, the handler does not run.
+    /// Adds a check that runs immediately before the handler. `check` receives the scenario's
+    /// `World` and the step's expression, arguments and table. If `check` fails, the handler does
+    /// not run.
     #[must_use]
     pub fn with_precondition(
         mut self,

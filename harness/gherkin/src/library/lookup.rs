@@ -14,14 +14,14 @@ pub(crate) enum Lookup {
     Undefined {
         nearest: Vec<String>,
     },
-    /// A definition matches, but has another kind (`Given`, `When` or `Then`).
+    /// A definition matches, but it requires a different keyword (`Given`, `When` or `Then`).
     WrongKind {
         step: usize,
     },
     Ambiguous {
         steps: Vec<usize>,
     },
-    /// A definition matches except for an invalid value.
+    /// A definition matches, but one of the arguments is invalid.
     InvalidValue {
         kind: String,
         text: String,

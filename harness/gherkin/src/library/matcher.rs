@@ -12,8 +12,8 @@ use super::definition::Step;
 use super::lookup::Lookup;
 use super::parameter::{Parameter, Parameters, Value};
 
-/// The size limit for compiled patterns, which contain hundreds of expressions and the manifest's
-/// names.
+/// The size limit for compiled patterns. It is high because a pattern set contains hundreds of
+/// expressions, which include the names from the manifest.
 pub(super) const SIZE_LIMIT: usize = 1 << 30;
 
 /// A regular expression that is compiled on first use.
@@ -32,7 +32,7 @@ impl LazyPattern {
     pub(super) fn regex(&self) -> &Regex {
         let compile = || {
             self.compile()
-                .expect("the pattern already compiled as part of the set")
+                .expect("the pattern should be valid because it compiled as part of the `RegexSet`")
         };
         self.compiled.get_or_init(compile)
     }
@@ -162,9 +162,10 @@ fn parse_parameters(expression: &str, names: &Parameters) -> Result<Vec<Paramete
 
 /// Maps each parameter of the main expression to its capture group in an alias.
 ///
-/// An alias may reorder the parameters, and may omit any for which the empty string is a valid
-/// value. Returns `None` if the alias has different parameters. The caller then passes them to the
-/// handler in the order they appear.
+/// An alias may reorder the parameters. It may also omit a parameter that accepts the empty string.
+///
+/// Returns `None` if the alias has different parameters. In that case, the handler receives the
+/// alias's parameters in the order they appear.
 fn align(main: &[Parameter], alias: &[Parameter]) -> Option<Vec<Option<usize>>> {
     let mut unused: Vec<(&Parameter, usize)> = alias.iter().zip(1..).collect();
     let mut groups = Vec::new();

@@ -26,8 +26,8 @@ use self::parameter::{Parameter, Parameters, Value};
 use crate::scenario::StepKind;
 use crate::{Scenario, StepText};
 
-/// If a step only matches a catch-all expression, another definition is suggested instead when its
-/// similarity is at least this high.
+/// The similarity that a definition needs to be suggested for a step that already matches a
+/// catch-all expression (one that consists only of parameters).
 const MIN_PREFERRED_SIMILARITY: f64 = 0.5;
 
 /// An error found by checking a whole scenario.
@@ -70,8 +70,8 @@ impl<W> StepLibrary<W> {
         self
     }
 
-    /// Adds a check that validates each scenario before the run starts. It receives each step's
-    /// expression and arguments.
+    /// Adds a check that validates each scenario before the run starts. `check` receives the
+    /// scenario, and the expression and arguments of each step.
     #[must_use]
     pub fn with_check(
         mut self,
@@ -84,7 +84,8 @@ impl<W> StepLibrary<W> {
     /// Validates the definitions and compiles their patterns.
     ///
     /// # Errors
-    /// Returns every definition that is invalid, is a duplicate or does not match its own example.
+    /// Returns an error for each definition that is invalid, duplicates another definition or does
+    /// not match its own example.
     pub fn compile(self) -> Result<CompiledLibrary<W>, DefinitionErrors> {
         let mut errors = Vec::new();
         let mut matchers = Vec::new();
@@ -162,12 +163,12 @@ impl<W> CompiledLibrary<W> {
         &self.steps
     }
 
-    /// Returns the valid names for each parameter kind.
+    /// Returns the valid names for each parameter type, such as all stage names for `{stage}`.
     pub fn names(&self) -> impl Iterator<Item = (&str, &[String])> {
         self.names.all()
     }
 
-    /// Returns the pattern of each parameter kind that the definitions use.
+    /// Returns the pattern of each parameter type that the definitions use.
     pub fn parameters(&self) -> BTreeMap<String, String> {
         let mut parameters = BTreeMap::new();
         for matcher in &self.matchers {
@@ -178,7 +179,7 @@ impl<W> CompiledLibrary<W> {
         parameters
     }
 
-    /// Returns the description of a name, if it has one.
+    /// Returns the description of a stage or other item from the manifest, if it has one.
     pub fn name_description(&self, kind: &str, name: &str) -> Option<&str> {
         self.names.doc(kind, name)
     }
@@ -214,8 +215,7 @@ impl<W> CompiledLibrary<W> {
         (self.steps[index].category, target)
     }
 
-    /// Returns the names from the manifest that a step refers to, each preceded by its kind, such
-    /// as `stage`.
+    /// Returns the manifest names that a step refers to, as pairs such as `("stage", "packed")`.
     pub fn names_in(&self, step: &StepText) -> Vec<(&str, &str)> {
         let (step, _) = self.upgrade(step);
         let Lookup::Match { step: index, .. } = self.find(step.kind, &step.text) else {
@@ -277,7 +277,8 @@ impl<W> CompiledLibrary<W> {
         self.diagnose_unmatched(kind, text)
     }
 
-    /// Diagnoses text that matches no definition, as either an invalid value or an undefined step.
+    /// Explains why `text` matches no definition: either one of its values is invalid, or the step
+    /// is undefined.
     fn diagnose_unmatched(&self, kind: StepKind, text: &str) -> Lookup {
         let similar = || similarity::nearest(&self.steps, &self.names, (kind, text));
         let undefined = || Lookup::Undefined {
@@ -335,8 +336,8 @@ impl<W> CompiledLibrary<W> {
         })
     }
 
-    /// Reports duplicate expressions. Custom steps are skipped, because an ambiguous one is
-    /// reported where a feature uses it.
+    /// Reports duplicate expressions. Custom steps are skipped here. If a custom step is ambiguous,
+    /// the error is reported when a feature uses the step.
     fn find_duplicates(&self, errors: &mut Vec<DefinitionError>) {
         for (position, matcher) in self.matchers.iter().enumerate() {
             let step = &self.steps[matcher.step];
@@ -361,8 +362,8 @@ impl<W> CompiledLibrary<W> {
 
     /// Checks that each example matches its own definition and no other.
     ///
-    /// A lenient match is enough, because an example may use names that this manifest does not
-    /// define.
+    /// An example may use names that this manifest does not define, so it only needs to match the
+    /// lenient pattern, which accepts any name.
     fn check_examples(&self, errors: &mut Vec<DefinitionError>) {
         // Matching the examples fills about 7 MB of caches. Match against a clone of the set, so
         // that the caches are freed afterward.

@@ -1,8 +1,11 @@
-//! The parameter types of step expressions, such as `{int}`, `{duration}` and `{messages}`, and
-//! names from the manifest, such as `{stage}`.
+//! The parameter types of step expressions.
 //!
-//! Each parameter has a strict pattern for matching. Its lenient pattern is only used to
-//! distinguish an invalid value from an undefined step.
+//! A parameter's *kind* is the word between its braces. Some kinds are values, such as `{int}` and
+//! `{duration}`. Others are names from the manifest, such as `{stage}`.
+//!
+//! Each parameter has two patterns. The *strict* pattern matches valid values. The *lenient*
+//! pattern matches almost anything, and is only used to tell an invalid value from an undefined
+//! step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,11 +13,11 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use rehearsal_core::ids::{MessageName, RoleName};
 
-/// The parameter types that expressions can use: built-in types, additional [`ParameterType`]s, and
-/// kinds of names. A kind of name, such as `stage`, accepts only the values that the manifest
-/// declares.
+/// The parameter types that expressions can use.
 ///
-/// `process` is the only kind of name that also accepts an instance number, as in `worker-2`.
+/// These are the built-in types, any added [`ParameterType`]s, and types such as `{stage}` that
+/// accept only names from the manifest. `{process}` also accepts an instance number after the name,
+/// as in `worker-2`.
 #[derive(Clone, Debug, Default)]
 pub struct Parameters {
     types: Vec<ParameterType>,
@@ -29,7 +32,7 @@ impl Parameters {
         Self::default()
     }
 
-    /// Adds a kind of name and its valid values. Expressions refer to it as `{kind}`.
+    /// Adds the parameter type `{kind}`, which accepts only the given `names`.
     #[must_use]
     pub fn with<N: ToString>(
         mut self,
@@ -48,7 +51,7 @@ impl Parameters {
         self
     }
 
-    /// Adds a description of a name.
+    /// Adds a description for `name`, which is one of the values of `{kind}`.
     #[must_use]
     pub fn with_description(mut self, kind: &str, name: &str, doc: &str) -> Self {
         let key = (kind.to_owned(), name.to_owned());
@@ -68,7 +71,7 @@ impl Parameters {
             .map(|(kind, names)| (kind.as_str(), names.as_slice()))
     }
 
-    /// Returns the names of one kind.
+    /// Returns the names that `{kind}` accepts.
     pub fn names(&self, kind: &str) -> Option<&[String]> {
         self.kinds.get(kind).map(Vec::as_slice)
     }
@@ -99,7 +102,7 @@ pub enum Value {
     Messages(Vec<MessageName>),
     /// `{process}`
     Process(ProcessRef),
-    /// A name of any other kind.
+    /// Any other name from the manifest, such as a `{stage}`.
     Name(String),
 }
 
@@ -131,13 +134,13 @@ pub struct ParameterType {
     pub display_name: &'static str,
     /// The pattern of valid values. It must not have capturing groups.
     pub pattern: String,
-    /// A description of the format that completes the hint "expected …".
+    /// A description of the valid format. Error hints show it after the word "expected".
     pub expected: &'static str,
     /// Parses a value. It may also be called with text that does not match the pattern.
     pub parse: fn(&str) -> Option<Value>,
 }
 
-/// Kinds whose strict pattern is also used as the lenient one.
+/// Parameter types that use their strict pattern for lenient matching too.
 const ALWAYS_STRICT: [&str; 4] = ["int", "float", "word", "string"];
 
 fn built_in() -> [ParameterType; 7] {
@@ -262,7 +265,8 @@ impl Parameter {
         }
     }
 
-    /// Returns the strict pattern, with names from the manifest matching in any letter case.
+    /// Returns the strict pattern, changed so that names from the manifest match
+    /// case-insensitively.
     pub(super) fn strict_ignoring_case(&self) -> String {
         match self {
             Self::Name { .. } => format!("(?i:{})", self.strict()),
@@ -337,7 +341,7 @@ pub(crate) fn nearest<'a, S: AsRef<str>>(text: &str, candidates: &'a [S]) -> Opt
         .map(|(_, name)| name)
 }
 
-/// Looks up a name, ignoring case unless there is an exact match.
+/// Looks up a name. Prefers an exact match, and otherwise ignores case.
 fn find_name<'a>(text: &str, known: &'a [String]) -> Option<&'a String> {
     let exact = known.iter().find(|name| *name == text);
     let lowercase = text.to_lowercase();

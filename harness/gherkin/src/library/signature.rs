@@ -13,10 +13,11 @@ use super::definition::Attachment;
 use super::parameter::{Parameter, Value};
 use crate::{DocString, StepError, StepText, Table};
 
-/// A wildcard in [`Argument::KINDS`] that matches every kind of name except `{process}`.
+/// A wildcard in [`Argument::KINDS`]. It matches any parameter that takes a name from the manifest,
+/// except `{process}`.
 pub(super) const ANY_NAME: &str = "any name";
 
-/// The values, table and doc string of a step that have not been consumed yet.
+/// The inputs of a step that the handler has not consumed yet: its values, table and doc string.
 pub struct Inputs<'a> {
     pub(super) values: slice::Iter<'a, Value>,
     pub(super) table: Option<&'a Table>,
@@ -64,13 +65,14 @@ impl<'a> Inputs<'a> {
 
 /// A type that a step handler can take as an argument.
 pub trait Argument: Sized + 'static {
-    /// The parameter kinds that convert to this type. If empty, the type consumes no parameter.
+    /// The parameter types that convert to this Rust type, such as `int`. If the list is empty, the
+    /// type consumes no parameter.
     const KINDS: &[&str];
 
     /// Set if the type consumes the step's table or doc string.
     const ATTACHMENT: Option<Attachment> = None;
 
-    /// Takes the argument from the inputs. Returns `None` if the next value has another kind.
+    /// Takes the argument from the inputs. Returns `None` if the next value has a different type.
     fn take(inputs: &mut Inputs<'_>) -> Option<Self>;
 }
 
@@ -121,8 +123,8 @@ impl Signature {
     }
 }
 
-/// A step handler: an async function that takes a world and the step's arguments. `A` is the tuple
-/// of argument types.
+/// A step handler: an async function that takes the scenario's [`World`](crate::World) and the
+/// step's arguments. `A` is the tuple of argument types.
 pub trait Action<W, A>: Send + Sync + 'static {
     fn signature() -> Signature;
 
@@ -130,8 +132,8 @@ pub trait Action<W, A>: Send + Sync + 'static {
     -> impl Future<Output = Result<(), StepError>>;
 }
 
-/// A function that parses or validates a step's arguments. It takes a context instead of a world,
-/// so it can be called before the run starts.
+/// A function that parses or validates a step's arguments. It needs no [`World`](crate::World), so
+/// it can be called before the run starts.
 pub trait Reader<C, A>: Send + Sync + 'static {
     type Output;
 

@@ -1,7 +1,8 @@
 //! Suggests step definitions that are similar to an undefined step.
 //!
 //! Similarity is the weighted overlap of words, where rare words count more. A name from the
-//! manifest matches a parameter of its kind. A definition can also list synonyms (see
+//! manifest matches the corresponding parameter, so the name of a stage matches `{stage}`. A
+//! definition can also list synonyms (see
 //! [`StepDefinition::with_synonyms`](crate::StepDefinition::with_synonyms)).
 
 use std::collections::BTreeMap;
@@ -13,12 +14,13 @@ use crate::scenario::StepKind;
 /// Definitions with a lower similarity are not suggested.
 const MIN_SIMILARITY: f64 = 0.3;
 
-/// The factor applied to definitions of another kind (`Given`, `When` or `Then`).
+/// The factor that lowers a definition's score if it needs a different keyword (`Given`, `When` or
+/// `Then`).
 const WRONG_KIND_FACTOR: f64 = 0.8;
 
 const MAX_SUGGESTIONS: usize = 3;
 
-/// The weight of a name from the manifest, similar to that of an uncommon word.
+/// The weight of a name from the manifest. It is about the weight of an uncommon word.
 const NAME_WEIGHT: f64 = 1.5;
 
 /// The weight of a number, a duration or a message list.
@@ -28,7 +30,7 @@ const VALUE_WEIGHT: f64 = 0.7;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Token {
     Word(String),
-    /// A value of one of these kinds.
+    /// A value, with the parameter types that it could belong to.
     Value(Vec<String>),
 }
 
@@ -116,7 +118,8 @@ impl Weights {
             Token::Word(word) if is_stop_word(word) => 0.1,
             Token::Word(word) => {
                 let frequency = self.frequency.get(word).copied().unwrap_or(1.0);
-                // Ranges from 1 for a word in every definition to 2 for a word in only one.
+                // The weight is 1 for a word that appears in every definition, and 2 for a word
+                // that appears in only one.
                 1.0 + (self.step_count / frequency).ln() / self.step_count.ln()
             }
             Token::Value(kinds) if kinds.iter().any(|kind| is_literal_kind(kind)) => VALUE_WEIGHT,
@@ -152,8 +155,8 @@ impl Weights {
         };
         let synonym_weight = weight(synonym_tokens);
         shared += synonym_weight;
-        // A synonym makes up for a missing word. Missing words count half, because users often omit
-        // details.
+        // A synonym makes up for a missing word. Missing words count only half as much as extra
+        // words, because users often omit details.
         let missing = (missing - synonym_weight).max(0.0) / 2.0;
         let all = 2.0 * shared + missing + weight(extra);
         if all > 0.0 { 2.0 * shared / all } else { 0.0 }
@@ -207,7 +210,8 @@ fn tokens(names: &Parameters, sentence: &str) -> Vec<Token> {
     tokens
 }
 
-/// Finds the longest known name at the start of `words`, and returns its word count and kinds.
+/// Finds the longest known name at the start of `words`. Returns its length in words and the
+/// parameter types that accept it.
 fn name_at(names: &Parameters, words: &[&str]) -> Option<(usize, Vec<String>)> {
     let longest = words.len().min(6);
     (1..=longest).rev().find_map(|length| {

@@ -16,8 +16,9 @@ static ROW_RULES: LazyLock<Rules> = LazyLock::new(|| compile(true));
 
 const CELL_SEPARATOR: &str = " | ";
 
-/// Returns the step with its current wording, and a warning for each change. `resolve` returns the
-/// arguments of a step text, or `None` if the text is not a defined step.
+/// Returns the step with deprecated wording replaced, and a warning for each change.
+///
+/// `resolve` looks up a step's text and returns its arguments, or `None` if the step is undefined.
 pub(super) fn apply(
     step: &StepText,
     resolve: impl Fn(&str) -> Option<Arguments>,

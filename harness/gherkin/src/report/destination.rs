@@ -34,7 +34,7 @@ impl Write for Stream {
 pub enum Destination {
     /// A file that is replaced atomically.
     File(PathBuf),
-    /// A file that is appended to, because other tools also write to it.
+    /// A file that other tools also write to, so the report is appended.
     Appended(PathBuf),
     /// A stream that receives only the final report.
     Stream(Stream),

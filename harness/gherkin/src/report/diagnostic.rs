@@ -55,8 +55,8 @@ fn render(
     Ok(())
 }
 
-/// A wrapper that hides an error's related errors. It also hides the cause if the message already
-/// ends with it.
+/// A wrapper that hides an error's related errors. It also hides the cause if the error's message
+/// already ends with that cause.
 #[derive(Clone, Copy)]
 struct Standalone<'e> {
     error: &'e dyn Diagnostic,

@@ -20,7 +20,8 @@ pub enum ReportError {
     Output(#[from] io::Error),
 }
 
-/// Replaces a file atomically. If the path is a device, pipe or symlink, writes through it instead.
+/// Replaces a file atomically. A device, pipe or symlink is written to directly instead of being
+/// replaced.
 pub(super) fn write(path: &Path, content: &str) -> Result<(), ReportError> {
     let failed = |source| ReportError::File {
         path: path.to_owned(),
@@ -49,7 +50,8 @@ pub(super) fn write(path: &Path, content: &str) -> Result<(), ReportError> {
     Ok(())
 }
 
-/// Rejects symlinks owned by other users, who could use them to redirect the write.
+/// Rejects symlinks that belong to other users, because such a link could redirect the write to any
+/// file.
 fn reject_foreign_links(path: &Path) -> io::Result<()> {
     for ancestor in path.ancestors() {
         if let Ok(entry) = fs::symlink_metadata(ancestor)

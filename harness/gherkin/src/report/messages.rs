@@ -16,7 +16,7 @@ use crate::{Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
 /// The version of the Cucumber Messages protocol.
 const PROTOCOL: &str = "32.0.0";
 
-/// The ID of a synthetic after-hook, which carries the results that do not belong to any step.
+/// The ID of a synthetic `After` hook. Results that belong to no step are reported on this hook.
 const HOOK: &str = "check";
 
 /// The Cucumber Messages report.
@@ -98,8 +98,9 @@ impl Messages {
     }
 }
 
-/// Reconstructs a feature's source from the run's results, in which secrets are already masked.
-/// Reading the file instead could leak secrets, because `rehearse report` does not know which
+/// Reconstructs a feature's source from the run's results, where secrets are already masked.
+///
+/// Reading the feature file could leak secrets, because `rehearse report` does not know which
 /// values to mask.
 fn source(path: &str, indices: &[usize], result: &RunResult) -> Value {
     let mut lines = BTreeMap::new();
@@ -210,7 +211,7 @@ fn pickle(index: usize, scenario: &ScenarioInfo, outcome: &ScenarioOutcome) -> V
     } })
 }
 
-/// Returns the ID of the test step that runs the after-hook.
+/// Returns the ID of the test step that runs the `After` hook.
 fn hook_step_id(index: usize) -> String {
     format!("check-{index}")
 }
@@ -290,7 +291,7 @@ fn append_execution(
     } }));
 }
 
-/// Returns the failure text for a step, or for the after-hook if `step` is `None`.
+/// Returns the failure text for a step, or for the `After` hook if `step` is `None`.
 fn failure_text(outcome: &ScenarioOutcome, step: Option<usize>) -> Option<String> {
     let evidence = outcome.evidence.iter().filter(|item| item.step == step);
     let warnings = outcome.warnings.iter().filter(|_| step.is_none());

@@ -62,7 +62,7 @@ pub trait Report: Send {
     /// If the report cannot be written.
     fn event(&mut self, event: &RunEvent) -> Result<(), ReportError>;
 
-    /// Handles a timer tick while no events arrive.
+    /// Updates the report while no events arrive. Called periodically.
     ///
     /// # Errors
     /// If the report cannot be written.
@@ -79,7 +79,7 @@ fn status_label(outcome: &ScenarioOutcome) -> String {
     }
 }
 
-/// Returns a line that points to `rehearse explain` for each distinct ID, in the given order.
+/// Returns a hint to run `rehearse explain ID` for each distinct ID, in the given order.
 pub fn explain_hints<'a>(ids: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     let distinct = ids.into_iter().filter(|id| seen.insert(*id));
@@ -88,7 +88,7 @@ pub fn explain_hints<'a>(ids: impl IntoIterator<Item = &'a str>) -> Vec<String> 
         .collect()
 }
 
-/// Returns the [`explain_hints`] for a scenario's evidence.
+/// Returns the [`explain_hints`] for the problems found in a scenario.
 fn scenario_hints(outcome: &ScenarioOutcome) -> Vec<String> {
     explain_hints(outcome.evidence.iter().filter_map(Evidence::id))
 }
@@ -129,7 +129,8 @@ impl Reports {
         self.reports.push(Some(Box::new(report)));
     }
 
-    /// Returns the errors of reports that failed. A failed report does not stop the run.
+    /// Returns the errors from reports that could not be written. Such an error does not stop the
+    /// run.
     pub fn errors(&self) -> &[ReportError] {
         &self.errors
     }

@@ -31,7 +31,7 @@ pub enum LoadRunError {
         path: PathBuf,
         source: serde_json::Error,
     },
-    #[error("{path} has format version {found}, but this rehearse supports only version {known}", path = .path.display(), known = super::summary::VERSION)]
+    #[error("{path} uses unsupported format version {found} (expected {known})", path = .path.display(), known = super::summary::VERSION)]
     #[diagnostic(help("use the version of rehearse that wrote this file"))]
     Version { path: PathBuf, found: u32 },
 }
@@ -80,7 +80,7 @@ impl Recorded {
     /// Reads `summary.json` from a run directory.
     ///
     /// # Errors
-    /// Fails if the file is missing, invalid or has another format version.
+    /// Fails if the file is missing or invalid, or uses an unsupported format version.
     pub fn read(directory: &Path) -> Result<Self, LoadRunError> {
         let path = directory.join("summary.json");
         let text = fs::read_to_string(&path).map_err(|source| LoadRunError::File {
@@ -155,8 +155,8 @@ impl Recorded {
         });
     }
 
-    /// Returns the directory of a scenario that has a history. This works even if the run directory
-    /// has been moved.
+    /// Returns a scenario's directory, or `None` if the scenario has no history. This works even if
+    /// the run directory has been moved.
     pub fn scenario_directory(&self, outcome: &ScenarioOutcome) -> Option<PathBuf> {
         let name = outcome.history.as_ref()?.parent()?.file_name()?;
         Some(self.run.directory.join(name))

@@ -38,8 +38,8 @@ pub struct ReportRequest {
 
 /// An invalid `--report` value.
 #[derive(Debug, thiserror::Error)]
-#[error("invalid report `{0}`: expected KIND=FILE, or KIND=- for standard output, where KIND is one of \
- {kinds}", kinds = kinds())]
+#[error("invalid report `{0}`: expected KIND=FILE, or KIND=- for standard output; KIND is one of \
+{kinds}", kinds = kinds())]
 pub struct ReportRequestError(String);
 
 fn kinds() -> String {

@@ -19,7 +19,7 @@ pub fn test_name(path: &str, name: &str, features: &Path) -> String {
 pub enum RerunCommand {
     /// `rehearse FILE:LINE …`
     Rehearse {
-        /// The arguments of the original command that affect the result.
+        /// The arguments to repeat from the original command, because they affect the result.
         arguments: Vec<String>,
     },
     /// The commands saved by an earlier run, by scenario index.
@@ -50,7 +50,8 @@ impl RerunCommand {
     }
 }
 
-/// Returns a shell-quoted `rehearse` command line. `first` is a selector or a subcommand.
+/// Returns a shell-quoted `rehearse` command line. `first` is a scenario's location or a
+/// subcommand.
 pub fn command_line(first: &str, arguments: &[String]) -> String {
     let mut words = vec!["rehearse".to_owned(), quote(first)];
     words.extend(arguments.iter().map(|argument| quote(argument)));

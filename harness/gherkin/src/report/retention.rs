@@ -46,8 +46,7 @@ impl FromStr for Keep {
     }
 }
 
-/// The number of runs to keep. The limit applies separately to runs that passed and runs that did
-/// not.
+/// The number of runs to keep. Passed runs and all other runs are counted separately.
 const MAX_KEPT_RUNS: usize = 10;
 
 /// A run whose summary has not been updated for this long is assumed to have crashed.
@@ -140,8 +139,8 @@ struct RunStatus {
     exit: Option<Exit>,
 }
 
-/// Removes the oldest runs. Skips runs that may still be in progress, and directories that are not
-/// runs.
+/// Removes the oldest runs. Runs that may still be in progress are kept, as are unrelated
+/// directories.
 fn remove_old(reports: &Path) -> io::Result<()> {
     let mut runs: Vec<PathBuf> = fs::read_dir(reports)?
         .filter_map(|entry| Some(entry.ok()?.path()))
@@ -191,7 +190,7 @@ fn is_stale(summary: &Path) -> bool {
     age.is_ok_and(|age| age > STALE_AFTER)
 }
 
-/// Points the `latest` symlink at a run, unless `latest` exists and is not a symlink.
+/// Points the `latest` symlink at a run. Does nothing if `latest` is a regular file or directory.
 fn update_latest(reports: &Path, run: &str) -> io::Result<()> {
     let (latest, temporary) = (
         reports.join("latest"),

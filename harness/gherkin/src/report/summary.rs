@@ -69,8 +69,10 @@ impl Summary {
         }
     }
 
-    /// Writes an intermediate summary, throttled so that writing takes at most about 5% of the run
-    /// time. Writing after every scenario would slow down a large run.
+    /// Writes an intermediate summary unless one was written recently.
+    ///
+    /// Writing after every scenario would slow down a large run, so writes are limited to about 5%
+    /// of the run time.
     fn write_if_due(&mut self) -> Result<(), ReportError> {
         let started = Instant::now();
         if started < self.next_write {

@@ -2,7 +2,7 @@
 
 use super::ReportError;
 
-/// Returns one message for each distinct cause.
+/// Groups the errors by cause and returns one message per group.
 pub fn describe_errors(errors: &[ReportError]) -> Vec<String> {
     let mut by_reason: Vec<(String, Vec<String>)> = Vec::new();
     for error in errors {

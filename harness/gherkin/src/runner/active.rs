@@ -51,8 +51,8 @@ impl ActiveScenarios {
         self.running.insert(scenario.info.id, running);
     }
 
-    /// Records an event and returns whether to forward it. Events of abandoned scenarios are
-    /// dropped.
+    /// Records an event and returns whether to pass it on to the reports. Events from abandoned
+    /// scenarios are dropped.
     pub(super) fn record_event(&mut self, event: &RunEvent) -> bool {
         match event {
             RunEvent::StepStarted { scenario, step, .. } => self

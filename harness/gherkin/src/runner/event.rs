@@ -51,7 +51,7 @@ pub enum RunEvent {
         scenario: ScenarioId,
         text: String,
     },
-    /// A scenario finished and its world was closed. Also sent for scenarios that did not run.
+    /// A scenario finished and was cleaned up. Also sent for scenarios that did not run.
     ScenarioEnded {
         scenario: ScenarioId,
         outcome: Arc<ScenarioOutcome>,
@@ -106,9 +106,9 @@ pub(crate) enum Message {
         name: String,
         timeout: Duration,
     },
-    /// The job with this ID has released its slot because it is only waiting. Another job may
-    /// start.
+    /// The scenario or test with this ID is only waiting from now on, so the scheduler may start
+    /// another.
     Released(usize),
-    /// The thread of the job with this ID is about to exit.
+    /// The thread that runs the scenario or test with this ID is about to exit.
     Exited(usize),
 }

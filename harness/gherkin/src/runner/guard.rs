@@ -17,7 +17,7 @@ thread_local! {
 
 static HOOK: Once = Once::new();
 
-/// Installs a hook that captures panics on scenario threads for the report.
+/// Installs a hook that captures panics on scenario threads, so that reports can include them.
 ///
 /// Panics on other threads go to the previous hook. Repeated calls have no effect.
 pub fn install_panic_hook() {
@@ -56,8 +56,10 @@ pub(super) fn panics() -> Vec<String> {
     PANICS.with_borrow_mut(|panics| panics.as_mut().map(std::mem::take).unwrap_or_default())
 }
 
-/// Returns the message and location of a panic that a step caught in user code. Removes it from the
-/// captured panics, so that it is not also reported as a bug in the harness.
+/// Returns the message and location of a panic that occurred in user code and was caught by a step.
+///
+/// The panic is removed from the captured list, so that it is not also reported as a bug in the
+/// harness.
 pub fn claim_panic(panic: &(dyn Any + Send)) -> String {
     let text = payload(panic);
     let captured =
@@ -79,7 +81,7 @@ pub(super) fn describe(panic: &(dyn Any + Send), captured: &[String], phase: &st
     format!("the harness panicked in {phase}: {text}")
 }
 
-/// The result of a guarded future.
+/// The result of [`guarded`].
 pub(super) enum Guarded<T> {
     Completed(T),
     Panicked(Box<dyn Any + Send>),
@@ -108,7 +110,7 @@ pub(super) async fn guarded<T>(
 /// The time that a future gets to shut down on its own after an interrupt.
 pub(super) const INTERRUPT_GRACE: Duration = Duration::from_secs(2);
 
-/// Waits until the grace period after an interrupt has expired. A second interrupt ends it early.
+/// Waits for an interrupt and then for [`INTERRUPT_GRACE`]. A second interrupt ends the wait early.
 pub(super) async fn interrupt_grace_expired(interrupt: &Interrupt) {
     interrupt.raised().await;
     tokio::select! {

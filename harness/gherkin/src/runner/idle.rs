@@ -1,5 +1,7 @@
-//! Detects idle CPU time. Many scenarios mostly wait for timers, so the scheduler starts extra ones
-//! while the CPU has spare capacity.
+//! Detects idle CPU time.
+//!
+//! Many scenarios spend most of their time waiting, so the scheduler starts extra scenarios while
+//! the CPU has spare capacity.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -28,8 +30,8 @@ impl IdleSampler {
 
     /// Returns whether at least a third of a core was idle since the last sample.
     ///
-    /// Returns `true` at most once per window, so that the load of a new job is measured before
-    /// another one starts.
+    /// Returns `true` at most once per [`WINDOW`], so that the load of a new scenario is measured
+    /// before the next one starts.
     pub(super) fn has_spare_cpu(&mut self) -> bool {
         let elapsed = self.sampled_at.elapsed();
         if elapsed < WINDOW {
@@ -48,8 +50,8 @@ fn read(cores: usize) -> Option<Duration> {
 
 /// Parses the total idle time from `/proc/stat`.
 ///
-/// Returns `None` if this process is restricted to some of the cores, because the idle time could
-/// come from cores that it cannot use.
+/// Returns `None` if this process may only use some of the cores, because the total would include
+/// idle time on the other cores.
 fn idle(stat: &str, cores: usize) -> Option<Duration> {
     let mut lines = stat.lines().take_while(|line| line.starts_with("cpu"));
     let ticks: u64 = lines.next()?.split_whitespace().nth(4)?.parse().ok()?;

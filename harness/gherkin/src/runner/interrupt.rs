@@ -26,8 +26,8 @@ impl Interrupt {
         }
     }
 
-    /// Requests a stop. The first call cancels running steps and closes worlds normally. The second
-    /// call also stops waiting for cleanup.
+    /// Requests a stop. After the first call, running steps are canceled and scenarios clean up
+    /// normally. After the second call, the run no longer waits for cleanup.
     pub fn raise(&self) {
         self.level
             .send_modify(|level| *level = level.saturating_add(1));

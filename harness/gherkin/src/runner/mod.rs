@@ -1,5 +1,5 @@
-//! Runs the scenarios of a plan in parallel, each on its own thread, and puts their events in
-//! order.
+//! Runs the scenarios of a plan in parallel, each on its own thread, and merges their events into
+//! one ordered stream.
 //!
 //! ```text
 //! scenario threads ──┐
@@ -44,7 +44,8 @@ pub trait Listener {
     /// Handles an event.
     fn event(&mut self, event: &RunEvent);
 
-    /// Handles a timer tick. Called about ten times per second while no events arrive.
+    /// Called about ten times per second while no events arrive, for example to redraw a progress
+    /// bar.
     fn tick(&mut self) {}
 }
 
@@ -61,14 +62,14 @@ pub struct RunOptions {
     pub jobs: NonZeroUsize,
     /// The number of additional scenarios that may run while a core is idle.
     pub spare: usize,
-    /// Stop starting scenarios after this many have not passed.
+    /// The number of unsuccessful scenarios after which no more are started.
     pub fail_fast: Option<NonZeroUsize>,
     pub limits: Limits,
 }
 
 impl RunOptions {
-    /// Creates options without fail-fast. If `jobs` is `None`, uses [the
-    /// default](Self::default_jobs) and up to four spare jobs.
+    /// Creates options without fail-fast. If `jobs` is `None`, uses [`Self::default_jobs`] and
+    /// allows up to four more scenarios while a core is idle.
     pub fn new(jobs: Option<NonZeroUsize>, limits: Limits) -> Self {
         Self {
             jobs: jobs.unwrap_or_else(Self::default_jobs),
@@ -78,7 +79,7 @@ impl RunOptions {
         }
     }
 
-    /// Returns two jobs per core, because scenarios mostly wait for I/O and timers.
+    /// Returns twice the number of cores, because scenarios spend most of their time waiting.
     pub fn default_jobs() -> NonZeroUsize {
         std::thread::available_parallelism()
             .unwrap_or(NonZeroUsize::MIN)
@@ -95,8 +96,8 @@ pub fn rehearse<P: Project>(
     interrupt: &Interrupt,
     listener: &mut dyn Listener,
 ) -> RunResult {
-    // Ignore errors here. Writing the first report then fails too, with an error that includes the
-    // path.
+    // Ignore the error. If the directory is missing, writing the first report fails with a better
+    // error that includes the path.
     let _ = create_output_dir(&run.directory);
     let mut dispatcher = Dispatcher::new(options, interrupt, listener);
     dispatcher.outcomes = vec![None; plan.scenarios.len()];
@@ -260,7 +261,7 @@ impl<'a> Dispatcher<'a> {
         }
     }
 
-    /// Runs a future on another thread while this one keeps dispatching events.
+    /// Runs a future on another thread while the current thread keeps dispatching events.
     ///
     /// Returns `None` after a panic, a timeout or a second interrupt. Panics and timeouts are
     /// recorded as harness errors.

@@ -20,7 +20,8 @@ pub struct Evidence {
     /// The ID of the violated rule, such as `message-lost`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rule: Option<String>,
-    /// The ID of the checker's reason for `error` or `inconclusive`, such as `fault-not-confirmed`.
+    /// An ID that says why the checker's verdict is `error` or `inconclusive`, such as
+    /// `fault-not-confirmed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finding: Option<String>,
     /// Whether a timeout is the only evidence of the failure.
@@ -219,8 +220,10 @@ impl ScenarioOutcome {
         self.evidence.push(evidence);
     }
 
-    /// Reclassifies the failures so far as harness errors. They may only appear to be failures
-    /// because the harness could not match some traffic to a message.
+    /// Reclassifies all failures recorded so far as harness errors.
+    ///
+    /// Call this if the harness could not match some traffic to a message, because that can make a
+    /// correct system appear to fail.
     pub(crate) fn mark_ambiguous(&mut self) {
         for evidence in &mut self.evidence {
             if evidence.verdict == Exit::Failed {
@@ -235,8 +238,8 @@ impl ScenarioOutcome {
         self.verdict = worst.unwrap_or(Exit::Passed);
     }
 
-    /// Turns all failed and inconclusive results into harness errors, because the observations are
-    /// incomplete.
+    /// Turns all failed and inconclusive results into harness errors. Call this if the harness
+    /// missed some of the system's activity.
     pub(crate) fn invalidate(&mut self, reason: String) {
         self.evidence
             .insert(0, Evidence::new(Exit::HarnessError, reason));
@@ -260,7 +263,7 @@ impl ScenarioOutcome {
         texts.chain(&mut self.excerpt).for_each(sanitize);
     }
 
-    /// Returns the first evidence with the most severe verdict.
+    /// Returns the first problem that has the most severe verdict.
     pub fn cause(&self) -> Option<&Evidence> {
         self.evidence
             .iter()
@@ -268,7 +271,7 @@ impl ScenarioOutcome {
     }
 }
 
-/// The results that a world returns when it is closed.
+/// The results of [`World::close`](crate::World::close).
 #[derive(Clone, Debug, Default)]
 pub struct CloseResult {
     /// Problems found by the final checks, such as violated invariants and unconfirmed faults.

@@ -52,8 +52,8 @@ impl<W> Plan<W> {
     /// Matches scenarios against a step library.
     ///
     /// # Errors
-    /// Returns every problem in the scenarios. A problem in a background or an outline is reported
-    /// only once.
+    /// Returns every problem in the scenarios. A problem that several scenarios share through a
+    /// background or an outline is reported only once.
     pub fn new(
         scenarios: &[Arc<Scenario>],
         library: &CompiledLibrary<W>,
@@ -134,8 +134,8 @@ impl<W> Plan<W> {
 
     /// Repeats the whole plan `times` times.
     ///
-    /// Repetitions of a scenario share its seed, so different results are not caused by the
-    /// harness's random choices.
+    /// All repetitions of a scenario use the same seed. If their results differ, the harness's
+    /// random choices are not the cause.
     #[must_use]
     pub fn repeated(self, times: NonZeroUsize) -> Self {
         let times = times.get();
@@ -165,7 +165,7 @@ impl<W> Plan<W> {
         &self.warnings
     }
 
-    /// Runs all steps on an open world and stops at the first error.
+    /// Runs all steps on an existing [`World`](crate::World) and stops at the first error.
     pub async fn run_steps(&self, world: &mut W) -> Result<(), StepError> {
         for step in self.scenarios.iter().flat_map(|scenario| &scenario.steps) {
             (step.run)(world, Inputs::new(&step.arguments, &step.text)).await?;
@@ -205,7 +205,7 @@ fn scenario_seed(seed: u64, feature: &str, name: &str) -> u64 {
     })
 }
 
-/// Converts a check error into a problem located at its table row or step.
+/// Converts a validation error into a [`Problem`] that points to the table row or the step.
 fn check_problem(
     scenario: &Scenario,
     step: Option<&StepText>,

@@ -1,4 +1,6 @@
 //! The interface between the runner and the system under test.
+//!
+//! As in Cucumber, a *world* is the state that the steps of one scenario act on.
 
 use std::future::Future;
 use std::sync::Arc;

@@ -1,5 +1,7 @@
-//! Runs jobs in parallel, each on its own thread. A job is a scenario, the test of one crash point,
-//! or a recording.
+//! Runs jobs in parallel, each on its own thread.
+//!
+//! In this module, a *job* is one rehearsal, such as a scenario or the test of one crash point.
+//! Each running job occupies one of a limited number of *slots*.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,8 +15,8 @@ use tokio::sync::watch;
 use super::event::Message;
 use super::idle::IdleSampler;
 
-/// The maximum number of jobs, per slot, that may keep waiting after [`Slot::release`]. The limit
-/// exists because their processes are still running.
+/// The maximum number of jobs per slot that may still be waiting after [`Slot::release`]. Such jobs
+/// need a limit because their processes are still running.
 const MAX_RELEASED_PER_SLOT: usize = 3;
 
 /// The interval for checking interrupts and deadlines while no message arrives.
@@ -56,8 +58,8 @@ impl<T: Send + 'static> Scheduler<T> {
     /// Runs jobs and yields each result as it arrives, until all have finished or `cancel` returns
     /// `true`.
     ///
-    /// Job IDs must be unique. A job is taken from `jobs` only when it can start. A result is an
-    /// error if the job's thread could not be started.
+    /// Job IDs must be unique. A job is taken from `jobs` only when it can start. If a job's thread
+    /// cannot be started, its result is an error.
     pub fn run<J: FnOnce(&Slot) -> T + Send + 'static>(
         mut self,
         jobs: impl IntoIterator<Item = (usize, J)>,
@@ -174,7 +176,7 @@ impl Slot {
         let _ = self.sender.send(Message::Released(self.id));
     }
 
-    /// Runs a future on a fresh runtime, and drops it if the job is cancelled.
+    /// Runs a future on a fresh runtime. The future is dropped if the job is canceled.
     ///
     /// # Errors
     /// If the runtime cannot be started or the job is cancelled.
@@ -197,7 +199,7 @@ impl Drop for Slot {
     }
 }
 
-/// Runs a future on a fresh runtime. Tasks that it spawns are dropped with the runtime.
+/// Runs a future on a fresh runtime. Any tasks that are still running afterward are dropped.
 pub(super) fn block_on<F: Future>(future: F) -> io::Result<F::Output> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -1,4 +1,4 @@
-//! Runs one scenario on its own thread: opens the world, runs the steps and closes the world.
+//! Runs one scenario on its own thread: creates its [`World`], runs the steps and cleans up.
 
 use std::io;
 use std::panic::AssertUnwindSafe;
@@ -140,7 +140,8 @@ impl<W: World> ScenarioRun<'_, W> {
                 step: position,
                 text: text.clone(),
             });
-            // Call the handler inside the future to also catch a panic before its first await.
+            // Call the handler inside the future, so that a panic before the handler's first
+            // `await` is also caught.
             let running =
                 async { (step.run)(world, Inputs::new(&step.arguments, &step.text)).await };
             let ended = guarded(running, limit, context.interrupt.raised()).await;
@@ -179,7 +180,7 @@ impl<W: World> ScenarioRun<'_, W> {
         }
     }
 
-    /// Runs the world's final checks after the last step.
+    /// Runs the final checks after the last step.
     async fn settle(&mut self, world: &mut W, context: &Context<W::Shared>) {
         let limit = self.limits.close;
         self.enter_phase("the final check", limit);
@@ -241,7 +242,7 @@ impl<W: World> ScenarioRun<'_, W> {
                 ambiguous,
                 invalid_reason,
             }) => {
-                // If observations were ambiguous, list that evidence first, because it explains why
+                // If observations were ambiguous, list that problem first, because it explains why
                 // the steps appeared to fail.
                 let mut earlier = Vec::new();
                 if ambiguous {

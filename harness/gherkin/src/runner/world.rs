@@ -1,4 +1,6 @@
-//! The `World` trait, and the run and scenario information that a world receives.
+//! The [`World`] trait, and information about the current run and scenario.
+//!
+//! As in Cucumber, a *world* is the state that the steps of one scenario act on.
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -23,14 +25,14 @@ pub trait World: Sized + 'static {
 
     /// Creates a fresh world.
     ///
-    /// The future is dropped on timeout, or shortly after Ctrl-C (see [`Context::interrupt`]).
-    /// Anything it holds must clean up on drop.
+    /// The future is dropped on timeout, or shortly after Ctrl-C (see [`Context::interrupt`]). Any
+    /// resources that the future holds must clean up when dropped.
     fn open(
         context: &Context<Self::Shared>,
         scenario: &ScenarioInfo,
     ) -> impl Future<Output = Result<Self, StepError>>;
 
-    /// Receives each step's expression and arguments before the first step runs.
+    /// Inspects a step in advance. Called once for each step before the first step runs.
     fn preview_step(&mut self, expression: &str, arguments: &Arguments, table: Option<&Table>) {
         let _ = (expression, arguments, table);
     }
@@ -47,8 +49,8 @@ pub trait World: Sized + 'static {
         Duration::ZERO
     }
 
-    /// Shuts the world down. `outcome` is the result so far, and the return value can only make its
-    /// verdict worse.
+    /// Shuts the world down. `outcome` is the scenario's result so far. The return value can only
+    /// make the verdict worse.
     fn close(&mut self, outcome: &ScenarioOutcome) -> impl Future<Output = CloseResult>;
 }
 
@@ -105,7 +107,7 @@ pub struct ScenarioInfo {
 }
 
 impl ScenarioInfo {
-    /// Returns the command-line selector, such as `features/a.feature:12`.
+    /// Returns the location in command-line form, such as `features/a.feature:12`.
     pub fn selector(&self) -> String {
         format!("{}:{}", self.path, self.line)
     }

@@ -75,7 +75,7 @@ pub(crate) fn for_route(error: &RouteError) -> String {
         RouteError::Method(_) => "use an uppercase method, such as `GET` or `POST`",
         RouteError::NotGet(_) => "use a read-only request, such as `GET /jobs/${message.job}`",
         RouteError::NoSlash => "add `/` at the start of the path",
-        RouteError::Query => "remove everything from the `?` or `#` on",
+        RouteError::Query => "remove the `?` or `#` and everything after it",
         RouteError::Segment(_) => "a wildcard must be a whole segment: `{message}`, `{job}` or `*`",
     }
     .to_owned()

@@ -281,7 +281,7 @@ pub enum ManifestErrorKind {
     #[error("no route of `{dependency}` contains the path segment `{{{segment}}}`")]
     #[diagnostic(help("add the segment to a route, as in `on: GET /items/{}`", format_args!("{{{segment}}}")))]
     UnknownSegment { dependency: String, segment: String },
-    #[error("cannot reply with `body: message`: this route does not identify a message")]
+    #[error("cannot reply with `body: message`: requests to this route do not say which message they are for")]
     #[diagnostic(help(
         "{}",
         "add `{message}` or `{job}` to the path, or add `job` to the route"
@@ -301,8 +301,8 @@ pub enum ManifestErrorKind {
     },
     #[error("dependency `{dependency}` points to the remote host `{host}`")]
     #[diagnostic(help(
-        "rehearse kills processes and purges queues; add `allow_external: true` only if that is \
-         safe on this host"
+        "rehearse injects faults and purges queues; add `allow_external: true` only if that is \
+         safe for this host"
     ))]
     NotLoopback { dependency: String, host: String },
     #[error("{key_path} requires process `{process}` to listen on a port")]
@@ -340,7 +340,7 @@ pub enum ManifestErrorKind {
         captured: Vec<String>,
     },
     #[error("total `{total}` has no `observed` key")]
-    #[diagnostic(help("add `observed` to the total, or use a total that has it"))]
+    #[diagnostic(help("add `observed` to this total, or choose a total that already has that key"))]
     NotObserved { total: String },
     #[error(
         "stage `{stage}` cannot be terminal because it is reached before its call takes effect"
@@ -349,13 +349,14 @@ pub enum ManifestErrorKind {
     TerminalBeforeCall { stage: String },
     #[error("{key_path} belongs to two subscribers")]
     #[diagnostic(help(
-        "give each subscriber its own stages and do not list shared queues; the first queue in \
-         `subscriber` identifies the subscriber"
+        "give each subscriber its own stages and queues; a subscriber is identified by the \
+         first queue in its `subscriber` key"
     ))]
     SharedBySubscribers { key_path: String },
     #[error("`{name}` is the only subscriber, but a fan-out needs at least two")]
     #[diagnostic(help(
-        "add `subscriber` to the terminal states of the other queues, or remove it"
+        "add `subscriber` to the terminal states for the other queues, or remove the existing \
+         `subscriber` key"
     ))]
     SingleSubscriber { name: String },
     #[error("the query in {title} {error}")]
@@ -365,7 +366,7 @@ pub enum ManifestErrorKind {
         error: String,
         help: Option<String>,
     },
-    #[error("`requires_write` is set, but no route is a write")]
+    #[error("`requires_write` is set, but no route counts as an external write")]
     #[diagnostic(help(
         "add `write: true` to the route that receives the external write, or remove `requires_write`"
     ))]

@@ -1,7 +1,7 @@
 //! Errors in the TLS settings of a manifest.
 
-/// The reason why a TLS option cannot be used. Each message completes a sentence that starts with
-/// the option.
+/// The reason why a TLS option cannot be used. Each message is printed after the option, as in
+/// "`sslmode=prefer` allows a fallback to an unencrypted connection".
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TlsOptionError {
     #[error("requests TLS, but TLS is not enabled for dependency `{0}`")]

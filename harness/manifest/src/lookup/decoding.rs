@@ -63,8 +63,8 @@ fn unpacked(content: Content, decode: impl FnOnce(Vec<u8>) -> Option<Vec<u8>>) -
     unpacked.map(Content::Bytes).into_iter().collect()
 }
 
-/// Applies a JSON path. The path `$` returns the content unchanged, except that it unquotes a JSON
-/// string.
+/// Applies a JSON path. The path `$` returns the content unchanged, except that a JSON string loses
+/// its quotes.
 fn select(content: Content, path: &[PathStep]) -> Vec<Content> {
     let value = match content {
         Content::Json(value) => value,
@@ -112,7 +112,7 @@ fn texts(content: Content) -> Vec<String> {
     match content {
         Content::Json(Value::Array(elements)) => elements.iter().filter_map(scalar).collect(),
         Content::Json(value) => scalar(&value).into_iter().collect(),
-        // The path `$` does not parse the body, so it may still be JSON.
+        // The path `$` leaves the body unparsed, so these bytes may contain JSON.
         Content::Bytes(bytes) => match serde_json::from_slice(&bytes) {
             Ok(value @ (Value::Array(_) | Value::Object(_) | Value::Null)) => {
                 texts(Content::Json(value))

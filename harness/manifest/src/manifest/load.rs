@@ -72,14 +72,15 @@ keys! {
     VERSION("version") { shape: AnyOf(&[Integer, Word("1")]), default: Required, example: "1" }
     /// The name of the system under test.
     NAME("name") { shape: Text, default: Required, example: "shop" }
-    /// Commands that build the system. They run in order, once per run. See `command`.
+    /// Commands that build the system. They run in order, once before the first rehearsal. See
+    /// `command`.
     BUILD("build") {
         shape: COMMAND_LIST,
         default: Described("none"),
         example: "[cargo build --quiet]",
     }
-    /// Commands that set up a new database, such as migrations. They run once per run, and each
-    /// rehearsal gets its own copy of the database. See `command`.
+    /// Commands that set up a new database, such as migrations. They run once, before the first
+    /// rehearsal. Each rehearsal then gets its own copy of the database. See `command`.
     PREPARE("prepare") {
         shape: COMMAND_LIST,
         default: Described("none"),
@@ -152,14 +153,14 @@ keys! {
         shape: Table(ConsumptionKeys::ALL),
         default: Described("not checked"),
     }
-    /// Sets the severity (`off`, `warn` or `fail`) of checks that a correct system can also
-    /// trigger, such as redelivery. See `findings`.
+    /// Sets the severity (`off`, `warn` or `fail`) of behavior that is not always a bug, such as
+    /// redelivery. See `findings`.
     FINDINGS("findings") {
         shape: Table(FindingsKeys::ALL),
         default: Described("see `findings`"),
         example: "{ two_owners: fail }",
     }
-    /// Differences that `rehearse explore` should accept. See `explore`.
+    /// Differences from the baseline that `rehearse explore` should accept. See `explore`.
     EXPLORE("explore") { shape: Table(ExploreKeys::ALL), default: Described("none") }
     /// Deliberate bugs that `rehearse mutate` uses to test your scenarios. See `mutants`.
     MUTANTS("mutants") { shape: Table(MutantsKeys::ALL), default: Described("none") }
@@ -336,7 +337,7 @@ fn find_version(file: &Node) -> Option<(&Node, &str)> {
         })
 }
 
-/// Parses YAML and runs a reader on it. Returns all errors that the reader reported.
+/// Parses `text` as YAML and passes the tree to `read`. Fails with all errors that `read` reported.
 pub(super) fn read_file<T>(
     path: &Path,
     text: &str,

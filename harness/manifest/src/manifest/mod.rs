@@ -50,9 +50,9 @@ pub struct Manifest {
     /// The manifest's directory. Commands run here, and relative paths are resolved against it.
     pub root: PathBuf,
     pub name: String,
-    /// Commands that build the system. They run in order, once per run.
+    /// Commands that build the system. They run in order, once before the first rehearsal.
     pub build: Vec<Command>,
-    /// Commands that set up the template database, once per run. Each rehearsal gets a copy of it.
+    /// Commands that set up the template database. Each rehearsal gets a copy of that database.
     pub prepare: Vec<Command>,
     pub dependencies: IndexMap<DependencyName, Dependency>,
     /// The system's processes, in start order.
@@ -79,10 +79,10 @@ pub struct Manifest {
     pub observations: IndexMap<String, Observation>,
     /// Background tasks that must run before the system counts as idle.
     pub background: Vec<Background>,
-    /// The time without any side effect after which the system counts as idle.
+    /// How long the system must go without a side effect before it counts as idle.
     pub settle: Option<Duration>,
     pub consumption: Option<Consumption>,
-    /// The severity of checks that a correct system can also trigger.
+    /// The severity of behavior that is not always a bug, such as redelivery.
     pub findings: Findings,
     pub explore: Explore,
     pub mutants: Mutants,
@@ -95,8 +95,8 @@ pub struct Manifest {
     pub unused_settings: Vec<String>,
     /// Warnings about the manifest, each prefixed with its location.
     pub warnings: Vec<String>,
-    /// Problems that `rehearse check` rejects although a run is still possible, each prefixed with
-    /// its location.
+    /// Problems that make `rehearse check` fail but do not prevent a run. Each starts with its
+    /// location.
     pub lint_errors: Vec<String>,
     /// The names of the values that logs and reports must not contain.
     secrets: Secrets,
@@ -155,7 +155,8 @@ impl Manifest {
             setting.map(|setting| setting.default.clone())
         };
         for command in commands.chain(&self.prepare) {
-            // Values with other placeholders are registered when their process starts.
+            // Only settings can be substituted here. A value with any other placeholder is
+            // registered when its process starts.
             for (name, template) in &command.environment {
                 if let Ok(value) = template.render(&default) {
                     redactor.observe_variable(name, &value);
@@ -191,15 +192,16 @@ impl Manifest {
             .map(|(name, terminal)| {
                 format!(
                     "terminal state `{name}` (stage `{}`) is never verified against stored \
-                     data; add an `observation` to it, or `reported` to a total that counts it",
+                     data; add an `observation` to the state, or add `reported` to a total that \
+                     counts the stage",
                     terminal.stage
                 )
             })
             .collect()
     }
 
-    /// Returns a warning for each terminal state whose required write could be any of several
-    /// routes.
+    /// Returns a warning for each terminal state that requires an external write without naming the
+    /// route. There is no warning if only one route accepts writes.
     pub fn ambiguous_write_warnings(&self) -> Vec<String> {
         let routes = self.dependencies.values().flat_map(Dependency::routes);
         let writes: Vec<String> = routes
@@ -223,13 +225,14 @@ impl Manifest {
         .collect()
     }
 
-    /// Returns whether a terminal stage is verified against the system's data, by an observation or
-    /// a reported total.
+    /// Returns whether a terminal stage is verified against the system's stored data. Either an
+    /// observation or a reported total can verify it.
     pub fn is_verified(&self, stage: &StageName) -> bool {
         self.has_observation(stage) || self.is_reported(stage)
     }
 
-    /// Returns whether `stage` is terminal and all of its terminal states have an observation.
+    /// Returns whether `stage` is terminal, and every terminal state that uses the stage has an
+    /// observation.
     pub fn has_observation(&self, stage: &StageName) -> bool {
         let mut terminals = self
             .terminal
@@ -241,7 +244,8 @@ impl Manifest {
             && terminals.all(|terminal| terminal.expectation.is_some())
     }
 
-    /// Returns whether hits of `stage` are compared with a total that the system reports.
+    /// Returns whether a total counts `stage` and compares that count with a value that the system
+    /// reports.
     pub fn is_reported(&self, stage: &StageName) -> bool {
         self.totals.values().any(|total| {
             let counts = |observed: &StageCount| observed.add.contains(stage);
@@ -249,15 +253,15 @@ impl Manifest {
         })
     }
 
-    /// Returns the stage count for started attempts, if one is configured.
+    /// Returns the definition of the total that counts started attempts, if one is configured.
     pub fn attempts_count(&self) -> Option<&StageCount> {
         let total = self.attempts.as_ref()?.started.as_ref()?;
         self.totals.get(total)?.observed.as_ref()
     }
 
-    /// Returns whether a request line matches a global stage that is counted by a total.
+    /// Returns whether `request` matches a stage that has `global: true` and that a total counts.
     ///
-    /// Such a request does not belong to a message, so it is checked through that total instead.
+    /// Such a request does not belong to any message, so it is checked through the total instead.
     pub fn is_global_request(&self, dependency: &DependencyName, request: &str) -> bool {
         let Some((method, path)) = request.split_once(' ') else {
             return false;
@@ -289,8 +293,8 @@ impl Manifest {
         stages.any(|(name, stage)| stage.global && matches_request(stage) && counted(name))
     }
 
-    /// Returns the protocol of a dependency. A name that is not a dependency refers to a listening
-    /// process, whose protocol is HTTP.
+    /// Returns the protocol of a dependency. Any other name refers to a process that listens on a
+    /// port, so the result is HTTP.
     pub fn protocol_of(&self, dependency: &DependencyName) -> &'static dyn Protocol {
         let known = self.dependencies.get(dependency);
         known.map_or(HTTP, |known| known.protocol)
@@ -343,7 +347,7 @@ impl Manifest {
         }
     }
 
-    /// Returns a hint for a hit of `stage` that could not be correlated with a message.
+    /// Returns a hint for when a process reached `stage` but the message could not be determined.
     pub fn stage_correlation_hint(&self, stage: &StageName) -> String {
         match self.stages.get(stage).map(|stage| &stage.binding) {
             Some(Binding::Call { dependency, .. }) => self.correlation_hint(dependency),
@@ -406,7 +410,7 @@ impl Manifest {
         Ok(all)
     }
 
-    /// Returns the index of the subscriber that a terminal stage is declared for.
+    /// Returns the index of the subscriber that the terminal stage `stage` belongs to.
     pub fn subscriber_for_stage(&self, stage: &StageName) -> Option<usize> {
         let mut terminals = self.terminal.values();
         terminals

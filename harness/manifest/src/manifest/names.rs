@@ -129,8 +129,8 @@ fn dependency_names(node: &Node) -> DependencyNames<'_> {
     names
 }
 
-/// Returns the value of a key in a mapping. Like `Table::read`, it also accepts a likely
-/// misspelling of the key.
+/// Returns the value of the key `wanted` in a mapping. Like `Table::read`, this function also
+/// accepts a likely misspelling of the key.
 fn child<'n>(node: &'n Node, keys: &Keys, wanted: &str) -> Option<&'n Node> {
     let Value::Table(entries) = &node.value else {
         return None;

@@ -75,10 +75,11 @@ pub(crate) fn warnings<'n>(
     (warnings, unused_settings)
 }
 
-/// Returns an error for each total that counts a terminal SQL write without querying the database.
+/// Returns an error for each total that counts a terminal SQL write but is never compared with the
+/// database.
 ///
-/// Traffic alone cannot show that the row exists or which job it belongs to, so the total would be
-/// unreliable.
+/// Network traffic does not prove that the row was stored, or show which job the row belongs to.
+/// Such a total would be unreliable.
 pub(crate) fn unverified_totals<'n>(
     cx: &Context<'n>,
     table: &Table<'n>,
@@ -109,8 +110,8 @@ pub(crate) fn unverified_totals<'n>(
     unverified.collect()
 }
 
-/// Returns a warning for each terminal state whose processes only consume another subscriber's
-/// queue.
+/// Returns a warning for each terminal state that seems to name the wrong subscriber. This is the
+/// case if the processes that reach the state consume only another subscriber's queue.
 pub(crate) fn subscriber_mismatches<'n>(
     cx: &Context<'n>,
     table: &Table<'n>,

@@ -101,8 +101,8 @@ impl CallPattern {
         calls
     }
 
-    /// Suggests a corrected pattern if this one matches no call, but fixing a single typo would
-    /// make it match one.
+    /// Suggests a corrected pattern if this pattern matches none of `calls`. The correction fixes a
+    /// single typo, and must match one of the calls.
     pub fn correct_typo(&self, calls: &[&NormalizedCall]) -> Option<Self> {
         if calls.iter().any(|call| self.matches(call)) {
             return None;

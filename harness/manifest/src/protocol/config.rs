@@ -12,7 +12,7 @@ pub struct Grammar {
     pub provisions: &'static [&'static str],
     /// The allowed schemes of `url`.
     pub schemes: &'static [&'static str],
-    /// The default port of each scheme, unless it is HTTP or HTTPS.
+    /// The default port for each URL scheme other than HTTP and HTTPS.
     pub default_ports: &'static [(&'static str, u16)],
     pub example_url: &'static str,
     /// The default port in a container.
@@ -23,7 +23,8 @@ pub struct Grammar {
     pub patterns: &'static [&'static str],
     /// The term for this protocol's actions in error messages, such as "AMQP method".
     pub action: Noun,
-    /// The kind of content that carries IDs, or `None` if they are SQL bind values.
+    /// The kind of content in which selectors look for IDs. `None` means that IDs are in SQL bind
+    /// values.
     pub selector_target: Option<SelectorTarget>,
     /// The supported `${dependency.…}` placeholders, in addition to `url`, `host` and `port`.
     pub placeholders: &'static [&'static str],
@@ -32,7 +33,8 @@ pub struct Grammar {
 }
 
 impl Grammar {
-    /// Returns the defaults for an external server whose calls are selected by `action`.
+    /// Returns the default syntax, which allows only `provide: external` and selects calls with the
+    /// `action` key.
     pub const fn new(schemes: &'static [&'static str], example_url: &'static str) -> Self {
         Self {
             provisions: &["external"],
@@ -53,8 +55,8 @@ impl Grammar {
 /// The values of `provide` for a server that the harness can start.
 pub(super) const SERVER_PROVISIONS: &[&str] = &["embedded", "container", "external"];
 
-/// The protocol-specific configuration of one dependency. Queues are identified by their manifest
-/// names.
+/// The protocol-specific configuration of one dependency. Methods identify a queue by its name in
+/// the manifest, which may differ from its name on the server.
 pub trait Config: Any + Debug + Send + Sync {
     fn queues(&self) -> Vec<&String> {
         Vec::new()
@@ -75,8 +77,8 @@ pub trait Config: Any + Debug + Send + Sync {
         false
     }
 
-    /// Returns whether the harness can expire a delivery while its consumer is still running.
-    /// `queue` may be the manifest name or the name on the server.
+    /// Returns whether the harness can make the queue redeliver a message while its consumer is
+    /// still running. `queue` may be the name in the manifest or the name on the server.
     fn has_visibility(&self, _queue: &str) -> bool {
         false
     }
@@ -86,14 +88,14 @@ pub trait Config: Any + Debug + Send + Sync {
         false
     }
 
-    /// Finds the manifest name of a queue from its name on the server. Only works for protocols
-    /// where the manifest sets that name.
+    /// Returns a queue's name in the manifest, given its name on the server. Works only for
+    /// protocols in which the manifest specifies the name on the server.
     fn find_queue(&self, _server_name: &str) -> Option<&String> {
         None
     }
 }
 
-/// A redrive policy.
+/// A redrive policy, which defines when messages move to a dead-letter queue.
 #[derive(Clone, Debug)]
 pub struct DeadLetter {
     /// The dead-letter queue's name in the manifest.
@@ -102,7 +104,7 @@ pub struct DeadLetter {
     pub max_receives: Template,
     /// The number of failed attempts after which the system itself gives up on a message.
     pub attempts: Option<Template>,
-    /// The number of receives to allow for in addition to `attempts`.
+    /// The number of extra receives to expect on top of `attempts`.
     pub extra_receives: Option<Template>,
 }
 

@@ -1,4 +1,5 @@
-//! The protocols that a manifest can name: their configuration, their call names and the faults they support.
+//! The protocols that a manifest can use, with their configuration, call names and supported
+//! faults.
 //!
 //! This module only describes protocols. Their proxies and servers are in the protocol crates.
 

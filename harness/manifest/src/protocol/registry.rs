@@ -1,11 +1,13 @@
-//! The protocols that manifests can name.
+//! The registry of built-in and custom protocols.
 
 use std::sync::OnceLock;
 
 use super::{Protocol, QueueOperation, amqp, http, postgres, redis, sqs};
 
-/// The built-in protocols, in the order that error messages list them. PostgreSQL must be first: it
-/// accepts any call pattern, and patterns are tried in reverse order.
+/// The built-in protocols, in the order that error messages list them.
+///
+/// PostgreSQL must be first. It accepts any call pattern, so it has to be tried last, and the
+/// parser goes through this list in reverse.
 const BUILT_IN: &[&dyn Protocol] = &[
     postgres::POSTGRES,
     sqs::SQS,
@@ -61,7 +63,8 @@ pub fn find(key: &str) -> Option<&'static dyn Protocol> {
     all().find(|protocol| protocol.key() == key)
 }
 
-/// Returns the queue operation that an action performs, in the first protocol that defines it.
+/// Returns the queue operation that `action` performs. Uses the first protocol that knows the
+/// action.
 pub fn queue_operation(action: &str) -> Option<QueueOperation> {
     all().find_map(|protocol| protocol.queue_operation(action))
 }

@@ -19,14 +19,14 @@ pub trait Protocol: Sync {
 
     fn grammar(&self) -> Grammar;
 
-    /// Returns the image name prefixes by which `rehearse init` recognizes a server for this
-    /// protocol in a Compose file.
+    /// Returns the prefixes of Docker image names for this protocol's servers. `rehearse init` uses
+    /// them to recognize services in a Compose file.
     fn images(&self) -> &'static [&'static str] {
         &[]
     }
 
-    /// Returns the configuration shared by all dependencies of this protocol. This is not called
-    /// for the built-in protocols, whose configuration is read from the manifest.
+    /// Returns the configuration for every dependency that uses this protocol. Built-in protocols
+    /// do not use this method, because their configuration is read from the manifest.
     fn fixed_config(&self) -> Arc<dyn Config> {
         Arc::new(())
     }
@@ -85,7 +85,7 @@ pub trait Protocol: Sync {
     }
 
     /// Returns the mutations that `rehearse mutate` applies to a call. Return only mutations that
-    /// would break a correct system, because the others could never be caught.
+    /// would break a correct system, because no scenario could catch a harmless mutation.
     fn mutations(&self, _request: &Signature) -> &'static [ProtocolMutation] {
         &[]
     }
@@ -145,14 +145,14 @@ pub enum Capability {
 /// The way a consumer receives messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReceiveMode {
-    /// The consumer polls with a dedicated call, so consumers can be detected without
-    /// configuration.
+    /// The consumer polls with a dedicated receive call. Any process that makes this call is known
+    /// to be a consumer.
     Polled,
     /// The consumer subscribes once, and the broker pushes messages.
     Pushed,
     /// The consumer runs a command on the Redis key that holds the queue.
     Popped,
-    /// The consumer runs any statement that claims a table row.
+    /// The consumer claims a table row with an SQL statement.
     Claimed,
 }
 

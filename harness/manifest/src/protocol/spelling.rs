@@ -27,10 +27,10 @@ pub(super) fn replace_word(text: &str, word: &str, by: &str) -> String {
 
 /// Returns whether `written` is a likely misspelling of `observed`.
 ///
-/// Words count as distinct if they differ in the first letter (`failed`, `mailed`), a digit
-/// (`shard1`, `shard2`) or a one-letter suffix (`queue_a`, `queue_b`).
+/// Similar words are not treated as typos if they differ in their first letter (`failed`,
+/// `mailed`), a digit (`shard1`, `shard2`) or a one-letter suffix (`queue_a`, `queue_b`).
 pub(super) fn is_typo(written: &str, seen: &str) -> bool {
-    // This rejects most pairs before anything is allocated.
+    // Compare the first letters first, which rejects most pairs without allocating.
     let first = |word: &str| word.chars().flat_map(char::to_lowercase).next();
     if first(written) != first(seen) {
         return false;

@@ -11,8 +11,8 @@ pub struct Wording {
     pub aliases: &'static [&'static str],
     /// The transient error that `explore` injects to reject one call.
     pub transient_error: &'static str,
-    /// The error that suggested steps use for an outage.
+    /// The error to use when a hint suggests an outage step.
     pub outage_error: &'static str,
-    /// The call that suggested steps use for acknowledging a message.
+    /// The call that acknowledges a message, for use in suggested steps.
     pub deletion: Option<&'static str>,
 }

@@ -1,4 +1,4 @@
-//! The state that all section readers share: the declared names, the errors so far and the
+//! The state that is shared while a manifest is read: the declared names, the errors so far and the
 //! manifest's directory.
 
 use std::collections::BTreeSet;
@@ -16,10 +16,10 @@ use crate::values::noun::Noun;
 use crate::values::template::{Template, TemplateError};
 use crate::yaml::source::{Source, Span};
 
-/// The state that all section readers share.
+/// The state that is shared by the functions that read each section of a manifest.
 ///
-/// A reader that finds an error reports it here and returns `None`. Its caller continues with the
-/// other keys, so that all errors are found in one pass.
+/// When such a function finds an error, it reports the error here and returns `None`. The caller
+/// continues with the other keys, so that all errors are found in one pass.
 pub(crate) struct Context<'n> {
     pub(crate) source: &'n Source<'n>,
     pub(crate) root: PathBuf,
@@ -39,8 +39,8 @@ pub(crate) struct Context<'n> {
 
 /// The names that a manifest declares.
 ///
-/// They are collected before validation, so that sections can appear in any order and one error
-/// does not cause others.
+/// The names are collected before validation. A section can then refer to a name that is declared
+/// later, or whose declaration has an error of its own.
 #[derive(Default)]
 pub(crate) struct DeclaredNames<'n> {
     pub(crate) dependencies: IndexMap<&'n str, DependencyNames<'n>>,
@@ -61,14 +61,14 @@ pub(crate) struct DeclaredNames<'n> {
 /// The parts of a dependency that other sections can refer to.
 #[derive(Clone, Default)]
 pub(crate) struct DependencyNames<'n> {
-    /// `None` if the protocol is missing or unknown, which is reported elsewhere.
+    /// The protocol, or `None` if it is missing or unknown. That error is reported elsewhere.
     pub(crate) protocol: Option<&'static dyn Protocol>,
     pub(crate) queues: Vec<&'n str>,
     /// The `on` value of each route.
     pub(crate) routes: Vec<&'n str>,
     /// The routes that can receive an external write.
     pub(crate) writes: Vec<&'n str>,
-    /// Whether its proxies accept TLS connections.
+    /// Whether the dependency's proxies accept TLS connections.
     pub(crate) tls: bool,
 }
 

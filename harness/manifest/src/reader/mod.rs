@@ -1,4 +1,4 @@
-//! The tools that every section reader uses: typed access to values, name lookup and error reporting.
+//! Helpers for reading a manifest: typed access to values, name lookup and error reporting.
 
 pub(crate) mod context;
 pub(crate) mod placeholders;

@@ -21,11 +21,11 @@ pub(crate) const RESERVED: &[&str] = &[
 #[derive(Default)]
 pub(crate) struct Placeholders {
     known: Vec<String>,
-    /// The prefixes of invalid dependencies. Any placeholder that starts with one is accepted, to
-    /// avoid follow-up errors.
+    /// The names of dependencies with an invalid protocol, each followed by a dot. Any placeholder
+    /// with such a prefix is accepted, to avoid follow-up errors.
     open_prefixes: Vec<String>,
-    /// Placeholders that need a listening process, each paired with the process that does not
-    /// listen. Used for a more specific error.
+    /// Placeholders that are unavailable because a process does not listen on a port. Each is
+    /// paired with that process's name, for the error message.
     unavailable: Vec<(String, String)>,
 }
 
@@ -34,8 +34,8 @@ impl Placeholders {
         Self::default().with(&["root"])
     }
 
-    /// Returns the placeholders for `prepare`, which runs before any rehearsal and can only reach
-    /// databases.
+    /// Returns the placeholders for `prepare` commands. These commands run before any rehearsal and
+    /// can only connect to databases.
     pub(crate) fn for_prepare(names: &DeclaredNames<'_>) -> Self {
         Self::default()
             .with(&["root"])

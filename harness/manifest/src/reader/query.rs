@@ -34,7 +34,8 @@ pub struct QueryError {
     pub help: Option<String>,
     /// The one-based character position of the error in the query.
     pub position: Option<usize>,
-    /// Whether the query refers to a missing object, which a process may still create at startup.
+    /// Whether the query refers to a table or other object that does not exist. A process may still
+    /// create that object at startup.
     pub is_missing_object: bool,
 }
 
@@ -70,8 +71,9 @@ impl Query {
         }
     }
 
-    /// Returns the source span of the word at byte `at` of the query. Offsets cannot be mapped
-    /// directly, because YAML may have folded the lines, so this searches for the word.
+    /// Returns the source span of the word at byte offset `at` in the query. The query may be
+    /// folded over several lines in YAML, which changes the offsets. This method therefore searches
+    /// the source for the word.
     pub(crate) fn span_at(&self, source: &Source<'_>, at: usize) -> Span {
         let Some(rest) = self.sql.get(at..) else {
             return self.span;

@@ -104,8 +104,8 @@ impl<'n> Table<'n> {
         }
     }
 
-    /// Returns the keys and spans of the mapping under `key`. The result is empty for any other
-    /// type.
+    /// Returns the keys and spans of the mapping under `key`. The result is empty if the value is
+    /// not a mapping.
     pub(crate) fn keys_of(&self, key: &'static str) -> Vec<(&'n str, Span)> {
         let entries = match self.get(key).map(|node| &node.value) {
             Some(Value::Table(entries)) => entries.as_slice(),
@@ -148,8 +148,8 @@ impl<'n> Table<'n> {
         Some(first)
     }
 
-    /// Reports an error for each of `keys` that is set. `applies_to` describes where they are
-    /// valid.
+    /// Reports an error for each of `keys` that is set. `applies_to` completes the hint "it only
+    /// applies to ...".
     pub(crate) fn reject(
         &self,
         cx: &mut Context<'n>,
@@ -250,7 +250,8 @@ impl<'n> Table<'n> {
         match parse_nonzero(written) {
             Ok(duration) => Some(duration),
             Err(error) => {
-                // YAML treats `1_0` and `0x10` as numbers, so they also lack a unit.
+                // YAML parses values such as `1_0` and `0x10` as numbers. Report a missing unit for
+                // any number.
                 let number = matches!(node.value, Value::Number(_));
                 let error = if number { DurationError::NoUnit } else { error };
                 cx.report(

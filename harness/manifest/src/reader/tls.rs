@@ -69,7 +69,7 @@ pub(crate) fn is_encrypted(url: &str) -> bool {
     })
 }
 
-/// Reports the TLS options in a string that the proxies cannot support.
+/// Reports each TLS option in `written` that the proxies cannot support.
 pub(crate) fn check_text(cx: &mut Context<'_>, span: Span, written: &str, template: &Template) {
     for scheme in SCHEMES {
         let option = format!("{scheme}://");
@@ -114,8 +114,8 @@ pub(crate) fn check_variable(
     }
 }
 
-/// Finds a PostgreSQL dependency whose name satisfies `is_candidate`, and returns its name and
-/// whether it has TLS enabled. Prefers a dependency with TLS.
+/// Finds a PostgreSQL dependency whose name satisfies `is_candidate`. Returns its name and whether
+/// it has TLS enabled. If several match, one with TLS is preferred.
 fn database<'n>(cx: &Context<'n>, among: impl Fn(&str) -> bool) -> Option<(&'n str, bool)> {
     let all = cx.names.dependencies.iter();
     all.filter(|(name, it)| it.protocol == Some(crate::protocol::postgres::POSTGRES) && among(name))

@@ -14,7 +14,8 @@ use crate::yaml::source::Span;
 
 /// Returns the path of `key` inside `parent`, for messages.
 ///
-/// Paths include their backticks. A `parent` without backticks describes the root of a file.
+/// Paths are enclosed in backticks. A `parent` without backticks, such as "the manifest", is the
+/// root of a file and is left out of the path.
 pub(crate) fn child_path(parent: &str, key: &str) -> String {
     match parent.strip_suffix('`') {
         Some(parent) => format!("{parent}.{key}`"),
@@ -58,7 +59,8 @@ pub(crate) fn mapping<'n>(
     Some(result)
 }
 
-/// Reads a mapping whose keys are names, and checks that each is a valid name for a `noun`.
+/// Reads a mapping whose keys are user-chosen names, and validates each name. `noun` says what is
+/// being named, such as a process.
 pub(crate) fn named_entries<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -106,7 +108,7 @@ fn stem(name: &str, noun: Noun) -> &str {
 
 fn is_valid_name(name: &str, noun: Noun) -> bool {
     let allows_spaces = noun.allows_spaces();
-    // A stage can be named after a request path.
+    // Allow `/` in stage names, because a stage can be named after a request path.
     let path = noun == Noun::Stage;
     let is_allowed = |c: char| {
         c.is_alphanumeric()

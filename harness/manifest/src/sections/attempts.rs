@@ -1,4 +1,5 @@
-//! Reads `attempts`: how attempts are counted, and what must be stored when a job runs out of them.
+//! Reads `attempts`: how attempts are counted, and what must be stored when a job reaches its
+//! attempt limit.
 
 use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
@@ -22,8 +23,8 @@ pub struct Attempts {
 #[derive(Clone, Debug)]
 pub struct Exhausted {
     pub terminal: String,
-    /// The name and value of the capture that distinguishes this outcome from others in the same
-    /// terminal state.
+    /// The name and value of a captured value that means "out of attempts". This is needed if jobs
+    /// reach the same terminal state for other reasons too.
     pub label: Option<(String, String)>,
     /// The attempt limit.
     pub limit: Template,
@@ -85,10 +86,10 @@ keys! {
 
     /// The terminal state that the job must reach.
     TERMINAL("terminal") { shape: Text, default: Required, example: "quarantined" }
-    /// The name of a value that the terminal stage captures. Use it with `label` if jobs reach this
-    /// state for several reasons.
+    /// The name of a value that the terminal stage captures. If jobs reach this state for several
+    /// reasons, use `by` and `label` to identify those that ran out of attempts.
     BY("by") { shape: Text, default: Described("any job in this state"), example: "label" }
-    /// The value of `by` that means that the job ran out of attempts.
+    /// The captured value that means that the job ran out of attempts.
     LABEL("label") {
         shape: Text,
         default: Described("required with `by`"),
@@ -98,15 +99,15 @@ keys! {
     LIMIT("limit") { shape: Scalar, default: Required, example: "${setting.attempt limit}" }
     /// An observation that returns the stored attempt count, which must equal `limit`.
     COUNTED("counted") { shape: Text, default: Described("not checked"), example: "stored attempts" }
-    /// An observation that returns the stored content, which must be identical to the message's
-    /// content.
+    /// An observation that returns the stored content. The result must be identical to the
+    /// message's content.
     CONTENT("content") {
         shape: Text,
         default: Described("not checked"),
         example: "stored content",
     }
-    /// An observation that returns the last stage that the system stored for the job, which must
-    /// not be empty.
+    /// An observation that returns the last stage that the system stored for the job. The result
+    /// must not be empty.
     LAST_STAGE("last_stage") {
         shape: Text,
         default: Described("not checked"),

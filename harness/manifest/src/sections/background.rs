@@ -17,13 +17,13 @@ use crate::values::json_path::PathStep;
 use crate::values::route::RouteError;
 use crate::yaml::node::{Node, Value};
 
-/// A background task, such as a timer or an outbox publisher.
+/// A background task, such as a periodic cleanup or an outbox publisher.
 #[derive(Clone, Debug)]
 pub struct Background {
     /// The process that runs the task.
     pub role: RoleName,
-    /// The way to count the task's pending items. The count must be 0 before the system counts as
-    /// idle.
+    /// How to count the task's pending items, called its backlog. The system is not idle until the
+    /// count is 0.
     pub backlog: Option<Backlog>,
     /// The call that shows that the task has run. If unset, only the backlog is checked.
     pub tick: Option<Tick>,
@@ -106,13 +106,13 @@ keys! {
         default: Described("none"),
         example: r#"{ dependency: database, query: "select count(*) from outbox where sent_at is null" }"#,
     }
-    /// The time without any side effect after which the system counts as idle. Use this for work
-    /// that no proxy can see, such as an unsupported broker. Every scenario takes at least this
-    /// long.
+    /// How long the system must go without a side effect before it counts as idle. Use this if some
+    /// work is invisible to the proxies, for example because it goes through an unsupported broker.
+    /// Every scenario takes at least this long.
     SETTLE("settle") { shape: Duration, default: Described("none"), example: "3s" }
 }
 
-/// Reads a list of entries or a single one. Each entry is a task or a `settle` time.
+/// Reads a list of entries, or a single entry. Each entry is a task or a `settle` time.
 pub(crate) fn read_background<'n>(
     cx: &mut Context<'n>,
     node: &'n Node,
@@ -164,7 +164,8 @@ fn read_timer<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Background>
         None => Some(None),
         Some(node) => read_backlog(cx, node, table.key_path(BackgroundKeys::BACKLOG)).map(Some),
     };
-    // Without a backlog, a call is the only evidence that the task has run.
+    // A task without a `backlog` must name a call. Otherwise, there is no way to tell that the task
+    // has run.
     let tick = if calls || matches!(backlog, Some(None)) {
         read_calls(cx, table).map(|calls| {
             Some(Tick {

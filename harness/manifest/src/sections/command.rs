@@ -16,10 +16,10 @@ use crate::yaml::node::{Node, Value};
 /// A program with its arguments and environment, which may contain placeholders.
 #[derive(Clone, Debug)]
 pub struct Command {
-    /// The program, followed by its arguments. A program that contains `/` is relative to the
+    /// The program, followed by its arguments. A program path that contains `/` is relative to the
     /// manifest's directory.
     pub words: Vec<Template>,
-    /// Variables to set in addition to those inherited through the allowlist.
+    /// Variables to set, in addition to the few that are inherited from the harness.
     pub environment: BTreeMap<String, Template>,
 }
 
@@ -48,7 +48,7 @@ impl Command {
 pub struct RenderedCommand {
     /// The program, followed by its arguments.
     pub words: Vec<String>,
-    /// Variables to set in addition to those inherited through the allowlist.
+    /// Variables to set, in addition to the few that are inherited from the harness.
     pub environment: BTreeMap<String, String>,
 }
 

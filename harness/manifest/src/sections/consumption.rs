@@ -17,16 +17,17 @@ use crate::yaml::node::Node;
 pub struct Consumption {
     /// The consumer process.
     pub role: RoleName,
-    /// The query that returns the current mode as a single string.
+    /// The query that returns the consumer's current mode, such as `open` or `paused`.
     pub mode: SqlQuery,
-    /// The query that counts open attempts whose worker has exited. It must return 0 when the
+    /// The query that counts unfinished attempts whose worker has exited. It must return 0 when the
     /// system is idle in normal mode.
     pub orphaned_attempts: Option<SqlQuery>,
     /// The number of messages that one instance has in flight in normal mode.
     pub in_flight: Template,
     /// The name of the normal mode.
     pub normal: String,
-    /// The modes that only an operator can end. Messages may stay in their queues in these modes.
+    /// The modes in which the consumer stays paused until an operator intervenes. Messages may stay
+    /// in their queues in these modes.
     pub paused_modes: Vec<String>,
     /// The stage that starts a pause.
     pub paused: Option<StageName>,
@@ -49,8 +50,8 @@ keys! {
         default: Required,
         example: "{ dependency: database, query: select mode from gate }",
     }
-    /// A query that counts open attempts whose worker has exited. It must return 0 when the system
-    /// is idle in normal mode. See `query`.
+    /// A query that counts unfinished attempts whose worker has exited. It must return 0 when the
+    /// system is idle in normal mode. See `query`.
     ORPHANED_ATTEMPTS("orphaned_attempts") {
         shape: Table(QueryKeys::ALL),
         default: Described("not checked"),
@@ -61,7 +62,8 @@ keys! {
     IN_FLIGHT("in_flight") { shape: Scalar, default: Required, example: "${setting.concurrency}" }
     /// The value that `mode` returns during normal operation.
     NORMAL("normal") { shape: Text, default: Required, example: "open" }
-    /// The modes that only an operator can end. In these modes, messages may stay in their queues.
+    /// The modes in which the consumer stays paused until an operator intervenes. In these modes,
+    /// messages may stay in their queues.
     PAUSED_MODES("paused_modes") { shape: List(&Text), default: Described("none"), example: "[stopped]" }
     /// The stage that starts a pause.
     PAUSED("paused") { shape: Text, default: Described("none"), example: "gate-closed" }
@@ -70,8 +72,8 @@ keys! {
     /// The stage that stops consumption. If a scenario does not expect this stage, reaching it
     /// fails the scenario immediately.
     STOPPED("stopped") { shape: Text, default: Described("none"), example: "gate-locked" }
-    /// The number of receives that each consumer may start during a pause. One more is always
-    /// allowed, because it may already have been under way.
+    /// The number of receives that each consumer may start during a pause. One extra receive is
+    /// always allowed, because it may have started before the pause.
     PROBES("probes") { shape: Integer, default: Literal("0"), example: "1" }
 }
 

@@ -1,4 +1,5 @@
-//! Reads a process's `container` settings, memory sizes, and environments without placeholders.
+//! Reads a process's `container` settings. Also parses memory sizes and plain environment
+//! variables.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Reads `explore`: the differences that `rehearse explore` should accept.
+//! Reads `explore`: the differences from the baseline that `rehearse explore` should accept.
 
 use crate::error::problem::ManifestErrorKind;
 use crate::keys::keys;
@@ -12,8 +12,8 @@ use crate::yaml::node::Node;
 /// The `explore` section.
 #[derive(Clone, Debug, Default)]
 pub struct Explore {
-    /// Terminal states that are acceptable after a fault, even if the baseline run ends
-    /// differently.
+    /// Terminal states that are acceptable after a fault, even if the message reaches a different
+    /// state in the baseline.
     pub allowed: Vec<String>,
     /// Tables, columns (`table.column`) and dependencies to exclude from the comparison.
     pub ignore: Vec<String>,
@@ -22,8 +22,8 @@ pub struct Explore {
 keys! {
     ExploreKeys: "explore", "Accepted differences";
 
-    /// Terminal states that are acceptable after a fault, even if the message ends differently
-    /// without one. The side effects of such a message are not compared.
+    /// Terminal states that are acceptable after a fault, even if the message reaches a different
+    /// state in the baseline. The side effects of a message in such a state are not compared.
     ALLOWED("allowed") { shape: List(&Text), default: Described("none"), example: "[quarantined]" }
     /// Tables, columns (`table.column`), queues (`dependency/queue`) and services to exclude from
     /// the comparison.
@@ -52,7 +52,8 @@ pub(crate) fn read_explore<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<E
         );
         None
     });
-    // Table names cannot be checked until the database exists, so `explore` checks them.
+    // Table names cannot be checked until the database exists, so `rehearse explore` checks them
+    // later.
     let ignore = read_texts(cx, &table, ExploreKeys::IGNORE, |_, _, _| Some(()));
     Some(Explore {
         allowed: allowed?,

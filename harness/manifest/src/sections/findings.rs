@@ -1,4 +1,5 @@
-//! Reads `findings`: the severity of checks that a correct system can also trigger.
+//! Reads `findings`, which sets the severity of behavior that is not always a bug, such as
+//! redelivery.
 
 use crate::keys::keys;
 use crate::reader::context::Context;
@@ -45,7 +46,7 @@ pub enum Level {
 impl Level {
     const ALL: &'static [&'static str] = &["off", "warn", "fail"];
 
-    /// Converts one of [`Self::ALL`].
+    /// Parses one of the names in [`Self::ALL`].
     fn from_name(word: &str) -> Self {
         match word {
             "off" => Self::Off,
@@ -63,9 +64,9 @@ keys! {
     /// terminal stage. If `attempts` is not set, any change counts as work.
     TWO_OWNERS("two_owners") { shape: Words(Level::ALL), default: Literal("warn"), example: "fail" }
     /// The severity of `redelivery`: a message was redelivered while it was in flight, although no
-    /// fault was injected. This usually means that the visibility timeout is too short. A message
-    /// is no longer in flight if its worker moved on to other messages, or if the worker's last
-    /// action was to set its visibility timeout.
+    /// fault was injected. This usually means that the visibility timeout is too short. A
+    /// redelivery is not reported if the worker had moved on to other messages. It is also not
+    /// reported if the worker's last action was to change the message's visibility timeout.
     REDELIVERY("redelivery") { shape: Words(Level::ALL), default: Literal("warn"), example: "off" }
     /// The severity of `finished-dead-letter`: when the system is idle, a dead-letter queue
     /// contains a message for a finished job. Redriving that message would repeat the work.
@@ -74,10 +75,10 @@ keys! {
         default: Literal("warn"),
         example: "fail",
     }
-    /// The severity of `early-delete`: a message was deleted before its job was finished. Lower it
-    /// for libraries with at-most-once delivery, such as huey or Celery without `acks_late`. A lost
-    /// job still fails the scenario. With `off`, one terminal state can also count for several
-    /// subscribers.
+    /// The severity of `early-delete`: a message was deleted before its job was finished. Lower the
+    /// severity for libraries with at-most-once delivery, such as huey, or Celery without
+    /// `acks_late`. A lost job still fails the scenario. With `off`, one terminal state can also
+    /// count for several subscribers.
     EARLY_DELETE("early_delete") {
         shape: Words(Level::ALL),
         default: Literal("fail"),

@@ -19,8 +19,8 @@ pub struct Limits {
     /// The length of the observation period, which starts after the system is idle and the totals
     /// are counted.
     pub observe: Duration,
-    /// The longest time a message may stay invisible after its worker exits, if that exceeds the
-    /// queue's visibility timeout.
+    /// How long a message may stay invisible after its worker exits. Only needed if this is longer
+    /// than the queue's visibility timeout.
     pub visibility: Option<Duration>,
     /// The timeout for all build commands together.
     pub build: Duration,
@@ -49,9 +49,9 @@ keys! {
     SCENARIO("scenario") { shape: Duration, default: Literal("60s"), example: "2m" }
     /// The timeout for the system to become idle.
     IDLE("idle") { shape: Duration, default: Literal("20s"), example: "5s" }
-    /// The time to keep watching the system after it becomes idle. If a finished job writes or
-    /// reaches a stage in this period, the scenario fails. Other scenarios run in the meantime. Use
-    /// `0s` to disable this.
+    /// How long to keep watching the system after it becomes idle. If a process writes data or
+    /// reaches a stage for a finished job during this period, the scenario fails. Other scenarios
+    /// run in the meantime. Use `0s` to disable the observation period.
     OBSERVE("observe") { shape: Duration, default: Literal("4s"), example: "2s" }
     /// The longest time a message may stay invisible after its worker exits. Set this if your
     /// system returns messages to the queue with a delay longer than the visibility timeout.

@@ -102,7 +102,7 @@ pub struct Messages {
     pub submit: Submit,
     /// The rule for finding the job ID or message name in each dependency's calls.
     pub correlate: IndexMap<DependencyName, CorrelationRule>,
-    /// The message kinds, by name. The first is the default.
+    /// The kinds of content that a message can have, by name. The first kind is the default.
     pub kinds: IndexMap<String, MessageKind>,
 }
 
@@ -112,7 +112,7 @@ pub struct MessageKind {
     /// The content file, relative to the manifest. If unset, the content is the message's name.
     pub content: Option<PathBuf>,
     pub media_type: String,
-    /// The process that this content is expected to crash.
+    /// The process that is expected to crash when it handles this content.
     pub kills: Option<RoleName>,
 }
 
@@ -121,13 +121,14 @@ keys! {
 
     /// Defines how rehearse submits a message. See `submit`.
     SUBMIT("submit") { shape: Table(SubmitKeys::ALL), default: Required }
-    /// Defines where to find the job ID in the calls to each dependency. For PostgreSQL, use a list
-    /// of binds, or `any-bind` to accept any bind value that equals a known ID. `any-bind` needs
-    /// globally unique IDs. For other protocols, use a list of selectors. For SQS, Redis and AMQP,
-    /// you can instead use `any-value` to search the whole message or command, including JSON,
-    /// base64, compressed and pickled data. In a pickled SQS body, IDs need at least 16 characters.
-    /// If a PostgreSQL database is not listed, you get a warning and any bind value counts, except
-    /// numbers with fewer than six digits. See `selector` and `bind`.
+    /// Defines where to find the job ID in the calls to each dependency. For PostgreSQL, list the
+    /// bind values that hold the ID. If your IDs are globally unique, you can instead use
+    /// `any-bind`, which accepts any bind value that equals a known ID. For other protocols, use a
+    /// list of selectors. For SQS, Redis and AMQP, you can instead use `any-value` to search the
+    /// whole message or command, including JSON, base64, compressed and pickled data. In a pickled
+    /// SQS body, IDs need at least 16 characters. If you do not list a PostgreSQL database, you get
+    /// a warning. rehearse then searches all bind values, except numbers with fewer than six
+    /// digits. See `selector` and `bind`.
     CORRELATE("correlate") {
         shape: Map(&AnyOf(&[
             Word("any-bind"),
@@ -165,7 +166,7 @@ pub(crate) fn read_messages<'n>(cx: &mut Context<'n>, node: &'n Node) -> Option<
     })
 }
 
-/// The name of the default kind, used if the manifest declares none.
+/// The name of the default message kind, which is used if the manifest has no `messages.kinds`.
 const PLAIN: &str = "plain";
 
 fn plain() -> MessageKind {
@@ -493,7 +494,8 @@ keys! {
     CONTENT("content") { shape: Text, default: Required, example: "orders/plain.txt" }
     /// The media type of the content.
     TYPE("type") { shape: Text, default: Required, example: "text/plain" }
-    /// A process that this content is expected to crash. The crash must actually happen.
+    /// A process that is expected to crash when it handles this content. The crash must actually
+    /// happen.
     KILLS("kills") { shape: Text, default: Described("none"), example: "worker" }
 }
 

@@ -1,4 +1,5 @@
-//! One module for each section of the manifest, with its types, its key declarations and its reader.
+//! One module for each section of the manifest. Each module defines the section's types and keys,
+//! and a function that reads them.
 
 pub(crate) mod attempts;
 pub(crate) mod background;

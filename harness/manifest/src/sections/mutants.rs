@@ -23,8 +23,8 @@ pub struct Mutants {
     /// Commands that build the system with all mutants compiled in. They replace the top-level
     /// `build`.
     pub build: Option<Vec<Command>>,
-    /// The variables that every process gets to enable a mutant. `${mutant}` is replaced by its
-    /// name.
+    /// The environment variables that enable a mutant in every process. `${mutant}` is replaced by
+    /// the mutant's name.
     pub environment: BTreeMap<String, String>,
     /// A file with more mutants, relative to the manifest.
     pub file: Option<PathBuf>,
@@ -153,8 +153,8 @@ keys! {
     /// Set this if the mutant changes the `prepare` commands, such as a migration. The mutant then
     /// runs with its own servers.
     PREPARES("prepares") { shape: Flag, default: Literal("false"), example: "true" }
-    /// The scenarios that should catch this mutant. Each is a feature file, a line in one, or
-    /// `FEATURE: PART OF A NAME`. Other scenarios run only if these miss it.
+    /// The scenarios that should catch this mutant. Each entry is a feature file, `FILE:LINE`, or
+    /// `FEATURE: PART OF A NAME`. Other scenarios run only if these miss the mutant.
     SCENARIOS("scenarios") {
         shape: List(&Text),
         default: Described("none"),

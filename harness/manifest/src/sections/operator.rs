@@ -18,7 +18,7 @@ use crate::values::route::{RouteError, split_request};
 use crate::values::template::Template;
 use crate::yaml::node::Node;
 
-/// The role name of operator commands. A stage can use it as its `process`.
+/// The role name for operator commands. A stage can use this name as its `process`.
 pub const OPERATOR: &str = ObservationKeys::OPERATOR;
 
 /// A command that an operator can run.

@@ -18,13 +18,13 @@ use crate::yaml::node::Node;
 /// A pattern that selects calls to one dependency.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pattern {
-    /// PostgreSQL: a round trip that runs a statement containing this text. Identifiers are
-    /// compared as the server resolves them, and string literals are not searched.
+    /// PostgreSQL: a request that runs a statement containing this text. Identifiers are compared
+    /// by PostgreSQL's rules for case and quoting. String literals are not searched.
     Statement(Sql),
     /// PostgreSQL: a transaction with a statement containing this text.
     ///
-    /// The `before` side is just before the COMMIT, or before the statement in autocommit mode. The
-    /// `after` side is once the transaction is durable.
+    /// A `before` stage is reached just before the COMMIT, or before the statement in autocommit
+    /// mode. An `after` stage is reached once the transaction is durable.
     Transaction(Sql),
     /// SQS or AMQP: an action, optionally limited to one queue.
     Action {
@@ -126,7 +126,7 @@ keys! {
         example: "status = succeeded",
     }
     /// SQS: matches an action, including its batch form. AMQP: matches a method such as
-    /// `basic.publish`, `basic.deliver` or `basic.ack`, also inside a transaction.
+    /// `basic.publish`, `basic.deliver` or `basic.ack`, even inside a transaction.
     ACTION("action") { shape: Text, default: Unset, example: "DeleteMessage" }
     /// With `action` or `row`: matches only this queue.
     QUEUE("queue") {
@@ -136,15 +136,16 @@ keys! {
     }
     /// HTTP: matches a method and a path.
     REQUEST("request") { shape: Text, default: Unset, example: "POST /parcels" }
-    /// Redis: matches a command, also inside a transaction. With `after`, the command must have had
-    /// an effect, so `SETNX` returning 0 or `LPOP` on an empty list does not match.
+    /// Redis: matches a command, even inside a transaction. With `after`, the command must have had
+    /// an effect. For example, `LPOP` on an empty list does not match.
     COMMAND("command") { shape: AnyOf(&[Text, List(&Scalar)]), default: Unset, example: "LPUSH" }
     /// With `command`: matches only this Redis key. `*` matches any text, and `{job}` or
     /// `{message}` matches the ID.
     KEY("key") { shape: Text, default: Described("any key"), example: "result:{job}" }
 }
 
-/// Reads `dependency` and exactly one of the pattern keys, with its modifiers.
+/// Reads `dependency`, exactly one pattern key such as `action`, and any keys that refine the
+/// pattern.
 pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Calls> {
     let dependency = table
         .require_text(cx, CallKeys::DEPENDENCY)
@@ -225,7 +226,7 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
     })
 }
 
-/// Reports the modifier keys that do not apply to this kind of pattern.
+/// Reports `queue`, `becomes` or `key` if it cannot be combined with the pattern key.
 fn reject_unrelated_keys<'n>(cx: &mut Context<'n>, table: &Table<'n>, key: &str) {
     if !matches!(key, CallKeys::ACTION | CallKeys::ROW) {
         table.reject(cx, &[CallKeys::QUEUE], "an `action` or a `row`");

@@ -1,4 +1,4 @@
-//! Reads `processes`: how each process is started, restarted and detected as ready.
+//! Reads `processes`: how to start and restart each process, and how to tell when it is ready.
 
 use std::time::Duration;
 
@@ -21,8 +21,8 @@ use crate::yaml::node::{Node, Value};
 /// One process of the system.
 #[derive(Clone, Debug)]
 pub struct Process {
-    /// The start command. It is rendered for each incarnation with that incarnation's proxy
-    /// addresses.
+    /// The start command. Its placeholders are substituted on every start, because each incarnation
+    /// has its own proxy addresses.
     pub command: Command,
     /// The default number of instances.
     pub instances: u32,
@@ -30,14 +30,14 @@ pub struct Process {
     pub listens: bool,
     pub ready: Ready,
     pub restart: Restart,
-    /// The queues that it consumes, each with its dependency.
+    /// The queues that the process consumes, each with its dependency.
     pub consumes: Vec<(DependencyName, String)>,
     /// The timeout for becoming ready.
     pub ready_within: Duration,
     /// The grace period between SIGTERM and SIGKILL.
     pub stop_within: Duration,
-    /// The memory limit in bytes. Exceeding it kills a container, and makes allocations fail in a
-    /// host process.
+    /// The memory limit in bytes. A container that exceeds the limit is killed. In a host process,
+    /// allocations fail instead.
     pub memory: Option<u64>,
     pub container: Container,
 }
@@ -149,15 +149,15 @@ keys! {
         default: Described("inferred from the process's calls, with a warning"),
         example: "[queue/urgent, queue/orders]",
     }
-    /// The timeout for becoming ready. It is extended while the process is busy, which means that
-    /// it writes output, or uses or waits for a CPU at least 10% of the time. The extension ends at
-    /// four times this value or 90% of `limits.step`, whichever comes first.
+    /// The timeout for becoming ready. The timeout is extended while the process is busy. A process
+    /// is busy if it writes output, or if it is running or runnable at least 10% of the time. The
+    /// extended timeout is at most four times this value, and at most 90% of `limits.step`.
     READY_WITHIN("ready_within") { shape: Duration, default: Literal("15s"), example: "30s" }
     /// The time to wait after SIGTERM before the process is killed.
     STOP_WITHIN("stop_within") { shape: Duration, default: Literal("10s"), example: "3s" }
-    /// The memory limit, in `KiB`, `MiB` or `GiB`. On the host, it applies to each process and
-    /// child separately (`RLIMIT_DATA`), and allocations beyond it fail. In a container, it applies
-    /// to all processes together, and exceeding it kills the container.
+    /// The memory limit, in `KiB`, `MiB` or `GiB`. On the host, the limit applies to each process
+    /// and child separately (`RLIMIT_DATA`), and allocations beyond it fail. In a container, the
+    /// limit applies to all processes together, and exceeding it kills the container.
     MEMORY("memory") { shape: Scalar, default: Described("no limit"), example: "256MiB" }
     /// Settings that apply when the process runs in a container. See `container`.
     CONTAINER("container") {
@@ -247,7 +247,7 @@ fn read_restart<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: String) -> O
     }
 }
 
-/// Returns the default ready condition for a consumer, which is its first poll of a queue.
+/// Returns the default ready condition for a consumer: it is ready once it first polls a queue.
 fn first_receive(consumes: &[(DependencyName, String)]) -> Ready {
     let Some((dependency, queue)) = consumes.first() else {
         return Ready::Started;

@@ -50,7 +50,7 @@ keys! {
     /// The number of scenarios to run in parallel.
     JOBS("jobs") {
         shape: Integer,
-        default: Described("two per core, and up to four more while a core is idle"),
+        default: Described("two per core, plus up to four while running scenarios are waiting"),
         example: "2",
     }
     /// Stops starting new scenarios after this many have not passed.

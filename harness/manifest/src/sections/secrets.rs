@@ -15,7 +15,8 @@ pub(crate) struct Secrets(pub(crate) Vec<(Source, String)>);
 keys! {
     SecretsKeys: "secrets", "Values to keep out of reports";
 
-    /// Environment variables of any command or container whose values are replaced with `***`.
+    /// Environment variables whose values are replaced with `***`. This applies to every command
+    /// and container.
     ENVIRONMENT("environment") {
         shape: List(&Text),
         default: Described("none"),
@@ -35,7 +36,7 @@ keys! {
         default: Described("none"),
         example: "[Authorization]",
     }
-    /// Names of JSON members, at any depth, whose values are stored as digests.
+    /// JSON members whose values are stored as digests. The names match at any depth.
     MEMBERS("members") { shape: List(&Text), default: Described("none"), example: "[card_number]" }
 }
 

@@ -19,7 +19,7 @@ use crate::yaml::source::Span;
 pub enum CaptureSource {
     /// A bind value of the first matching statement.
     Bind(BindSelector),
-    /// A column of a returned row or of a table queue's row.
+    /// A column of a row that a statement returned, or of a changed row in a table queue.
     Column(String),
     /// A part of an HTTP request or a queue message.
     Selector(Selector),
@@ -50,8 +50,8 @@ keys! {
     BODY("body") { shape: Text, default: Unset, example: "$.Message | json | $.id" }
     /// An HTTP header name (case-insensitive), optionally followed by decoders.
     HEADER("header") { shape: Text, default: Unset, example: "X-Order" }
-    /// A message attribute name, optionally followed by decoders. This also covers `MessageGroupId`
-    /// in SQS, and headers and properties such as `message_id` in AMQP.
+    /// A message attribute name, optionally followed by decoders. In SQS, you can also use
+    /// `MessageGroupId`. In AMQP, you can use a header or a property such as `message_id`.
     ATTRIBUTE("attribute") { shape: Text, default: Unset, example: "order" }
     /// Either `message` or `job`. It selects the path segment that the route marks as `{message}`
     /// or `{job}`.
@@ -239,9 +239,10 @@ keys! {
     STATEMENT(BindKeys::STATEMENT) { shape: Text, default: Unset, example: "insert into refused" }
     /// With `statement`: the position of the bind value to capture.
     BIND(BindKeys::BIND) { shape: Integer, default: Unset, example: "2" }
-    /// The column to capture. After a `transaction`, it comes from the rows that the statement
-    /// returns. Each row counts as one stage hit, so return the job ID too. After a `row` change
-    /// other than `released`, it comes from the changed row.
+    /// The column to capture. After a `transaction`, the value comes from the rows that the
+    /// statement returns. The stage is reached once per row, so the statement should also return
+    /// the job ID. After a `row` change other than `released`, the value comes from the changed
+    /// row.
     COLUMN("column") { shape: Text, default: Unset, example: "status" }
     /// A JSON path in the body. See `selector`.
     BODY(SelectorKeys::BODY) { shape: Text, default: Unset, example: "$.label" }

@@ -23,8 +23,8 @@ use crate::yaml::node::{Node, Value};
 /// The maximum number of similar calls to suggest.
 const MAX_SUGGESTIONS: usize = 3;
 
-/// Describes the observed calls that are most similar to a stage's pattern, as a hint for a stage
-/// that was never reached.
+/// Returns a hint for a stage that was never reached. The hint lists the observed calls that are
+/// most similar to the stage's pattern.
 ///
 /// Returns `None` if the stage is a checkpoint or its dependency was never called.
 pub fn similar_calls_hint<'s>(
@@ -64,9 +64,10 @@ pub struct Stage {
     pub global: bool,
     /// The values to capture from the call, by name.
     pub capture: BTreeMap<String, CaptureSource>,
-    /// The values that the captures must have for the stage to be reached.
+    /// The values that must be captured for the stage to count as reached.
     pub when: BTreeMap<String, String>,
-    /// The capture that holds the ID of a new job that the system creates at this stage.
+    /// The name of the captured value that holds the ID of a child job. The system creates that job
+    /// at this stage.
     pub creates: Option<String>,
     /// The description that `rehearse steps` shows.
     pub doc: Option<String>,
@@ -75,7 +76,7 @@ pub struct Stage {
 /// The event that triggers a stage.
 #[derive(Clone, Debug)]
 pub enum Binding {
-    /// One side of a matching call.
+    /// The moment before or after a matching call.
     Call {
         side: Side,
         dependency: DependencyName,
@@ -124,20 +125,20 @@ keys! {
         default: Described("none"),
         example: "{ label: { statement: insert into refused, bind: 2 } }",
     }
-    /// The values that the captures must have for the stage to be reached. Each row or batch entry
-    /// is tested separately.
+    /// Conditions on captured values. The stage is reached only if all of them hold. Each row or
+    /// batch entry is tested separately.
     WHEN("when") {
         shape: Map(&Scalar),
         default: Described("always"),
         example: "{ status: failed }",
     }
-    /// For a fan-out: the capture that holds the ID of a child job that your system creates at this
-    /// stage. Child jobs are checked like submitted ones. The children of `M1` are named `M1.1`,
-    /// `M1.2` and so on.
+    /// For a fan-out, in which your system creates a child job at this stage: the name of the
+    /// captured value that holds the child's ID. Child jobs are checked like submitted jobs. The
+    /// children of `M1` are named `M1.1`, `M1.2` and so on.
     CREATES("creates") { shape: Any, default: Described("none"), example: "part" }
     /// Set this if the stage does not belong to a single message, such as a pause of all consumers.
-    /// Its calls are not searched for IDs, and a receive counts as one hit regardless of the
-    /// messages it returns. A stage before a receive is always global.
+    /// Its calls are not searched for IDs. A receive reaches the stage once, however many messages
+    /// it returns. A stage before a receive is always global.
     GLOBAL("global") { shape: Flag, default: Literal("false"), example: "true" }
     /// A description to show in `rehearse steps`.
     DOC("doc") { shape: Text, default: Described("none"), example: "The parcel's row is durable." }
@@ -170,7 +171,7 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
             *target,
             has_rows(binding),
         ),
-        // The binding is invalid, so the captures cannot be checked.
+        // The stage's trigger is invalid, so the captures cannot be checked.
         (_, Some(_)) => None,
         (_, None) => Some(BTreeMap::new()),
     };
@@ -206,7 +207,7 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
     })
 }
 
-/// Returns whether a stage with this binding has rows to capture columns from.
+/// Returns whether this trigger provides rows from which columns can be captured.
 fn has_rows(binding: &Binding) -> bool {
     match binding {
         Binding::Call {
@@ -262,7 +263,7 @@ impl Stage {
         matches!(&self.binding, Binding::Call { pattern, .. } if pattern.is_receive())
     }
 
-    /// Returns whether the stage is on the given side of a receive call.
+    /// Returns whether the stage is before or after a receive call, as specified by `expected`.
     pub fn is_at_receive(&self, expected: Side) -> bool {
         matches!(&self.binding, Binding::Call { side, pattern, .. }
             if *side == expected && pattern.is_receive())
@@ -288,8 +289,8 @@ fn read_roles<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Optio
     roles.into_iter().collect()
 }
 
-/// Reads a binding. Also returns the kind of content that its calls carry, which is `None` for SQL
-/// and checkpoints.
+/// Reads `before`, `after` or `checkpoint`. Also returns the kind of content that the matching
+/// calls carry, or `None` for SQL calls and checkpoints.
 fn read_binding<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,

@@ -1,9 +1,9 @@
 //! Subscribers in a fan-out. Each subscriber receives its own queue message for a job and finishes
 //! the job independently.
 //!
-//! Subscribers are declared with `terminal.*.subscriber` because they cannot be inferred from
-//! traffic. A job in two queues could also be a routing bug, and a subscriber that never receives a
-//! job makes no calls.
+//! Subscribers must be declared with `terminal.*.subscriber`, because they cannot be inferred from
+//! traffic. A job that appears in two queues could be a routing bug instead of a fan-out. A
+//! subscriber that never receives a job would also go unnoticed, because it makes no calls.
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::DependencyName;

@@ -37,31 +37,31 @@ pub mod built_in_totals {
 /// The definition of a total.
 #[derive(Clone, Debug)]
 pub struct Total {
-    /// The stage hits that the harness counts.
+    /// The stages that the harness counts to get the observed value.
     pub observed: Option<StageCount>,
     /// The query that returns the system's own count.
     pub reported: Option<SqlQuery>,
-    /// The labels that the total is split by. Empty for a single number.
+    /// The labels of a total that has one count per label. Empty if the total is a single number.
     pub labels: Vec<String>,
     /// The value that the total must have whenever the system is idle.
     pub always: Option<i64>,
 }
 
-/// A count of stage hits in the history.
+/// A count of how often stages are reached in the history.
 #[derive(Clone, Debug)]
 pub struct StageCount {
-    /// The stages whose hits add one.
+    /// The stages that add one each time they are reached.
     pub add: Vec<StageName>,
-    /// The stages whose hits subtract one.
+    /// The stages that subtract one each time they are reached.
     pub subtract: Vec<StageName>,
-    /// Whether to count distinct messages instead of hits.
+    /// Whether to count each message at most once.
     pub distinct: bool,
-    /// The capture to split the count by.
+    /// The name of a captured value. If set, there is a separate count for each distinct value.
     pub by: Option<String>,
 }
 
 impl StageCount {
-    /// Returns the amount that one hit of `stage` adds to the count.
+    /// Returns how much the count changes when `stage` is reached.
     pub fn delta(&self, stage: &StageName) -> i64 {
         i64::from(self.add.contains(stage)) - i64::from(self.subtract.contains(stage))
     }
@@ -71,8 +71,8 @@ impl StageCount {
 #[derive(Clone, Debug)]
 pub struct SqlQuery {
     pub dependency: DependencyName,
-    /// The SQL text. A query for a split total returns rows of label and number. A query about one
-    /// message takes the job ID as `$1`.
+    /// The SQL text. For a total with labels, the query returns one `(label, count)` row per label.
+    /// A query about one message takes the job ID as `$1`.
     pub query: String,
 }
 
@@ -83,8 +83,8 @@ pub struct Terminal {
     pub stage: StageName,
     /// The index of the subscriber that this state belongs to.
     ///
-    /// If unset, it belongs to the whole job, or to the subscriber whose queue message the process
-    /// received.
+    /// If unset, the state belongs to the subscriber whose queue message the process received. If
+    /// there is no such subscriber, it belongs to the whole job.
     pub subscriber: Option<usize>,
     /// Whether the job must have performed its external write exactly once.
     pub requires_write: bool,
@@ -149,8 +149,8 @@ keys! {
     /// Reads the total from your system's database. If `observed` is also set, the two must match.
     /// See `query`.
     REPORTED("reported") { shape: Table(QueryKeys::ALL), default: Described("none") }
-    /// All labels that the total is split by. Steps can only use these labels. If a count has any
-    /// other label, the verdict is `error`.
+    /// The labels of a total that has one count per label. Steps can only use these labels. If any
+    /// other label is counted, the verdict is `error`.
     LABELS("labels") {
         shape: List(&Text),
         default: Described("required if `observed` has `by`"),
@@ -210,8 +210,8 @@ fn read_total<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<To
     })
 }
 
-/// Reads the labels of a split total. They must be declared, because a misspelled label would
-/// otherwise count as 0.
+/// Reads `labels`. Labels must be declared, because a misspelled label in a step would otherwise
+/// have a count of 0 and go unnoticed.
 fn read_labels<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
@@ -254,9 +254,10 @@ keys! {
     ADD("add") { shape: List(&Text), default: Required, example: "[packed]" }
     /// Stages that subtract one from the total each time they are reached.
     SUBTRACT("subtract") { shape: List(&Text), default: Described("none"), example: "[unpacked]" }
-    /// Counts distinct messages instead of stage hits. Hits that belong to no message are ignored.
+    /// Counts each message at most once. Stages that are reached without a message are then
+    /// ignored.
     DISTINCT("distinct") { shape: Flag, default: Literal("false"), example: "true" }
-    /// Splits the total by this captured value. Every listed stage must capture it.
+    /// Keeps a separate count for each value of this capture. Every listed stage must capture it.
     BY("by") { shape: Text, default: Described("not split"), example: "label" }
 }
 
@@ -387,7 +388,8 @@ keys! {
 
     /// The database to query.
     DEPENDENCY("dependency") { shape: Text, default: Required, example: "database" }
-    /// An SQL query that returns one value. For a split total, it returns rows of label and number.
+    /// An SQL query that returns one value. For a total with labels, it returns one `(label,
+    /// count)` row per label.
     QUERY("query") { shape: Text, default: Required, example: "select count(*) from parcels" }
 }
 
@@ -508,16 +510,16 @@ keys! {
     /// Requires the job to have performed an external write exactly once. A write to any route
     /// satisfies this. Use `writes` to require specific routes.
     REQUIRES_WRITE("requires_write") { shape: Flag, default: Literal("false"), example: "true" }
-    /// Routes that the job must have written to exactly once each. Write them as they appear in
-    /// `on`.
+    /// Routes that the job must have written to, exactly once each. List each route as it appears
+    /// in its `on` key.
     WRITES("writes") {
         shape: List(&Text),
         default: Described("none"),
         example: "[POST /charges, POST /mails]",
     }
-    /// An observation that confirms this state. It runs for each message in this state once the
-    /// system is idle. Unlike a total, it verifies that the stored data belongs to the right
-    /// message.
+    /// An observation that confirms this state. Once the system is idle, the observation runs for
+    /// each message in this state. Unlike a total, it verifies that the stored data belongs to the
+    /// right message.
     OBSERVATION("observation") {
         shape: Text,
         default: Described("not checked"),
@@ -525,8 +527,8 @@ keys! {
     }
     /// The value that `observation` must return.
     EXPECTED("expected") { shape: Text, default: Described("any non-empty value"), example: "packed" }
-    /// For a fan-out: the queue of the subscriber that this state belongs to, or a list of that
-    /// subscriber's queues. The first queue identifies the subscriber.
+    /// For a fan-out: the subscriber that this state belongs to. Give the subscriber's queue, or a
+    /// list of its queues. The first queue identifies the subscriber.
     SUBSCRIBER("subscriber") {
         shape: AnyOf(&[Text, List(&Text)]),
         default: Described("the whole job, or the subscriber whose message the process received"),

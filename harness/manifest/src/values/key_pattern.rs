@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// A Redis key pattern. `*` matches any text, and `{job}` or `{message}` matches an ID without a
-/// colon.
+/// A Redis key pattern. `*` matches any text. `{job}` and `{message}` match an ID, which cannot
+/// contain a colon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyPattern {
     written: String,
@@ -55,8 +55,8 @@ impl KeyPattern {
         self.pieces.contains(&KeyPiece::Id)
     }
 
-    /// Matches a key. Returns `None` if it does not match, and otherwise the ID that it contains,
-    /// if any.
+    /// Matches `key` against the pattern. Returns `None` if it does not match. Otherwise, returns
+    /// the ID in the key, or `Some(None)` if the pattern has no ID.
     pub fn matches(&self, key: &str) -> Option<Option<String>> {
         matches(&self.pieces, key)
     }

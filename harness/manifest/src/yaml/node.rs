@@ -9,8 +9,8 @@ use serde_yaml::Spanned;
 
 use super::source::{Source, Span};
 
-/// The maximum nesting depth. Each level uses tens of kilobytes of stack in a debug build. A
-/// manifest needs at most seven levels, apart from the submitted body.
+/// The maximum nesting depth. It is low because each level uses tens of kilobytes of stack in a
+/// debug build. A manifest needs at most seven levels, not counting `messages.submit.body`.
 const MAX_DEPTH: usize = 16;
 
 /// The maximum number of nodes after aliases are expanded.
@@ -142,8 +142,8 @@ impl Node {
     }
 }
 
-/// Returns the source text of a plain scalar, so that `1.10` stays `1.10`. Falls back to `parsed`
-/// if it has quotes or a tag.
+/// Returns the source text of a plain scalar, so that `1.10` stays `1.10`. Calls `parsed` instead
+/// if the scalar has quotes or a tag.
 fn source_text(written: &str, parsed: impl FnOnce() -> String) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '+' | '-' | '_');
     if !written.is_empty() && written.chars().all(plain) {

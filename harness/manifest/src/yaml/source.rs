@@ -1,4 +1,4 @@
-//! The source text of a manifest: locations in it, and masking of its secrets.
+//! Finds locations in the source text of a manifest, and masks the secrets in that text.
 
 /// A byte range in the file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,7 +99,7 @@ impl<'t> Source<'t> {
             .filter(|word| !word.is_empty() && !section_keys.contains(word))
             .collect();
         let mut spans = Vec::new();
-        // The indentation of the key whose block scalar is being read.
+        // Inside a multi-line secret value (`|` or `>`), this is the indentation of its key.
         let mut block = None;
         for (line, start) in self.text.split('\n').zip(&self.line_starts) {
             let indent = line.len() - line.trim_start().len();
@@ -135,7 +135,8 @@ impl<'t> Source<'t> {
     /// Returns the text with URL passwords and secret variables replaced by `*`. The length is
     /// unchanged, so spans stay valid.
     ///
-    /// `secrets_keys` are the keys of the `secrets` section, which are not variable names.
+    /// `secrets_keys` lists the section's own keys, such as `environment`, so that they are not
+    /// mistaken for variable names.
     pub(crate) fn masked(&self, secrets_keys: &[&str]) -> String {
         let mut secret = self.secret_variables(secrets_keys);
         for (at, mark) in self.text.match_indices("://") {

@@ -1,5 +1,5 @@
-//! Reads client connections from the server's log. The server logs every connection before it can
-//! run anything.
+//! Reads client connections from the server's log. The server logs each connection before the
+//! client can run any statement.
 
 use std::collections::BTreeMap;
 

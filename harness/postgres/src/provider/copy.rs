@@ -36,7 +36,8 @@ pub(super) fn copy_tree(
             set_owner(&target, owner)?;
         }
     }
-    // Change the owner last, so that the new owner cannot plant symlinks during the copy.
+    // Change the owner last. Otherwise the server's account could create symlinks in the directory
+    // during the copy.
     set_owner(to, owner)
 }
 

@@ -16,13 +16,13 @@ use super::installation::Installation;
 use super::server::blocking;
 use super::template::PASSWORD_FILE;
 
-/// The space that all servers and databases of a run may need.
+/// The free space that a run may need for all its servers and databases, in bytes.
 const REQUIRED_SPACE: u64 = 1 << 30;
 /// A file system that is backed by memory.
 const SHM_DIR: &str = "/dev/shm";
 
 /// Returns the default parent directory for temporary data. Prefers `/dev/shm` if it has enough
-/// free space. In a container, it has only 64 MiB by default.
+/// free space. In a container, `/dev/shm` has only 64 MiB by default.
 pub(super) fn default_base() -> PathBuf {
     if free_space(Path::new(SHM_DIR)).is_some_and(|bytes| bytes >= REQUIRED_SPACE) {
         PathBuf::from(SHM_DIR)
@@ -51,8 +51,8 @@ pub(super) struct DataDir {
     pub(super) path: PathBuf,
     /// The directory to remove when the server stops, if the data is temporary.
     pub(super) temporary: Option<PathBuf>,
-    /// Keeps other servers out of the directory. PostgreSQL's own lock file does not work across
-    /// PID namespaces, because each server is process 1 and mistakes the other's lock for its own.
+    /// Keeps other servers out of the directory. PostgreSQL's own lock file identifies a server by
+    /// its PID. That does not work with PID namespaces, where every server has PID 1.
     _lock: Option<Arc<File>>,
 }
 
@@ -75,8 +75,8 @@ impl DataDir {
         })
     }
 
-    /// Opens a directory that outlives the server. It is filled from the template if it is empty or
-    /// missing.
+    /// Opens a directory that outlives the server. An empty or missing directory is filled from the
+    /// template.
     pub(super) async fn persistent(
         data: PathBuf,
         template: PathBuf,
@@ -140,8 +140,8 @@ impl DataDir {
     }
 }
 
-/// Creates a directory below `base` that the server's account can enter. It is removed when the run
-/// ends.
+/// Creates a directory below `base` and lets the server's account enter it. The directory is
+/// removed when the run ends.
 pub(super) fn create_server_directory(
     base: &Path,
     account: Option<Account>,

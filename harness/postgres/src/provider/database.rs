@@ -29,7 +29,7 @@ use super::template_database::{TemplateDatabase, application_name, quote_identif
 use crate::proxy::table::TableWatcher;
 use crate::proxy::{DatabaseState, PreparedTransactions, open_for_database};
 
-/// The time allowed for a container engine to relay the server's log output.
+/// The time allowed for a container engine to copy the server's output to the log file.
 const LOG_RELAY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Selects the quoted names of all user tables.
@@ -47,11 +47,11 @@ pub(super) struct Database {
     name: String,
     /// Whether the server outlives the rehearsal.
     on_shared_server: bool,
-    /// The pool for the manifest's queries. It is limited to one connection. Returning a connection
-    /// to the pool takes a round trip, so a larger pool would open a second session for the next
-    /// query.
+    /// The pool for the manifest's queries. It is limited to one connection, so that all queries
+    /// share a session. With a larger pool, a query could open a second connection while the first
+    /// is still being returned to the pool.
     pool: PgPool,
-    /// The pool for [`Self::watcher`], which runs concurrently with those queries.
+    /// The pool for [`Self::watcher`], which runs concurrently with the manifest's queries.
     watcher_pool: PgPool,
     /// The prepared transactions of all sessions.
     prepared: PreparedTransactions,
@@ -136,8 +136,8 @@ impl Database {
         Ok(())
     }
 
-    /// Waits until a relayed log is up to date, by making one last connection and waiting for it to
-    /// appear in the log.
+    /// Waits until a container's log file is up to date. To check this, the harness makes a new
+    /// connection and waits for it to appear in the log.
     async fn wait_for_log(&self, logs: &Logs) -> Result<(), String> {
         let marker = format!("rehearsal-{}", uuid::Uuid::new_v4().simple());
         let options = self.template.options("postgres").application_name(&marker);
@@ -244,7 +244,7 @@ impl SqlDatabase for Database {
     }
 
     fn advance_sequences(&self, by: i64) -> BoxFuture<'_, Result<(), QueryFailure>> {
-        // Different offsets keep the IDs of different tables apart.
+        // Give each sequence a different offset, so that two tables do not generate the same IDs.
         let offset = "1000 * row_number() over (order by name::text)";
         let query = format!(
             "select setval(name, least(ceiling, last + {by} + {offset}))::text from ({SEQUENCES_SQL}) s"

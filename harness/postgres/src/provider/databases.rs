@@ -22,8 +22,9 @@ use super::server::{PostgresServer, ServerOptions};
 use super::template::USER;
 use super::template_database::TemplateDatabase;
 
-/// Settings for a disposable server in a container. They turn off unnecessary work and turn on
-/// connection logging, whatever the image configures. Committed data still survives a server crash.
+/// Settings for a disposable server in a container, which override the image's configuration. They
+/// turn off unnecessary work and turn on connection logging. Committed data still survives a server
+/// crash.
 const CONTAINER_SETTINGS: [&str; 14] = [
     "fsync=off",
     "synchronous_commit=on",

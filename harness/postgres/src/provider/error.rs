@@ -25,7 +25,7 @@ pub enum DatabaseError {
         indent_lines(searched)
     )]
     NotFound {
-        /// Each location, with the reason that it was rejected.
+        /// The locations that were searched, each with the reason that it was rejected.
         searched: Vec<String>,
         /// The command that downloads an installation.
         fetch: String,

@@ -68,14 +68,14 @@ impl Installation {
         self.bin.join("postgres")
     }
 
-    /// Checks that `directory` contains a usable installation. The error explains why it does not.
+    /// Checks that `directory` contains a usable installation. On failure, returns the reason.
     pub(super) fn probe(
         directory: &Path,
         origin: Origin,
         account: Option<Account>,
     ) -> Result<Self, String> {
-        // Distributions symlink `postgres` into `PATH`, but the other programs are next to the real
-        // file.
+        // Distributions put a symlink to `postgres` in `PATH`. Resolve it, because the other
+        // programs are next to the real file.
         let postgres = directory
             .join("postgres")
             .canonicalize()
@@ -97,8 +97,8 @@ impl Installation {
             .output()
             .map_err(|error| match (error.kind(), account) {
                 (std::io::ErrorKind::PermissionDenied, Some(account)) => format!(
-                    "{} is not accessible to uid {}, which the server runs as because PostgreSQL \
-                 cannot run as root",
+                    "PostgreSQL cannot run as root, but {} is not accessible to the \
+                     unprivileged user (uid {})",
                     postgres.display(),
                     account.user
                 ),

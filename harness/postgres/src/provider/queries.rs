@@ -1,5 +1,5 @@
-//! Validates the manifest's queries against the template database, so that errors are reported with
-//! their location before any scenario runs.
+//! Validates the manifest's queries against the template database before any scenario runs. Each
+//! error is reported with its location in the manifest.
 
 use rehearsal_manifest::{Manifest, Query, QueryError};
 use rehearsal_proxy::dependency::ProvideError;
@@ -42,7 +42,8 @@ pub(crate) async fn rejected_queries(
     Ok(rejected)
 }
 
-/// Prepares a query both as written and as the harness wraps it. Returns the first error.
+/// Prepares a query twice: first as written, and then wrapped by [`wrap_as_json`]. Returns the
+/// first error.
 async fn check_query(
     connection: &mut PgConnection,
     query: &Query,
@@ -115,7 +116,7 @@ fn describe_columns(types: &[String]) -> String {
 }
 
 /// Wraps a query so that it returns its rows as JSON. Returns the added prefix and the full SQL.
-/// The suffix is on its own line in case the query ends with a comment.
+/// The SQL that follows the query starts on a new line, in case the query ends with a comment.
 pub(super) fn wrap_as_json(query: &str) -> (&'static str, String) {
     let prefix = "select row_to_json(row)::text from (";
     let query = query.trim_end().trim_end_matches(';');

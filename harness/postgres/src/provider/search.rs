@@ -12,8 +12,8 @@ use super::error::DatabaseError;
 use super::fetch;
 use super::installation::{Installation, Origin};
 
-/// Directories in which distributions keep one folder per version, each with the prefix of the
-/// folder names.
+/// Directories in which distributions keep one folder per version. Each entry holds the directory
+/// and the prefix of the folder names.
 const PACKAGE_DIRS: [(&str, &str); 5] = [
     ("/usr/lib/postgresql", ""),
     ("/usr", "pgsql-"),
@@ -105,7 +105,8 @@ impl Search {
         if let Some(installation) = found {
             return Ok(installation);
         }
-        // The harness runs the programs in the cache, so other users must not have write access.
+        // The harness executes programs from the cache, so other users must not be able to write to
+        // it.
         let cache = if self.fetch.is_none() {
             PrivateDir::open(&self.cache)?
         } else if account.is_some() {

@@ -42,7 +42,8 @@ pub struct ServerOptions {
     /// A persistent data directory, which is created if it is missing. If `None`, the data is
     /// temporary.
     pub data: Option<PathBuf>,
-    /// The parent directory for temporary data. By default it is in memory if possible.
+    /// The parent directory for temporary data. The default is an in-memory file system, if one is
+    /// available.
     pub base: PathBuf,
     /// The log file. Each start appends to it.
     pub log: PathBuf,
@@ -206,8 +207,8 @@ impl PostgresServer {
         Ok(())
     }
 
-    /// Stops the server. With persistent data, this is a clean shutdown. Otherwise it stops
-    /// immediately and the data is removed.
+    /// Stops the server. A server with persistent data shuts down cleanly. A server with temporary
+    /// data stops immediately, and its data is removed.
     ///
     /// # Errors
     /// Fails if the data cannot be removed.
@@ -244,7 +245,7 @@ impl fmt::Debug for PostgresServer {
 }
 
 impl Launcher {
-    /// Starts the server on this port, or on a free one.
+    /// Starts the server on `port`, or on a free port if `port` is `None`.
     async fn start(&self, port: Option<u16>) -> Result<(u16, Child), DatabaseError> {
         let started_at = Instant::now();
         loop {
@@ -292,8 +293,8 @@ impl Launcher {
         };
         let child = match Child::start(start.clone(), &self.registry).await {
             Ok(child) => child,
-            // PID namespaces may not be allowed on this machine, so retry without one. Any other
-            // error recurs on the retry.
+            // PID namespaces may not be allowed on this machine, so retry without a namespace. If
+            // the start failed for another reason, the retry reports that error.
             Err(_) => {
                 Child::start(
                     ProcessSpec {
@@ -339,7 +340,8 @@ impl Launcher {
             .ssl_mode(PgSslMode::Disable)
     }
 
-    /// Gives a fresh copy of the template its own password.
+    /// Replaces the password that this server inherited from the template with a new random
+    /// password.
     async fn replace_password(&mut self, port: u16) -> Result<(), DatabaseError> {
         let password = uuid::Uuid::new_v4().simple().to_string();
         redactor().add_password(&password);
@@ -352,8 +354,8 @@ impl Launcher {
         };
         altered.await.map_err(DatabaseError::Password)?;
         let path = self.data_dir.path.join(PASSWORD_FILE);
-        // The server's account owns the directory and could have planted a symlink, so replace the
-        // file instead of writing to it.
+        // The server's account owns the directory and could have swapped this file for a symlink.
+        // Create a new file, so that no symlink is followed.
         fs::remove_file(&path)
             .and_then(|()| fs::File::create_new(&path)?.write_all(password.as_bytes()))
             .map_err(DatabaseError::file("write", &path))?;
@@ -362,8 +364,8 @@ impl Launcher {
         Ok(())
     }
 
-    /// Kills the session processes. They leave the server's process group, so they outlive the
-    /// server unless it runs in a PID namespace.
+    /// Kills the server's session processes. They leave the server's process group, so killing that
+    /// group does not stop them. Only a PID namespace ends them automatically.
     async fn end_sessions(&self) {
         let (program, data) = (self.installation.postgres(), self.data_dir.path.clone());
         blocking(move || kill_server(&program, &data)).await;

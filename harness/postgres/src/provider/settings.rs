@@ -16,12 +16,12 @@ const SETTINGS: &[(&str, &str)] = &[
     // holds 10,400 locks, compared with 6,400 under the default settings.
     ("max_locks_per_transaction", "16"),
     ("max_pred_locks_per_transaction", "16"),
-    // Keep the effective default, which would otherwise shrink with the previous setting.
+    // By default, this limit is derived from the previous setting. Keep it at its usual value.
     ("max_pred_locks_per_relation", "31"),
     ("max_prepared_transactions", "50"),
     ("shared_buffers", "'64MB'"),
-    // Segments in /dev/shm would outlive a killed server. Files in the data directory are removed
-    // with it.
+    // Shared memory in /dev/shm would outlive a killed server. With `mmap`, it is stored in the
+    // data directory and removed with that directory.
     ("dynamic_shared_memory_type", "mmap"),
     ("fsync", "off"),
     ("synchronous_commit", "on"),
@@ -30,8 +30,8 @@ const SETTINGS: &[(&str, &str)] = &[
     ("max_wal_senders", "0"),
     ("max_wal_size", "'256MB'"),
     ("checkpoint_timeout", "'1h'"),
-    // Without this, a killed client's statement that is waiting for a lock still runs once the lock
-    // is free.
+    // Detect killed clients quickly. Otherwise a statement that is waiting for a lock would still
+    // run after its client has died.
     ("client_connection_check_interval", "'100ms'"),
     // Ends the sessions of a permanently suspended client.
     ("idle_in_transaction_session_timeout", "'60s'"),

@@ -27,8 +27,8 @@ const UNFINISHED_EXTENSION: &str = "unfinished";
 
 /// The superuser's name.
 pub(super) const USER: &str = "rehearsal";
-/// The file with the superuser's password. It is in the data directory, which only the server's
-/// account can enter.
+/// The file that holds the superuser's password. It is stored in the data directory, so only the
+/// server's account can read it.
 pub(super) const PASSWORD_FILE: &str = "rehearsal.password";
 
 /// A template that is locked against removal.
@@ -65,7 +65,8 @@ pub(super) async fn open_or_create(
         if unfinished.exists() {
             fs::remove_dir_all(&unfinished).map_err(DatabaseError::file("remove", &unfinished))?;
         }
-        // `initdb` runs as the server's account, which cannot enter the cache.
+        // `initdb` runs as the server's account, which cannot enter the templates directory. Run it
+        // in a staging directory and copy the result.
         let staging = create_server_directory(base, account, registry)?;
         let (data, target) = (staging.join("data"), unfinished.clone());
         let mut created = initialize(installation, &data, account, registry).await;
@@ -138,8 +139,8 @@ pub fn remove_templates(base: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
         if file.try_lock().is_err() || !is_same_file(&file, lock) {
             continue;
         }
-        // An incomplete template from a killed process has the same stem. Remove the lock file
-        // last.
+        // Remove every path with the lock file's stem, which includes any incomplete template left
+        // by a killed process. Remove the lock file last.
         let template_paths = all
             .iter()
             .filter(|path| path.file_stem() == lock.file_stem());
@@ -165,7 +166,8 @@ fn root_path(base: &Path) -> PathBuf {
 
 fn name(installation: &Installation, account: Option<Account>) -> String {
     let mut hasher = DefaultHasher::new();
-    // Two builds of the same version may have incompatible data formats.
+    // Include the installation's path, because two builds of the same version may have incompatible
+    // data formats.
     (
         FORMAT_VERSION,
         &installation.bin,
@@ -191,7 +193,8 @@ async fn initialize(
         fs::write(path, content).map_err(DatabaseError::file("write", path))?;
         set_owner(path, account)
     };
-    // The data directory must be empty, so put the password in a private directory next to it.
+    // `initdb` needs an empty data directory, so write the password file to a separate private
+    // directory.
     let password_dir = data.with_extension("password");
     create_private_dir(data, account)?;
     create_private_dir(&password_dir, account)?;

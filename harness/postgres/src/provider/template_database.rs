@@ -1,4 +1,5 @@
-//! The template database, which the `prepare` commands fill and each rehearsal copies.
+//! The template database. The manifest's `prepare` commands fill it, and each rehearsal gets a
+//! copy.
 
 use std::net::SocketAddr;
 use std::sync::OnceLock;
@@ -28,11 +29,12 @@ const STARTING_UP: &str = "57P03";
 pub struct TemplateDatabase {
     pub(crate) dependency: DependencyName,
     pub(crate) address: SocketAddr,
-    /// The server's real address, for error messages. `address` may belong to a TLS relay.
+    /// The server's real address, for error messages. With TLS, `address` is a local proxy that
+    /// encrypts the harness's connections.
     server_address: SocketAddr,
     user: String,
     password: String,
-    /// The database to connect to when creating or dropping others.
+    /// The database to connect to when creating or dropping other databases.
     admin_database: String,
     pub(super) name: String,
     in_container: bool,
@@ -109,7 +111,8 @@ impl TemplateDatabase {
         }
     }
 
-    /// Waits until a containerized server accepts logins. Its port may open earlier than that.
+    /// Waits until a containerized server accepts logins. An open port does not mean that it is
+    /// ready.
     async fn wait_until_ready(&self) -> Result<(), ProvideError> {
         let options = self.options(&self.admin_database);
         let trying = async {

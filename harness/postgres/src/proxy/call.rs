@@ -23,8 +23,8 @@ pub struct PgRequest {
     pub statements: Vec<Statement>,
     /// The statements that the open transaction executed earlier.
     pub transaction: Statements,
-    /// Whether this round trip commits if it succeeds. That is, it contains a `COMMIT` or runs
-    /// outside a transaction block.
+    /// Whether this round trip commits on success. A round trip commits if it contains a `COMMIT`
+    /// or runs outside a transaction block.
     pub commits: bool,
     /// The session's database, if it differs from the one in the manifest. Calls to other databases
     /// never reach a stage.
@@ -41,8 +41,8 @@ pub struct Statement {
     pub sql: Sql,
     /// The bind values in positional order.
     pub binds: Vec<Bind>,
-    /// The number of rows written, excluding those that the same transaction removed again. `None`
-    /// until the statement completes, or if it reports no count.
+    /// The number of rows written. Rows that the same transaction later removed do not count.
+    /// `None` if the statement has not completed or the server reported no count.
     pub row_count: Option<u64>,
     /// The rows of a completed `COPY FROM STDIN`.
     pub copied: Option<Arc<CopiedRows>>,
@@ -66,8 +66,8 @@ impl Statement {
             .to_owned()
     }
 
-    /// Returns whether the statement calls a function or procedure, whose writes no command tag
-    /// reports.
+    /// Returns whether the statement calls a function or procedure. The server does not report the
+    /// rows that a function writes.
     pub(crate) fn calls_function(&self) -> bool {
         normalized::calls_function(self.sql.original())
     }
@@ -89,7 +89,7 @@ impl Statement {
 pub struct CopiedRows {
     /// The rows that were parsed, up to a limit.
     pub rows: Vec<Vec<Bind>>,
-    /// Whether rows were dropped because of the limit or because they could not be parsed.
+    /// Whether `rows` is incomplete, because the limit was reached or a row could not be parsed.
     pub is_truncated: bool,
 }
 
@@ -118,7 +118,7 @@ pub struct PgReply {
     /// The statements of the transaction that this round trip committed. Empty if the transaction
     /// is still open or was rolled back.
     pub durable: Vec<Statement>,
-    /// The effects on queue tables.
+    /// The changes that this round trip made to queue tables.
     pub effects: Vec<QueueEffect>,
 }
 
@@ -295,7 +295,7 @@ fn changes_rows(sql: &Sql) -> bool {
     false
 }
 
-/// Returns whether the top-level statement modifies rows, ignoring any nested ones.
+/// Returns whether the top-level statement modifies rows. Nested statements are ignored.
 fn is_top_level_write(sql: &Sql) -> bool {
     let first = Lexer::new(sql.original()).next();
     first.is_some_and(|(token, _)| {
@@ -321,7 +321,8 @@ impl ProtocolResponse for PgReply {
     }
 
     fn wrote(&self, _request: &Request) -> bool {
-        // A partly fetched portal has no command tag, but it returned at least one row.
+        // If the client fetched only part of the result, the server sent no row count. However, at
+        // least one row was returned, so a top-level write must have changed something.
         let mut durable = self.durable.iter();
         durable.any(|statement| {
             let uncounted = || is_top_level_write(&statement.sql);

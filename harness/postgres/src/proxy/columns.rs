@@ -54,7 +54,7 @@ impl Columns {
         Self(columns.collect())
     }
 
-    /// Parses a `DataRow`, skipping nulls and values of unknown types.
+    /// Parses a `DataRow`. Skips nulls, and skips values whose type is unknown.
     pub(super) fn values(&self, body: &[u8]) -> Result<ReturnedRow, MalformedPg> {
         let mut row = Vec::new();
         let mut body = Body::new(b'D', body);

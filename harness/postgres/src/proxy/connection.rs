@@ -1,23 +1,26 @@
 //! Serves one proxied PostgreSQL connection, one round trip at a time.
 //!
+//! All writes to the server go through a *gate*. The harness closes the gate just before it kills
+//! the client, so that nothing more from that client reaches the server.
+//!
 //! # Authentication
 //!
-//! Over TLS, a server offers SCRAM with channel binding. The proxy cannot pass the offer on,
-//! because the client would bind to the proxy's certificate. It cannot hide the offer either,
-//! because the server would detect a downgrade. The proxy therefore asks the client for its
-//! password and runs the exchange itself (RFC 5802, without binding). The server still decides
-//! whether the password is correct.
+//! Over TLS, a server offers SCRAM authentication with channel binding. If the proxy forwarded that
+//! offer, the client would bind to the proxy's certificate and the login would fail. If the proxy
+//! removed the offer, the server would detect a downgrade. The proxy therefore asks the client for
+//! its password and runs the SCRAM exchange itself (RFC 5802, without binding). The server still
+//! decides whether the password is correct.
 //!
 //! # Injected errors
 //!
-//! If only the client saw an error, its transaction would stay intact on the server. A later
-//! `COMMIT` would then commit work that the client believes failed. The proxy therefore makes the
-//! transaction fail on the server too.
+//! If the proxy sent an injected error only to the client, the transaction would stay intact on the
+//! server. A later `COMMIT` would then commit work that the client believes has failed. The proxy
+//! therefore makes the transaction fail on the server too.
 //!
 //! # Protocol mutations
 //!
-//! To simulate a buggy system, the proxy can secretly roll back a round trip, acknowledge a commit
-//! before performing it, or corrupt a value.
+//! To simulate a buggy system, the proxy can roll back a round trip without telling the client. It
+//! can also acknowledge a commit before performing it, or corrupt a value.
 //!
 //! ```text
 //! roll back          BEGIN or SAVEPOINT ─▶ round trip ─▶ ROLLBACK (TO) ─▶ original reply
@@ -27,8 +30,8 @@
 //!
 //! # Closing
 //!
-//! The server releases a client's locks only after it sees the connection close. A connection
-//! therefore counts as ended only once the server has closed its side.
+//! The server releases a client's locks only after it sees the connection close. The proxy
+//! therefore waits for the server to close the connection before it reports the disconnect.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,12 +55,12 @@ use super::startup::{CancelKeyGuard, CancelKeys};
 use super::{PgError, PgReply, TransactionStatus};
 use crate::proxy::table::TableWatcher;
 
-/// The maximum number of reply bytes to buffer. A larger reply is streamed, but its final part,
-/// with the last command tag and `ReadyForQuery`, is still held.
+/// The maximum number of reply bytes to buffer. A larger reply is streamed to the client. Its last
+/// command tag and `ReadyForQuery` still wait for the interceptor's decision.
 const MAX_BUFFERED_REPLY: usize = 8 << 20;
 
-/// The maximum number of bytes to read ahead from a client. Beyond this, a disconnect is only
-/// noticed when reading resumes.
+/// The maximum number of bytes to read ahead from a client. At this limit the proxy stops reading,
+/// so it cannot detect a disconnect until it reads again.
 const MAX_READ_AHEAD: usize = 16 << 20;
 
 /// A forwarded round trip whose reply is incomplete or has not been reported yet.
@@ -76,7 +79,8 @@ pub(super) struct PgConnection {
     pub(super) session: PgSession,
     pub(super) outstanding: Option<Outstanding>,
     pub(super) watcher: Arc<TableWatcher>,
-    /// The number of bytes in the upstream buffer that were already parsed into frames.
+    /// The length of the *scanned* part of the upstream buffer: the frames that were parsed but not
+    /// yet delivered to the client.
     scanned: usize,
     segmenter: Segmenter,
     copy: CopyIn,
@@ -134,7 +138,7 @@ impl PgConnection {
         Ok(self.segmenter.next_segment(&mut self.client.buffer)?)
     }
 
-    /// Relays messages that the server sends between round trips.
+    /// Forwards messages that the server sends between round trips.
     async fn relay_asynchronous(&mut self) -> Result<(), PgEnd> {
         while let Some((tag, body)) = self.next_frame()? {
             if tag == b'S' {
@@ -209,7 +213,8 @@ impl PgConnection {
                     self.session.names.undo_from(0);
                     return self.respond(round_trip, reply).await;
                 }
-                // The client could not understand a reply in another protocol.
+                // The injected reply belongs to another protocol, so it cannot be sent to this
+                // client.
                 RequestAction::Respond(_) => return Err(PgEnd::Discarded(CloseMode::Close)),
             }
         }
@@ -318,8 +323,8 @@ impl PgConnection {
         (extent, interrupted.map(PgEnd::from))
     }
 
-    /// Reads until the outstanding reply is complete. The reply is then the scanned part of the
-    /// upstream buffer.
+    /// Reads until the outstanding reply is complete. The reply stays in the upstream buffer, as
+    /// its first `scanned` bytes.
     async fn receive(&mut self) -> Result<(), PgEnd> {
         loop {
             match self.scan().await {
@@ -412,7 +417,7 @@ impl PgConnection {
         }
     }
 
-    /// Delivers the server's remaining bytes after it has closed the connection.
+    /// Handles the server closing the connection. Delivers any bytes that are still buffered.
     async fn handle_upstream_close(&mut self, reason: String) -> PgEnd {
         self.scanned = self.upstream.buffer.len();
         match self.deliver().await {
@@ -421,7 +426,7 @@ impl PgConnection {
         }
     }
 
-    /// Delivers the scanned part of the upstream buffer.
+    /// Sends the frames that were parsed so far to the client.
     pub(super) async fn deliver(&mut self) -> Result<(), PgEnd> {
         if self.scanned == 0 {
             return Ok(());
@@ -438,20 +443,22 @@ impl PgConnection {
         delivered
     }
 
-    /// Discards the scanned part without delivering it.
+    /// Discards the frames that were parsed so far.
     fn discard_scanned(&mut self) {
         self.upstream.buffer.advance(self.scanned);
         self.scanned = 0;
     }
 
-    /// Removes and returns the scanned part, so that it is not delivered.
+    /// Removes the parsed frames from the upstream buffer and returns them instead of delivering
+    /// them.
     fn take_scanned(&mut self) -> BytesMut {
         self.upstream
             .buffer
             .split_to(std::mem::take(&mut self.scanned))
     }
 
-    /// Delivers `response` in place of the scanned part, keeping only its asynchronous messages.
+    /// Sends `response` to the client instead of the parsed frames. Asynchronous messages among
+    /// those frames, such as notices, are still delivered.
     async fn deliver_instead(&mut self, response: &[u8]) -> Result<(), PgEnd> {
         let mut bytes = frame::asynchronous_frames(&self.upstream.buffer[..self.scanned]);
         bytes.extend_from_slice(response);
@@ -462,8 +469,8 @@ impl PgConnection {
         self.deliver().await
     }
 
-    /// Relays the startup exchange until the server is ready for queries. Credentials are forwarded
-    /// unread, unless the server offers channel binding.
+    /// Forwards the startup exchange until the server is ready for queries. The proxy does not
+    /// inspect credentials unless the server offers channel binding.
     pub(super) async fn authenticate(
         &mut self,
         startup: &[u8],
@@ -507,8 +514,8 @@ impl PgConnection {
         }
     }
 
-    /// Runs the SCRAM exchange for the client. `offer_len` is the body length of the SASL offer
-    /// that was just scanned.
+    /// Runs the SCRAM exchange on the client's behalf. `offer_len` is the body length of the
+    /// server's SASL offer, which must be the last parsed frame.
     async fn run_scram(&mut self, offer_len: usize) -> Result<(), PgEnd> {
         let mut request = self.take_scanned();
         request.truncate(request.len() - offer_len - HEADER_LEN);
@@ -563,7 +570,7 @@ impl PgConnection {
         }
     }
 
-    /// Waits for more data from either side during startup.
+    /// Waits for more data from the client or the server during startup.
     async fn read_either(&mut self) -> Result<(), PgEnd> {
         tokio::select! {
             read = self.client.fill() => close_reason(read).map_or(Ok(()), |client_reason| Err(PgEnd::Client(client_reason))),
@@ -589,8 +596,8 @@ impl PgConnection {
         let transaction = &self.session.transaction;
         let open = transaction.status() == TransactionStatus::Open || transaction.awaits_sync();
         if open || round_trip.end == SegmentEnd::Flush {
-            // A failed `COMMIT` ends its transaction. Any other error leaves the transaction open
-            // and failed.
+            // A failed `COMMIT` ends its transaction. After any other error, the transaction stays
+            // open in the failed state.
             let commit = round_trip
                 .executions()
                 .find(|executed| executed.kind.is_control())
@@ -619,8 +626,10 @@ impl PgConnection {
         self.deliver_error(round_trip, reply).await
     }
 
-    /// Delivers an error and the resulting transaction status. After a `Flush` no status is sent,
-    /// and the server skips all messages up to the next `Sync`, as the client expects.
+    /// Sends an error to the client, followed by the resulting transaction status.
+    ///
+    /// If the round trip ended with `Flush`, the protocol has no status message. The server then
+    /// skips all messages up to the next `Sync`, as it would after a real error.
     async fn deliver_error(
         &mut self,
         round_trip: &RoundTrip,
@@ -636,7 +645,8 @@ impl PgConnection {
         self.deliver_instead(&response).await
     }
 
-    /// Makes the server's transaction fail, and also ends it if `rollback` is set.
+    /// Makes the transaction fail on the server. If `rollback` is set, also rolls the transaction
+    /// back.
     async fn abort(&mut self, end: SegmentEnd, rollback: bool) -> Result<(), PgEnd> {
         let mut bytes = BytesMut::new();
         frame::put(&mut bytes, b'P', |body| {
@@ -743,7 +753,7 @@ impl PgConnection {
     }
 
     /// Acknowledges a `COMMIT` immediately and performs it after `delay`. Further client messages
-    /// wait until then.
+    /// wait until the commit is done.
     async fn acknowledge_early(
         &mut self,
         segment: &Segment,
@@ -788,7 +798,7 @@ impl PgConnection {
         self.deliver_instead(&[]).await
     }
 
-    /// Forwards a round trip with one letter of its longest value changed.
+    /// Changes one letter in the longest value of a round trip, and forwards the result.
     async fn corrupt(
         &mut self,
         segment: &Segment,
@@ -818,7 +828,7 @@ impl PgConnection {
     /// Chooses how to roll back a round trip, or returns the reason that it cannot be rolled back.
     fn rollback_strategy(&self, round_trip: &RoundTrip) -> Result<RollbackStrategy, &'static str> {
         if !matches!(round_trip.end, SegmentEnd::Sync | SegmentEnd::Query) {
-            return Err("the round trip does not end with a Sync, so more messages may follow");
+            return Err("the call does not end with a Sync message, so it may be incomplete");
         }
         if self.watcher.has_queues() {
             return Err("this fault is not supported for a database with queue tables");
@@ -826,7 +836,7 @@ impl PgConnection {
         let mut kinds = round_trip.executions().map(|executed| &executed.kind);
         let (first, more) = (kinds.next(), kinds.next().is_some());
         let Some(first) = first else {
-            return Err("the round trip executes no statement");
+            return Err("the call executes no statement");
         };
         let transaction = &self.session.transaction;
         let is_control = round_trip
@@ -836,17 +846,18 @@ impl PgConnection {
             (TransactionStatus::Open, StatementKind::Commit { chain: false }) if !more => {
                 Ok(RollbackStrategy::Commit)
             }
-            _ if is_control => Err("the round trip begins or ends a transaction"),
+            _ if is_control => Err("the call begins or ends a transaction"),
             (_, StatementKind::CopyIn(_)) => Err("the statement is a COPY FROM STDIN"),
             (TransactionStatus::Open, _) => Ok(RollbackStrategy::Savepoint),
             (TransactionStatus::Idle, _) if !transaction.awaits_sync() => {
                 Ok(RollbackStrategy::OwnTransaction)
             }
-            _ => Err("the transaction has failed or is still waiting for a Sync"),
+            _ => Err("the transaction has failed or is still waiting for a Sync message"),
         }
     }
 
-    /// Runs a command on the proxy's own behalf, without replacing the unnamed statement.
+    /// Runs one of the proxy's own SQL commands. It uses a named statement, so that the client's
+    /// unnamed statement stays intact.
     async fn run_command(&mut self, text: &str) -> Result<(), PgEnd> {
         let mut bytes = BytesMut::new();
         frame::put(&mut bytes, b'P', |body| {
@@ -889,7 +900,7 @@ impl PgConnection {
         self.deliver_instead(&[]).await
     }
 
-    /// Closes both sides and returns the reason that the connection ended.
+    /// Closes the client and server connections. Returns the reason that they ended.
     pub(super) async fn close(mut self, end: PgEnd) -> String {
         let end = match end {
             PgEnd::Upstream(_) | PgEnd::Discarded(_) if self.context.proxy.gate.is_closed() => {
@@ -957,7 +968,7 @@ impl PgConnection {
             }
             tokio::select! {
                 biased;
-                // The reply is undeliverable, so the decision is ignored.
+                // The client has disconnected, so ignore the interceptor's decision on this reply.
                 _ = &mut decision, if is_deciding => is_deciding = false,
                 read = upstream.fill() => if matches!(read, Ok(0) | Err(_)) { break },
                 () = drain_client(&mut client) => client = None,
@@ -1009,8 +1020,8 @@ impl PgConnection {
     }
 }
 
-/// Returns the effects of a completed call on queue tables. Effects that belong to other calls are
-/// reported to the interceptor.
+/// Returns the changes that a completed call made to queue tables. Any changes made by other calls
+/// are reported directly to the interceptor.
 pub(super) async fn table_effects(
     watcher: &TableWatcher,
     context: &ConnectionContext,
@@ -1035,8 +1046,8 @@ pub(super) async fn table_effects(
     own
 }
 
-/// Waits until the client disconnects and returns the reason. If `copying` is set, it also returns
-/// `None` as soon as data arrives.
+/// Waits until the client disconnects and returns the reason. If `copying` is set, returns `None`
+/// as soon as the client sends data.
 async fn watch_client(client: &mut BufferedSocket, copying: bool) -> Option<String> {
     if copying {
         close_reason(client.fill().await)
@@ -1082,11 +1093,12 @@ const ROLLBACK_NAME: &str = "rehearsal_rollback";
 /// The way to roll back a round trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RollbackStrategy {
-    /// For a `COMMIT`: roll back its transaction first, so that it commits nothing.
+    /// For a `COMMIT`: roll back the transaction first, so that the `COMMIT` has nothing to commit.
     Commit,
     /// Inside the client's transaction: roll back to a savepoint.
     Savepoint,
-    /// Outside a transaction: wrap it in one and roll that back.
+    /// Outside a transaction: run the round trip in a new transaction, and roll that transaction
+    /// back.
     OwnTransaction,
 }
 
@@ -1116,7 +1128,8 @@ pub(super) enum PgEnd {
     Upstream(String),
     /// The interceptor decided to disconnect the client.
     Discarded(CloseMode),
-    /// The gate is closed, and the client must not notice.
+    /// The gate is closed because the client is about to be killed. The client must not see a
+    /// disconnect.
     GateClosed,
     /// The client violated the protocol.
     Malformed(MalformedPg),
@@ -1138,7 +1151,8 @@ impl From<MalformedPg> for PgEnd {
     }
 }
 
-/// Parses the rest of a reply whose client has disconnected. Returns it once it is complete.
+/// Parses the rest of a reply after the client has disconnected. Returns the call and its round
+/// trip once the reply is complete.
 fn parse_late_reply(
     late: &mut Option<Outstanding>,
     buffer: &mut BytesMut,
@@ -1174,7 +1188,8 @@ fn parse_late_reply(
     }
 }
 
-/// Waits for the client to close its side, so that a normal close does not turn into a reset.
+/// Discards the client's data until it disconnects. Closing a socket with unread data would send a
+/// reset.
 async fn drain_client(client: &mut Option<BufferedSocket>) {
     match client {
         Some(client) => client.drain().await,

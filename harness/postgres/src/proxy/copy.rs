@@ -1,5 +1,5 @@
-//! Forwards `COPY FROM STDIN` data. Frames are streamed, because one can be as long as the protocol
-//! allows.
+//! Forwards `COPY FROM STDIN` data. Frames are streamed instead of buffered, because a single frame
+//! can be up to 1 GiB long.
 
 use bytes::{Bytes, BytesMut};
 
@@ -12,12 +12,12 @@ const MAX_PIECE_LEN: usize = 1 << 20;
 /// The next message that the client must send in this round trip.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Expected {
-    /// The server has not asked for rows, or they have ended.
+    /// No `COPY` data is expected. The server has not asked for rows, or all rows were sent.
     #[default]
     Nothing,
     Rows,
-    /// The rows have ended, and the extended protocol needs another `Sync` before the server
-    /// replies. The server ignored the `Sync` that preceded the rows.
+    /// All rows were sent. In the extended protocol, the server now waits for a `Sync` before it
+    /// replies. It has ignored any `Sync` that came before the rows.
     Sync,
 }
 
@@ -35,14 +35,15 @@ pub(super) struct Piece {
     pub(super) bytes: Bytes,
     /// Whether the client sent `Terminate` in the middle of the rows.
     pub(super) terminated: bool,
-    /// Whether the data includes a `Sync` for a round trip that was started by a `Flush`.
+    /// Whether the data includes a `Sync` that ends the round trip. Only set if the client sent the
+    /// `COPY` statement with a `Flush`.
     pub(super) synced: bool,
 }
 
 /// The state of the round trip that the rows belong to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CopyContext {
-    /// The message that ended the round trip's first segment.
+    /// The client message that came at the end of the `COPY` statement, before any rows.
     pub(super) end: SegmentEnd,
     /// Whether the server has rejected the rows.
     pub(super) failed: bool,
@@ -54,8 +55,8 @@ impl CopyIn {
         self.expected = Expected::Rows;
     }
 
-    /// Records that the round trip is over. Any remaining rows are still forwarded, because a frame
-    /// may be partly sent and the server ignores them.
+    /// Records that the round trip is over. Any remaining rows are still forwarded, because a
+    /// partly sent frame must be completed. The server ignores these rows.
     pub(super) fn end(&mut self) {
         self.expected = Expected::Nothing;
     }
@@ -160,7 +161,7 @@ mod tests {
         copy.take(buffer, Some(CopyContext { end, failed: false }), |_| {})
     }
 
-    /// Feeds `chunks` to a `CopyIn`. Returns the bytes that it took and the bytes that remain.
+    /// Feeds `chunks` to a `CopyIn`. Returns the consumed bytes and the remaining bytes.
     fn taken(chunks: &[&[u8]], end: SegmentEnd) -> (Vec<u8>, Vec<u8>) {
         let mut copy = CopyIn::default();
         copy.begin();

@@ -1,4 +1,4 @@
-//! Detects idempotent statements, which give a row the same values whatever its previous state.
+//! Detects idempotent statements, whose result does not depend on the previous values of a row.
 
 use std::fmt::Write as _;
 
@@ -7,8 +7,8 @@ use rehearsal_core::timestamps::mask_timestamps;
 
 use super::call::{Bind, Statement};
 
-/// Returns the assigned values in a canonical form, or `None` if they depend on anything outside
-/// the statement.
+/// Returns the values that the statement assigns, in a canonical form. Returns `None` if a value
+/// depends on anything outside the statement, as in `set n = n + 1`.
 pub(super) fn resulting_state(statement: &Statement) -> Option<String> {
     let assigned = statement.sql.assignments()?;
     let mut state = assigned.table.clone();

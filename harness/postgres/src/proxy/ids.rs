@@ -12,8 +12,8 @@ use super::call::ReturnedRow;
 use super::input_rows::InputRow;
 use crate::proxy::table;
 
-/// Selects the IDs in the rows of one statement. The SQL is searched only once, however many rows
-/// there are.
+/// Selects the IDs in the rows of one statement. It searches the SQL once and reuses the result for
+/// every row.
 pub(super) struct IdSelector<'m> {
     values: Values,
     /// The queue tables that the statement mentions.
@@ -81,8 +81,8 @@ impl<'m> IdSelector<'m> {
         rows.iter().flat_map(|row| self.in_row(row)).collect()
     }
 
-    /// Returns the IDs in a result row. A small number only counts if it is in a queue's ID column
-    /// or was an ID in the request.
+    /// Returns the IDs in a result row. Small numbers are ignored, because they often equal an ID
+    /// by chance. The exceptions are a queue's ID column and the values in `requested`.
     pub(super) fn in_returned(
         &self,
         row: &ReturnedRow,

@@ -12,8 +12,8 @@ use super::{Bind, Statement};
 /// The values of one input row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct InputRow {
-    /// The values by bind position, or by column number for a `COPY`. A bind that holds a list has
-    /// several values.
+    /// The values, keyed by bind position. For a `COPY`, the key is the column number. A bind that
+    /// holds a list has several values.
     pub(super) by_position: BTreeMap<usize, Vec<String>>,
 }
 
@@ -49,9 +49,9 @@ pub(super) fn rows(statement: &Statement) -> Vec<InputRow> {
     elements(statement)
 }
 
-/// Returns the rows of an insert that exactly duplicate an earlier row of the same insert. Returns
-/// nothing unless all rows were written. Rows that differ in any value are not duplicates, even for
-/// the same job.
+/// Returns the rows of an insert that exactly duplicate an earlier row of the same insert. Two rows
+/// of the same job are not duplicates if any value differs. If the server did not write every row,
+/// the result is empty.
 pub(super) fn duplicate_rows(statement: &Statement) -> Vec<InputRow> {
     let inserts = statement.sql.split(' ').next();
     let inserts = inserts.is_some_and(|verb| verb.eq_ignore_ascii_case("insert"));
@@ -71,7 +71,8 @@ pub(super) fn duplicate_rows(statement: &Statement) -> Vec<InputRow> {
         .collect()
 }
 
-/// Returns the complete values of each row, or `None` for a row with a computed value.
+/// Returns all values of each row. The entry is `None` if the row contains an SQL expression, whose
+/// value is unknown.
 fn complete_rows(statement: &Statement) -> Vec<Option<Vec<Bind>>> {
     if let Some(copied) = &statement.copied {
         return copied.rows.iter().cloned().map(Some).collect();
@@ -104,7 +105,8 @@ fn complete_rows(statement: &Statement) -> Vec<Option<Vec<Bind>>> {
     (0..lists.first().map_or(0, Vec::len)).map(row).collect()
 }
 
-/// Returns one row for each tuple. Each column is keyed by its bind position in the first tuple.
+/// Returns one row for each `VALUES` tuple. Every row uses the bind positions of the first tuple.
+/// For example, in `values ($1, $2), ($3, $4)`, the second row stores `$3` at position 1.
 fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<InputRow> {
     let cell = |cell: &Cell| match cell {
         Cell::Parameter(number) => bind(statement, *number).map(texts).unwrap_or_default(),
@@ -131,8 +133,8 @@ fn tuples(statement: &Statement, values: &[Vec<Cell>]) -> Vec<InputRow> {
                 let texts = tuple.get(column).map(cell).unwrap_or_default();
                 by_position.insert(position, texts);
             }
-            // Binds outside the `VALUES` list apply to every row. Other binds in the tuple keep
-            // their own position.
+            // Binds outside the `VALUES` list apply to every row. Also store this tuple's binds
+            // under their real positions, unless the first tuple already uses those positions.
             by_position.extend(outside.iter().cloned());
             let others = parameters(tuple).filter(|position| !columns.contains(position));
             by_position.extend(others.filter_map(bind_values));
@@ -149,8 +151,8 @@ fn parameters(tuple: &[Cell]) -> impl Iterator<Item = usize> {
     })
 }
 
-/// Returns one row per element if the statement unnests lists of equal length, or else a single
-/// row.
+/// Returns one row per list element if the statement unnests lists of equal length. Otherwise
+/// returns a single row.
 fn elements(statement: &Statement) -> Vec<InputRow> {
     let single_row = || vec![InputRow::new(statement.binds.iter().map(texts))];
     if !statement.sql.expands_arrays() {
@@ -190,7 +192,7 @@ fn texts(bind: &Bind) -> Vec<String> {
     }
 }
 
-/// Returns the value itself and, for a list or an object, the scalars in it.
+/// Returns `text` itself. If `text` is a list or a JSON object, also returns the scalars in it.
 fn parts(text: &str) -> Vec<String> {
     let mut parts = vec![text.to_owned()];
     if let Some(json) = json(text) {
@@ -313,7 +315,8 @@ mod tests {
         assert_eq!(at(&statement, 2), [["p"], ["q"], ["x"]]);
     }
 
-    /// Guards against cubic complexity, which would take hours here.
+    /// Checks that the run time is not cubic in the number of tuples. If it were, this test would
+    /// take hours.
     #[test]
     fn handles_twenty_thousand_tuples() {
         let tuples = (0..20_000).map(|row| format!("(${}, ${})", 2 * row + 1, 2 * row + 2));

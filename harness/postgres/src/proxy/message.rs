@@ -109,7 +109,8 @@ impl<'a> Message<'a> {
 }
 
 fn target(body: &mut Body<'_>) -> Result<Target, MalformedPg> {
-    // The server rejects any letter other than `S` and `P`, so the fallback has no effect.
+    // The server rejects any letter other than `S` and `P`, so it is safe to treat other letters as
+    // `P`.
     Ok(if body.byte("the target")? == b'S' {
         Target::Statement
     } else {

@@ -1,7 +1,8 @@
 //! Tracks the prepared statements and portals of a session by name.
 //!
-//! Changes are applied as soon as the client requests them, so that later messages in the same
-//! segment can use the names. They are undone if the server rejects them.
+//! A *segment* is the batch of client messages in one round trip. Changes are applied as soon as
+//! the client requests them, so that later messages in the segment can use the new names. A change
+//! is undone if the server rejects it.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
@@ -19,8 +20,8 @@ use super::{Bind, Statement};
 pub(super) struct Prepared {
     pub(super) sql: Sql,
     pub(super) kind: StatementKind,
-    /// The OIDs of the parameter types. 0 means that the server infers the type and has not yet
-    /// described it to the client.
+    /// The OIDs of the parameter types. An OID is 0 if the client left the type unspecified and the
+    /// server has not reported it yet.
     pub(super) oids: Vec<u32>,
     /// The result columns, once the server has described them.
     columns: OnceLock<Columns>,
@@ -40,9 +41,10 @@ struct Portal {
 pub(super) struct Execution {
     pub(super) statement: Statement,
     pub(super) kind: StatementKind,
-    /// The portal, which may be executed in several parts.
+    /// The name of the portal. A client may execute a portal several times to fetch its rows in
+    /// batches.
     pub(super) portal: Option<Vec<u8>>,
-    /// The number of rows returned so far. A portal's command tag counts only its last part.
+    /// The number of rows returned so far. The server's command tag counts only the last batch.
     pub(super) returned: u64,
     /// The result columns, if known.
     pub(super) columns: Option<Columns>,
@@ -83,7 +85,7 @@ impl Execution {
         Self::new(Statement::new(label, binds), StatementKind::Plain)
     }
 
-    /// Resolves an `EXECUTE` to the prepared statement with these arguments.
+    /// Returns the execution of `prepared` with the `arguments` of an SQL `EXECUTE` statement.
     fn resolve_execute(&self, prepared: &Prepared, arguments: &[Cell]) -> Self {
         let binds = arguments
             .iter()
@@ -113,7 +115,8 @@ impl Execution {
 pub(super) struct SessionNames {
     statements: HashMap<Vec<u8>, Arc<Prepared>>,
     portals: HashMap<Vec<u8>, Arc<Portal>>,
-    /// The undo log of the current segment. Each entry has the index of its step.
+    /// The undo log of the current segment. Each entry holds the index of the message that made the
+    /// change.
     undo: Vec<(usize, Undo)>,
 }
 
@@ -159,8 +162,8 @@ impl SessionNames {
     ) {
         let prepared = self.statements.get(statement).map_or_else(
             || {
-                // The server will reject this name, unless it was defined in a way that the proxy
-                // cannot see.
+                // The proxy does not know this name. The server will reject it, unless the
+                // statement was prepared on the server, for example in a function.
                 let sql = format!("(statement `{}`)", lossy(statement)).into();
                 Arc::new(Prepared {
                     sql,
@@ -204,7 +207,7 @@ impl SessionNames {
         }
     }
 
-    /// Resolves the execution of a portal.
+    /// Returns the statement and values that executing `portal` will run.
     pub(super) fn resolve_portal(&self, portal: &[u8]) -> Execution {
         let Some(Portal {
             prepared,
@@ -212,7 +215,8 @@ impl SessionNames {
             formats,
         }) = self.portals.get(portal).map(Arc::as_ref)
         else {
-            // Either a cursor that was opened in SQL, or a name that the server will reject.
+            // The portal is unknown. It is either a cursor that was opened in SQL, or a name that
+            // the server will reject.
             return Execution::unknown(format!("(portal `{}`)", lossy(portal)), Vec::new());
         };
         let execution = Execution {
@@ -228,8 +232,8 @@ impl SessionNames {
         self.resolve(execution, &HashMap::new())
     }
 
-    /// Resolves the statements of a simple query. One of them may prepare a statement that a later
-    /// one executes.
+    /// Returns the executions in a simple query. An `EXECUTE` may refer to a `PREPARE` earlier in
+    /// the same query.
     pub(super) fn resolve_simple_query<'a>(
         &self,
         statements: impl Iterator<Item = &'a str>,

@@ -1,4 +1,4 @@
-//! Excludes rows from the write count if a transaction inserts them and then removes them before it
+//! Corrects row counts when a transaction inserts rows and then removes them again before it
 //! commits.
 
 use std::collections::BTreeSet;
@@ -9,8 +9,8 @@ use rustc_hash::FxHashMap;
 use super::names::Execution;
 use super::{Bind, Statement};
 
-/// Sets an insert's row count to zero if a later statement removed its rows, or to `None` if that
-/// is uncertain.
+/// Sets an insert's row count to zero if a later statement removed its rows. If the rows may or may
+/// not have been removed, sets the count to `None`.
 pub(super) fn discount_removed_rows(executed: &mut [Execution]) {
     let mut inserts: FxHashMap<&str, Inserts<'_>> = FxHashMap::default();
     for Execution {
@@ -45,7 +45,8 @@ pub(super) fn discount_removed_rows(executed: &mut [Execution]) {
 #[derive(Default)]
 struct Inserts<'s> {
     fresh: Vec<&'s mut Statement>,
-    /// Inserts that were already followed by a delete. Another delete adds no information.
+    /// Inserts that were already followed by a delete. Later deletes do not change their row
+    /// counts.
     uncertain: Vec<&'s mut Statement>,
 }
 
@@ -80,7 +81,8 @@ mod tests {
     use super::*;
     use crate::proxy::Statement;
 
-    /// Returns the net row count of each statement, given its SQL, binds and reported count.
+    /// Returns the corrected row count of each statement. Each input holds the SQL, the binds and
+    /// the count that the server reported.
     fn written(statements: &[(&str, &[&str], u64)]) -> Vec<Option<u64>> {
         let mut executed: Vec<_> = statements
             .iter()

@@ -1,4 +1,5 @@
-//! Tracks one round trip: the steps that a segment requests and the progress of the reply.
+//! Tracks one round trip. The client sends a batch of messages, called a *segment*. Each message
+//! that needs a response is a *step*, and the server responds to the steps in order.
 
 #[cfg(test)]
 mod tests;
@@ -29,7 +30,7 @@ pub(super) struct PgSession {
     /// Whether the server is skipping all messages up to the next `Sync`.
     pub(super) skipping: bool,
     pub(super) prepared: PreparedTransactions,
-    /// The session's database, if it is not the declared one.
+    /// The session's database, if it differs from the database in the manifest.
     pub(super) other_database: Option<String>,
     pub(super) rows: RowHandling,
     /// Whether `standard_conforming_strings` is off.
@@ -41,9 +42,9 @@ pub(super) struct PgSession {
 pub(super) enum RowHandling {
     #[default]
     Ignored,
-    /// Their values are parsed.
+    /// The rows are parsed.
     Parsed,
-    /// Their values are parsed and also stored with each statement.
+    /// The rows are parsed and also stored with each statement.
     Kept,
 }
 
@@ -104,12 +105,12 @@ pub(super) enum Progress {
 #[derive(Debug)]
 pub(super) struct RoundTrip {
     pub(super) end: SegmentEnd,
-    /// The steps that have no response yet. `answered` is the index of the first one.
+    /// The steps that have no response yet. `answered` counts the steps before them.
     steps: VecDeque<Step>,
     answered: usize,
     /// The statements that the transaction executed before this round trip.
     earlier: Statements,
-    /// The tag that completes each step, for building a fake success reply.
+    /// The tag of the frame that completes each step. Used to build a fake success reply.
     response_tags: Vec<u8>,
     tags: Vec<String>,
     error: Option<PgError>,
@@ -126,7 +127,7 @@ pub(super) struct RoundTrip {
 }
 
 impl RoundTrip {
-    /// Resolves a segment's messages against the session.
+    /// Starts a round trip. Looks up the segment's statement and portal names in `session`.
     pub(super) fn begin(segment: &Segment, session: &mut PgSession) -> Result<Self, MalformedPg> {
         let earlier = session.transaction.statements();
         let names = &mut session.names;
@@ -251,7 +252,8 @@ impl RoundTrip {
         })
     }
 
-    /// Extends the round trip to include a `Sync` that would otherwise be separate.
+    /// Adds a `Sync` to this round trip. Without this, the `Sync` would start a round trip of its
+    /// own.
     pub(super) fn extend_to_sync(&mut self) {
         self.end = SegmentEnd::Sync;
         self.steps.push_back(Step::Sync);
@@ -289,7 +291,8 @@ impl RoundTrip {
         self.is_complete
     }
 
-    /// Returns the summary that the table watcher needs, and moves the returned values into it.
+    /// Returns a summary of the reply for tracking queue tables. The returned values are moved into
+    /// the summary.
     pub(super) fn take_summary(&mut self) -> ReplySummary {
         let status = self.status.unwrap_or(TransactionStatus::Open);
         ReplySummary {
@@ -303,8 +306,8 @@ impl RoundTrip {
         self.error.as_ref()
     }
 
-    /// Returns the completed reply. No status is sent between `Flush` and `Sync`, so the implicit
-    /// transaction counts as open.
+    /// Returns the completed reply. After a `Flush`, the server sends no transaction status. The
+    /// transaction then counts as open, or as failed if there was an error.
     pub(super) fn reply(&self) -> PgReply {
         let unreported = if self.error.is_some() {
             TransactionStatus::Failed

@@ -1,4 +1,4 @@
-//! Derives IDs and stage hits from a call's effects on queue tables.
+//! Finds the IDs in the queue rows that a call changed, and the stages that those changes reach.
 
 use rehearsal_manifest::{Pattern, RowChange, Stage};
 use rehearsal_proxy::call::{IdCandidate, Item, QueueEffect, Reply, Subject};
@@ -7,7 +7,7 @@ use super::PgReply;
 use super::subject::captured_columns;
 use crate::proxy::table;
 
-/// Returns the item that a queue effect refers to, if it has one.
+/// Returns the queue row that `effect` refers to, if any.
 fn item(effect: &QueueEffect) -> Option<&Item> {
     match effect {
         QueueEffect::Sent(item)
@@ -32,7 +32,8 @@ fn item_ids(item: &Item) -> Vec<IdCandidate> {
     ids
 }
 
-/// Returns a subject for each row change that matches the pattern, or `None` if none matches.
+/// Returns the IDs and captured values of each row change that matches `pattern`. Returns `None` if
+/// no change matches.
 pub(super) fn matching_rows(
     stage: &Stage,
     pattern: &Pattern,

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use super::frame::{self, HEADER_LEN, MalformedPg};
 use super::message::Message;
 
-/// A run of client messages, up to and including one that requests a response.
+/// A sequence of client messages that ends with a message that asks the server to respond.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Segment {
     pub(super) bytes: Bytes,

@@ -1,4 +1,4 @@
-//! Finds the values that a statement writes to, or compares with, a sensitive column.
+//! Finds the values in a statement that belong to a sensitive column, so that they can be masked.
 
 use rehearsal_core::sql::{Lexer, Token};
 
@@ -7,8 +7,8 @@ use super::{Bind, Statement};
 /// Keywords that end the expression after `column =`.
 const CLAUSES: [&str; 7] = ["and", "or", "where", "from", "returning", "order", "limit"];
 
-/// Returns the bind values and literals that may belong to `column`, which is `table.column` or a
-/// bare column name. For an insert without a column list, this is all of its values.
+/// Returns the bind values and literals that may belong to `column`. The name can be qualified, as
+/// in `table.column`. If an insert has no column list, all of its values are returned.
 pub(super) fn values(statement: &Statement, column: &str) -> Vec<String> {
     let mut parts = column.rsplit('.');
     let (column, table) = (parts.next().unwrap_or_default(), parts.next());
@@ -108,8 +108,8 @@ fn list<'t, 'a>(tokens: &mut &'t [Token<'a>]) -> Option<Vec<&'t [Token<'a>]>> {
     close.is_symbol(")").then_some(items)
 }
 
-/// Returns the tokens that an insert puts into `column`, or all tokens if that cannot be
-/// determined.
+/// Returns the tokens that an insert puts into `column`. If the column's position is unknown,
+/// returns all tokens.
 fn inserted<'t, 'a>(tokens: &'t [Token<'a>], column: &str) -> Vec<&'t Token<'a>> {
     let by_position = || {
         let is_source = |token: &Token<'_>| token.is("values") || token.is("select");

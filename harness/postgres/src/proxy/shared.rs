@@ -27,7 +27,7 @@ impl DatabaseState {
         }
     }
 
-    /// Returns a session's database if it is not the declared one.
+    /// Returns `database` if it differs from the database in the manifest.
     pub(super) fn other_database(&self, database: Option<String>) -> Option<String> {
         database.filter(|name| {
             self.database
@@ -37,8 +37,8 @@ impl DatabaseState {
     }
 }
 
-/// Prepared transactions by identifier. Any session can commit one, even after the process that
-/// prepared it has exited.
+/// Prepared transactions by identifier. Any session can commit a prepared transaction, even after
+/// the process that prepared it has exited.
 #[derive(Clone, Debug, Default)]
 pub struct PreparedTransactions(Arc<Mutex<BTreeMap<String, Vec<Statement>>>>);
 

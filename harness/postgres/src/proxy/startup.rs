@@ -1,4 +1,6 @@
 //! Handles the start of a connection: encryption requests, cancel requests and the startup packet.
+//!
+//! If the client's process is being killed, its *gate* is closed and nothing is forwarded.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -68,11 +70,12 @@ impl Drop for CancelKeyGuard {
 enum StartupRequest {
     /// A session, with the complete startup packet.
     Session(Bytes),
-    /// A request to cancel the current statement of the connection with this key.
+    /// A request to cancel a running statement. `key` identifies the connection that runs it.
     Cancel { packet: Bytes, key: Bytes },
 }
 
-/// Serves a client connection until both sides have closed. Returns the reason that it ended.
+/// Serves a connection until both the client and the server have closed it. Returns the reason that
+/// it ended.
 pub(super) async fn serve(
     client: Stream,
     context: ConnectionContext,
@@ -109,7 +112,8 @@ pub(super) async fn serve(
     let upstream = match upstream {
         Ok(upstream) => upstream,
         Err(error) => {
-            // A reset is the closest equivalent to a refused connection.
+            // The proxy has already accepted the client, so it cannot refuse the connection. Reset
+            // it instead.
             let _ = client.stream.reset_on_close();
             return format!("cannot connect to the dependency: {error}");
         }
@@ -231,7 +235,8 @@ fn check(version: u32, parameters: &[u8]) -> Result<(), MalformedPg> {
     Ok(())
 }
 
-/// Returns the database in a startup packet, which defaults to the user name.
+/// Returns the database name in a startup packet. If the packet has none, returns the user name, as
+/// the server does.
 fn database(parameters: &[u8]) -> Option<String> {
     let mut parameters = Body::new(b'0', parameters);
     let mut user = None;
@@ -248,7 +253,7 @@ fn database(parameters: &[u8]) -> Option<String> {
     user
 }
 
-/// Returns the first schema of the search path in a startup packet.
+/// Reads the search path from a startup packet and returns its first schema.
 fn schema(parameters: &[u8]) -> Option<String> {
     let mut parameters = Body::new(b'0', parameters);
     let mut path = None;

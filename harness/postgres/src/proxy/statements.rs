@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::Statement;
 
-/// A persistent list of statements in execution order. Cloning takes constant time, because every
-/// call in a transaction holds a clone.
+/// A linked list of statements in execution order. Every call in a transaction holds a
+/// clone, so cloning must take constant time.
 #[derive(Clone, Default)]
 pub struct Statements {
     last: Option<Arc<Link>>,

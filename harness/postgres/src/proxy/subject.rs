@@ -1,4 +1,7 @@
 //! Correlates SQL statements with messages and stages.
+//!
+//! A *subject* is a part of a call that belongs to at most one message, such as a statement or a
+//! row. It holds the IDs that identify the message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +35,8 @@ fn transaction_statements(request: &PgRequest) -> impl Iterator<Item = &Statemen
         .chain(&request.statements)
 }
 
-/// Returns whether the request mentions the table of this queue, or of any queue if it is `None`.
+/// Returns whether the request mentions the table of `queue`. If `queue` is `None`, any queue table
+/// counts.
 fn mentions_queue(request: &PgRequest, context: CallContext<'_>, queue: Option<&str>) -> bool {
     let declared = context.manifest.dependencies.get(context.dependency);
     let Some(PgConfig { queues }) = declared.and_then(|declared| declared.config.get()) else {
@@ -83,8 +87,8 @@ impl Correlate for PgRequest {
         }
     }
 
-    /// Adds the IDs of affected queue rows, which do not appear in the SQL if a function changed
-    /// them.
+    /// Adds the IDs of the queue rows that the call changed. If a function changed the rows, their
+    /// IDs do not appear in the SQL.
     fn subjects_after(
         &self,
         manifest: &Manifest,
@@ -160,7 +164,7 @@ impl Correlate for PgRequest {
     }
 }
 
-/// Returns the subjects of the statements that contain `text`, or `None` if there are none.
+/// Returns the subjects of the statements that contain `text`, or `None` if no statement does.
 fn statement_subjects(
     context: CallContext<'_>,
     stage: &Stage,
@@ -174,8 +178,9 @@ fn statement_subjects(
     (!matching.is_empty()).then(|| subjects(context, stage, &matching))
 }
 
-/// Returns the subjects of the statements in a transaction that contain `text` and wrote something,
-/// or `None` if there are none. They inherit the IDs of the whole transaction as a fallback.
+/// Finds the statements in a transaction that contain `text` and wrote something. Returns their
+/// subjects, or `None` if there is no such statement. A subject without an ID falls back to the IDs
+/// of the whole transaction.
 fn transaction_subjects(
     context: CallContext<'_>,
     stage: &Stage,
@@ -196,9 +201,11 @@ fn transaction_subjects(
     for (statement, effect) in matching.iter().zip(effects) {
         let mut subjects = subjects_of(context, stage, statement, &common);
         let rows = subjects.len();
-        // If some rows have IDs, the other rows belong to no message and inherit nothing.
+        // If some rows have their own IDs, a row without an ID belongs to no message. It must not
+        // inherit the transaction's IDs.
         let has_row_ids = rows > 1 && subjects.iter().any(|subject| !subject.ids.is_empty());
-        // If the statement wrote fewer rows than it was given, it is unknown which ones it wrote.
+        // If the statement wrote only some of its input rows, the reply does not show which rows
+        // those were.
         let effect = match effect {
             Effect::Rows(written) if rows > 1 => {
                 if usize::try_from(written).is_ok_and(|written| written < rows) {
@@ -215,8 +222,8 @@ fn transaction_subjects(
             }
             subject.effect.clone_from(&effect);
         }
-        // Add duplicates only if the rows share one subject. Otherwise each duplicate already has
-        // its own.
+        // If one subject covers the whole statement, add a subject for each duplicate row.
+        // Otherwise every row already has its own subject.
         if rows == 1 {
             subjects.extend(duplicate_subjects(context, statement, &subjects[0]));
         }
@@ -245,8 +252,8 @@ fn duplicate_subjects(
     rows.iter().map(subject).collect()
 }
 
-/// Returns the effect of a durable statement. Returns `None` if it does not contain `text`, or if
-/// it wrote nothing because of a conflict or a missing row.
+/// Returns what a committed statement wrote. Returns `None` if the statement does not contain
+/// `text`. Also returns `None` if it wrote no rows, for example because of a conflict.
 fn effect(statement: &Statement, text: &Sql) -> Option<Effect> {
     match (statement.sql.find(text)?, statement.row_count) {
         (Found::Main | Found::Unqualified, Some(0)) => None,
@@ -286,7 +293,8 @@ fn subjects(context: CallContext<'_>, stage: &Stage, statements: &[&Statement]) 
         .collect()
 }
 
-/// Returns the first value of each name that a stage captures from the statements.
+/// Returns the bind values that `stage` captures from the statements. If several statements provide
+/// the same name, the first value is used.
 fn common_captures(stage: &Stage, statements: &[&Statement]) -> Captured {
     let mut captured = Captured::new();
     for statement in statements {
@@ -299,8 +307,8 @@ fn common_captures(stage: &Stage, statements: &[&Statement]) -> Captured {
     captured
 }
 
-/// Returns one subject for the statement, or one per row if the stage captures values from several
-/// rows. A row's own values override those in `common`.
+/// Returns one subject for the whole statement. If `stage` captures values from several rows,
+/// returns one subject per row instead. A row's own values override the values in `common`.
 fn subjects_of(
     context: CallContext<'_>,
     stage: &Stage,
@@ -351,7 +359,7 @@ fn subjects_of(
         .collect()
 }
 
-/// Returns the captured columns of a stage that have a value.
+/// Returns the values of the columns that `stage` captures. Columns without a value are skipped.
 pub(super) fn captured_columns(
     stage: &Stage,
     value: impl Fn(&str) -> Option<String>,
@@ -371,7 +379,7 @@ fn captured_binds<'s>(stage: &'s Stage, statement: &Statement) -> Vec<(&'s Strin
     stage.capture.iter().filter_map(bind).collect()
 }
 
-/// Returns the first value of each of these binds.
+/// Returns the value of each bind in `binds`, taken from the first row that has a value for it.
 fn capture(binds: &[(&String, usize)], rows: &[InputRow]) -> Captured {
     let mut captured = Captured::new();
     for (name, position) in binds {

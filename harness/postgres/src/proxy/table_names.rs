@@ -15,7 +15,7 @@ pub(super) struct TableNames {
     schema: Option<String>,
     /// The value of `schema` at the start of the session.
     initial_schema: Option<String>,
-    /// The value to restore after a `SET LOCAL`, when the transaction ends.
+    /// The value of `schema` before a `SET LOCAL`. It is restored when the transaction ends.
     after_commit: Option<SavedSchema>,
 }
 
@@ -30,7 +30,8 @@ impl TableNames {
         self.initial_schema = schema;
     }
 
-    /// Returns the session's name resolution, or `None` if it is the default.
+    /// Returns the data needed to resolve table names in this session. Returns `None` if the
+    /// session has no temporary tables and uses the default search path.
     pub(super) fn resolution(&self) -> Option<NameScope<'_>> {
         if self.temporary.is_empty() && self.schema.is_none() {
             return None;

@@ -14,9 +14,10 @@ pub(super) struct Transaction {
     status: TransactionStatus,
     /// The statements that have not been rolled back, excluding transaction control statements.
     executed: Vec<Execution>,
-    /// The prefix of `executed` that was already shared with calls.
+    /// A copy of the first statements in `executed`, in a list that each call can clone cheaply.
     shared: Statements,
-    /// The indexes in `executed` of suspended portals.
+    /// The indexes in `executed` of suspended portals. A portal is suspended if the client has
+    /// fetched only some of its rows.
     suspended: Vec<usize>,
     savepoints: Vec<Savepoint>,
     tables: TableNames,
@@ -47,7 +48,7 @@ impl Default for Transaction {
 }
 
 impl Transaction {
-    /// Sets the first schema of the search path at the start of the session.
+    /// Records the schema that the session starts with, which is the first in its search path.
     pub(super) fn begin_session(&mut self, schema: Option<String>) {
         self.tables.begin(schema);
         self.tables_at_start.clone_from(&self.tables);
@@ -70,8 +71,8 @@ impl Transaction {
         self.status == TransactionStatus::Idle && !self.executed.is_empty()
     }
 
-    /// Returns whether these statements commit a transaction if they succeed. `ends_implicit` is
-    /// whether an implicit transaction ends after them.
+    /// Returns whether these statements commit a transaction if they succeed. Set `ends_implicit`
+    /// if an implicit transaction ends after the last statement.
     pub(super) fn commits<'a>(
         &self,
         kinds: impl Iterator<Item = &'a StatementKind>,
@@ -145,8 +146,8 @@ impl Transaction {
         }
     }
 
-    /// Records a partly executed portal. It has taken effect, but its command tag only comes at the
-    /// end.
+    /// Records that the client fetched some of a portal's rows. The statement has already taken
+    /// effect, but the server sends its command tag only after the last row.
     pub(super) fn suspended(&mut self, executed: Execution) {
         match self.find_suspended(&executed) {
             Some(earlier) => {
@@ -198,7 +199,7 @@ impl Transaction {
         self.executed.push(executed);
     }
 
-    /// Returns the suspended execution that this one continues.
+    /// Returns the earlier, suspended execution of the same portal as `executed`.
     fn find_suspended(&mut self, executed: &Execution) -> Option<&mut Execution> {
         let portal = executed.portal.as_ref()?;
         let mut indexes = self.suspended.iter().copied();
@@ -214,7 +215,7 @@ impl Transaction {
         self.suspended.retain(|&at| at < len);
     }
 
-    /// Handles `ReadyForQuery`. Appends the statements of a committed implicit transaction to
+    /// Handles `ReadyForQuery`. If an implicit transaction has committed, appends its statements to
     /// `durable`.
     pub(super) fn on_ready(
         &mut self,
@@ -232,8 +233,8 @@ impl Transaction {
         }
     }
 
-    /// Removes and returns the statements for `PREPARE TRANSACTION`, which detaches them from the
-    /// session.
+    /// Removes and returns the transaction's statements. Used for `PREPARE TRANSACTION`, after
+    /// which the transaction no longer belongs to this session.
     pub(super) fn take_prepared(&mut self) -> Vec<Statement> {
         self.commit().collect()
     }

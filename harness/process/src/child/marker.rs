@@ -1,11 +1,11 @@
 //! Tags a process and its descendants so that they can be found later.
 //!
-//! The marker is stored in the hard limit of `RLIMIT_RSS`, a limit that Linux does not enforce but
-//! preserves across fork and exec (see setrlimit(2)). The marker therefore survives even if a
-//! process leaves its session and clears its environment.
+//! The marker is a number that is stored as the hard limit of `RLIMIT_RSS`. Linux does not enforce
+//! this limit, but preserves it across fork and exec (see setrlimit(2)). The marker therefore
+//! survives even if a process leaves its session and clears its environment.
 //!
-//! Making the harness a subreaper is not enough. It would adopt orphans without knowing which
-//! process they came from, and would lose them if it were killed.
+//! Making the harness a subreaper is not enough. The harness would adopt orphans without knowing
+//! which process started them, and would lose track of them if it were killed itself.
 
 use std::fs;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,7 +20,7 @@ const LIMIT: &str = "Max resident set";
 const COUNTER_BITS: u32 = 20;
 const COUNTER_MASK: u64 = (1 << COUNTER_BITS) - 1;
 
-/// A hash of the run ID combined with a counter. The hash is the same in every build.
+/// A hash of the run ID combined with a counter. The hash function is stable across builds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Marker(u64);
 
@@ -44,9 +44,11 @@ impl Marker {
         Self((1 << 62) | ((hash >> 2) & !COUNTER_MASK))
     }
 
-    /// Marks the current process and its future descendants. Only makes system calls.
+    /// Marks the current process and its future descendants. This only makes system calls, so it is
+    /// safe to call between `clone` and `exec`.
     ///
-    /// If a lower hard limit is already set, only root can raise it, so the marker is skipped.
+    /// Only root can raise a hard limit. For other users, this does nothing if a lower limit is
+    /// already set.
     pub(crate) fn apply(self) {
         let _ = crate::kernel::limit_resident_set(self.0);
     }

@@ -5,8 +5,8 @@
 //! exits.
 //!
 //! The child shares the harness's memory until `exec`. `posix_spawn` does the same, but cannot set
-//! resource limits or the parent-death signal. A `fork` would copy the page tables and cause extra
-//! page faults, which gets slower with every running rehearsal.
+//! resource limits or the parent-death signal. `fork` would copy the page tables and cause extra
+//! page faults, and that cost grows with the number of running rehearsals.
 
 #![expect(unsafe_code, reason = "setting up a child before `exec` requires it")]
 
@@ -64,7 +64,7 @@ pub(crate) struct Launch {
     pub(crate) isolation: Isolation,
 }
 
-/// The way a process is isolated from the harness and tied to its lifetime.
+/// How a process is isolated from the harness, and whether it outlives the harness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Isolation {
     /// A new process group. The process is killed when the thread that started it exits.
@@ -93,7 +93,7 @@ impl Launch {
             let _ = nix::unistd::write(&failure_writer, &(error as i32).to_ne_bytes());
         };
         let mut stack = vec![0; STACK_SIZE + size_of_val(exec.arguments.pointers.as_slice())];
-        // A process of another user must never have access to the harness's memory.
+        // A process that runs as another user must never have access to the harness's memory.
         let shares_memory = self.account.is_none();
         // The harness's signal handlers must not run in the child.
         let unblocked = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
@@ -135,8 +135,8 @@ impl Launch {
             setpgid(Pid::from_raw(0), Pid::from_raw(0))?;
             kernel::die_with_parent()?;
         }
-        // The harness may have exited before the parent-death signal was set. A process in a new
-        // namespace cannot detect this, so the watchdog covers that case.
+        // Check whether the harness exited before the parent-death signal was set. A process in a
+        // new PID namespace cannot see its parent, so the watchdog process kills it instead.
         if self.isolation == Isolation::Group && getppid() != harness {
             return Err(Errno::ESRCH);
         }
@@ -231,8 +231,8 @@ fn c_string(text: impl AsRef<OsStr>) -> io::Result<CString> {
 
 /// Resets signal dispositions and disables core dumps. Runs in the child.
 ///
-/// Signals that the harness ignores, for example under `nohup`, must still reach the process. A
-/// core dump would delay its exit.
+/// Ignored signals are inherited, so without the reset, a signal that the harness ignores (as under
+/// `nohup`) would not reach the child. Core dumps are disabled because they delay the exit.
 fn reset_inherited_state() -> nix::Result<()> {
     for number in Signal::iterator() {
         // SAFETY: the default disposition runs no handler. The call fails harmlessly for SIGKILL
@@ -247,14 +247,14 @@ fn reset_inherited_state() -> nix::Result<()> {
 /// Makes allocations beyond the limit fail. Runs in the child.
 ///
 /// This limits writable memory instead of address space, because many runtimes reserve far more
-/// than they use.
+/// address space than they use.
 fn limit_memory(limit: u64) -> nix::Result<()> {
     let (_, hard) = getrlimit(Resource::RLIMIT_DATA)?;
     setrlimit(Resource::RLIMIT_DATA, hard.min(limit), hard.min(limit))
 }
 
-/// Restores the default SIGCHLD disposition. While it is ignored, the kernel discards exit statuses
-/// and reuses PIDs immediately.
+/// Restores the default SIGCHLD disposition. While SIGCHLD is ignored, the kernel discards exit
+/// statuses and reuses PIDs immediately.
 fn restore_sigchld() -> io::Result<()> {
     let status = fs::read_to_string("/proc/self/status")?;
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -262,7 +262,8 @@ fn restore_sigchld() -> io::Result<()> {
         .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
         .unwrap_or(0);
     if ignored & (1 << (Signal::SIGCHLD as u64 - 1)) != 0 {
-        // SAFETY: the default disposition runs no handler, and the signal had none to replace.
+        // SAFETY: the default disposition runs no handler. The signal was ignored, so no existing
+        // handler is replaced.
         unsafe { signal(Signal::SIGCHLD, SigHandler::SigDfl) }?;
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! Placeholders for builds without the `containers` feature. They return errors that explain how to
-//! enable it.
+//! Fallbacks for builds without the `containers` feature. They return errors that explain how to
+//! enable the feature.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -9,8 +9,8 @@ use super::{Registry, Variables};
 
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error(
-    "this `rehearse` was built without container support; rebuild it with the `containers` \
-     feature, or use `--driver processes` and `provide: embedded`"
+    "`rehearse` was built without container support; rebuild it with the `containers` feature, \
+     or use `--driver processes` and `provide: embedded`"
 )]
 pub struct EngineError;
 

@@ -1,7 +1,7 @@
 //! Allocates the IP addresses of a container network.
 //!
-//! The engine's own allocator would give the address of a partitioned process to the next
-//! container.
+//! A partitioned container is disconnected from the network, so the engine's own allocator would
+//! give its address to the next container. This pool keeps the address reserved.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
@@ -19,7 +19,8 @@ pub(super) struct AddressPool {
 }
 
 impl AddressPool {
-    /// Creates a pool for a subnet such as `172.18.0.0/16`. Returns `None` unless it is valid IPv4.
+    /// Creates a pool for a subnet such as `172.18.0.0/16`. Returns `None` if the subnet or the
+    /// gateway is not valid IPv4.
     pub(super) fn new(subnet: &str, gateway: IpAddr) -> Option<Self> {
         let IpAddr::V4(gateway) = gateway else {
             return None;
@@ -38,8 +39,8 @@ impl AddressPool {
 
     /// Allocates an address, or returns `None` if all are in use.
     ///
-    /// Released addresses are reused last, so that a new owner is unlikely to be confused with the
-    /// previous one.
+    /// Released addresses are reused last, so that a new container is unlikely to be mistaken for
+    /// the previous user of its address.
     pub(super) fn allocate(&mut self) -> Option<Ipv4Addr> {
         if Ipv4Addr::from(self.next) == self.gateway {
             self.next += 1;

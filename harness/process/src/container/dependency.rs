@@ -54,7 +54,7 @@ pub struct DependencyContainer {
     pause: Mutex<Option<PauseContainer>>,
     address: SocketAddr,
     volumes: Vec<String>,
-    /// The task that copies the container's output, and how much was copied before the last
+    /// The task that copies the container's output, and the number of bytes copied before the last
     /// restart.
     output: tokio::sync::Mutex<Output>,
 }
@@ -196,8 +196,8 @@ impl DependencyContainer {
         }
     }
 
-    /// Resumes the container, and blocks until the engine responds. Does nothing if it is not
-    /// suspended.
+    /// Resumes the container and blocks until the engine responds. Does nothing if the container is
+    /// not suspended.
     pub fn unpause(&self) {
         let _ = blocking(self.engine.host(), async |docker| {
             docker.unpause_container(&self.container).await
@@ -259,7 +259,8 @@ impl DependencyContainer {
     }
 }
 
-/// Creates a labeled volume for each path where the image declares an anonymous one.
+/// Creates a volume for each `VOLUME` path of the image. Anonymous volumes would have no labels, so
+/// cleanup could not find them.
 async fn create_volumes(
     engine: &Engine,
     options: &ContainerOptions,

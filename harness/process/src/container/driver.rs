@@ -1,4 +1,7 @@
-//! The `containers` driver. It creates one network per run and one pause container per placement.
+//! The `containers` driver, which creates one network per run.
+//!
+//! Each process instance gets a *pause container*: an idle container that keeps the instance's
+//! network address while the process restarts.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -96,7 +96,8 @@ impl Engine {
         &self.registry
     }
 
-    /// Returns a function that converts an API error from the given action into an [`EngineError`].
+    /// Returns a function that converts an API error into an [`EngineError`]. `action` describes
+    /// the failed request.
     pub(super) fn request_error(&self, action: &str) -> impl Fn(ApiError) -> EngineError {
         let (host, action) = (self.host.clone(), action.to_owned());
         move |error| EngineError::from_api(&host, &action, &error)
@@ -137,9 +138,11 @@ impl Engine {
     /// Makes `testcontainers` use the engine's API version.
     ///
     /// The `testcontainers` client defaults to the newest version, which older engines reject. The
-    /// client is also dropped with the last container handle, which loses the negotiated version.
-    /// This function starts a throwaway container, negotiates the version during the start, and
-    /// returns the handle to keep the client alive.
+    /// client only lives as long as some container handle exists, and the negotiated version is
+    /// lost with it.
+    ///
+    /// This function therefore starts a throwaway container and negotiates the version during the
+    /// start. Keeping the returned handle keeps the client alive.
     async fn anchor(&self) -> Result<ContainerAsync<GenericImage>, EngineError> {
         let name = self.labels.name("anchor");
         let (repository, tag) = image::split(Image::Process.name());
@@ -170,7 +173,8 @@ impl Engine {
 /// Keeps the `testcontainers` client alive.
 static ANCHOR: OnceCell<ContainerAsync<GenericImage>> = OnceCell::const_new();
 
-/// Negotiates the API version on another thread, because the caller is inside an async poll.
+/// Negotiates the API version. This uses another thread, because the caller is a synchronous
+/// callback inside an async task and cannot await.
 fn negotiate_version() {
     let request = || {
         let runtime = tokio::runtime::Builder::new_current_thread()

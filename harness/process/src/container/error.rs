@@ -23,7 +23,7 @@ pub enum EngineError {
     PermissionDenied { host: String },
     #[error(
         "the container engine at {host} has API version {version}, but {required} (Docker 20.10) \
-         is required; upgrade it, {WITHOUT_CONTAINERS}"
+         is required; upgrade the engine, {WITHOUT_CONTAINERS}"
     )]
     TooOld {
         host: String,
@@ -37,7 +37,7 @@ pub enum EngineError {
     Remote { host: String },
     /// A user-specified image is missing and cannot be pulled.
     #[error(
-        "cannot pull image `{image}` ({reason}); check its name, pull or build it manually, {WITHOUT_CONTAINERS}"
+        "cannot pull image `{image}` ({reason}); check the name or build the image manually, {WITHOUT_CONTAINERS}"
     )]
     NoImage { image: String, reason: String },
     /// A built-in image could not be built.

@@ -32,7 +32,8 @@ pub enum Image {
     Process,
     /// A PostgreSQL server.
     Postgres,
-    /// The embedded SQS server: the path of the `rehearse` binary and the image name.
+    /// The embedded SQS server. The fields are the path of the `rehearse` binary and the image
+    /// name.
     Queue(PathBuf, String),
     /// A user-specified image.
     Named(String),
@@ -87,8 +88,8 @@ impl Image {
         }
     }
 
-    /// Returns whether this is an outdated built-in image that has a run's label. Containers would
-    /// inherit that label, so the image must be rebuilt.
+    /// Returns whether this is a built-in image that still has the label of an earlier run.
+    /// Containers would inherit that label, so the image must be rebuilt.
     fn has_stale_labels(&self, image: &ImageInspect) -> bool {
         let labels = image
             .config
@@ -180,8 +181,9 @@ async fn pull(engine: &Engine, name: &str) -> Result<(), EngineError> {
     })
 }
 
-/// Splits an image reference into name and tag, which defaults to `latest`. A registry port stays
-/// in the name, and a digest is split at its colon.
+/// Splits an image reference into name and tag. The tag defaults to `latest`.
+///
+/// A registry port stays in the name. `app@sha256:abc` becomes `app@sha256` and `abc`.
 pub(super) fn split(image: &str) -> (String, String) {
     match image.rsplit_once(':') {
         Some((name, tag)) if !tag.contains('/') => (name.to_owned(), tag.to_owned()),

@@ -37,8 +37,8 @@ use crate::variables::RUN_ID_VARIABLE;
 
 /// The directory where a host program is mounted in the container.
 const PROGRAM_DIRECTORY: &str = "/program";
-/// The interval for polling whether the process is suspended. `wait` cannot report suspension,
-/// because the process is not a child of the harness.
+/// How often to check whether the process is suspended. Polling is needed because `wait` only works
+/// for children of the harness.
 const POLL_INTERVAL: Duration = Duration::from_millis(4);
 /// The time to wait for SIGSTOP to take effect. An uninterruptible system call can delay it.
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);
@@ -51,7 +51,8 @@ const DESCENDANT_KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The engine reports an exit by signal N as this value plus N.
 const SIGNAL_EXIT_BASE: i64 = 128;
 
-/// Starts an incarnation in the namespaces of a pause container.
+/// Starts an incarnation in the namespaces of `pause`, the idle container that holds its network
+/// address.
 pub(super) async fn start(
     engine: &Engine,
     tasks: &TaskTracker,
@@ -109,7 +110,8 @@ pub(super) async fn start(
     Ok(child)
 }
 
-/// Returns the program's path in the container, and a bind mount if it comes from the host.
+/// Returns the program's path in the container. If the program is a file on the host, also returns
+/// the bind mount for it.
 fn program(
     spec: &ProcessSpec,
     settings: &ContainerSettings,
@@ -159,10 +161,11 @@ fn request(
         .with_host_config_modifier(move |host| {
             host.network_mode = Some(pause_namespace.clone());
             if is_built_in_image {
-                // Share the PID namespace, because PID 1 ignores signals that it does not handle.
+                // Share the pause container's PID namespace. Otherwise the process would be PID 1
+                // and would ignore signals that it does not handle.
                 host.pid_mode = Some(pause_namespace.clone());
-                // Skipping the IPC mount and the seccomp filter cuts startup time by a third. The
-                // program has neither when it runs on the host.
+                // Sharing the IPC namespace and disabling seccomp cuts startup time by a third. The
+                // program is not isolated in these ways on the host either.
                 host.ipc_mode = Some(pause_namespace.clone());
                 host.security_opt = Some(vec!["seccomp=unconfined".to_owned()]);
             }
@@ -210,8 +213,8 @@ struct HostProcess {
 }
 
 impl HostProcess {
-    /// Returns the process if it is visible and belongs to the container. The engine may run in
-    /// another PID namespace.
+    /// Returns the process if it is visible and belongs to the container. The check is needed
+    /// because the engine may report a PID from another PID namespace.
     fn find(pid: i32, container: &str) -> Option<Self> {
         let pid = Pid::from_raw(pid);
         // Open the handle before checking, so that the PID cannot be reused in between.
@@ -261,8 +264,8 @@ impl Control for ContainerControl {
 }
 
 impl ContainerControl {
-    /// Suspends the process and its descendants, parents first. Suspending a child between `vfork`
-    /// and `exec` would keep its parent from ever stopping.
+    /// Suspends the process and its descendants, parents first. If a child were suspended between
+    /// `vfork` and `exec`, its parent would stay blocked in `vfork` and could never stop.
     fn stop(&self, process: &HostProcess) -> Result<(), Errno> {
         self.signal_directly(process, Signal::SIGSTOP)?;
         let mut stopped = vec![process.pid];
@@ -344,7 +347,7 @@ impl Watcher {
         self.engine.remove_container(&self.container).await;
     }
 
-    /// Kills the container's remaining processes sooner than the engine would.
+    /// Kills the container's remaining processes without waiting for the engine to do so.
     async fn kill_descendants(&self) {
         let (container, started) = (self.container.clone(), self.shared.started);
         let kill_all = move || {

@@ -7,8 +7,8 @@ use rehearsal_core::ids::RunId;
 
 /// The ID of the run that created the resource.
 pub(super) const RUN: &str = "rehearsal.run";
-/// The directory that holds the records of all runs. It tells our resources apart from those of
-/// other users or machines that share the engine.
+/// The directory where the harness keeps the cleanup records of its runs. This label distinguishes
+/// our resources from those of other users or machines that share the engine.
 pub(super) const RECORDS: &str = "rehearsal.records";
 /// The purpose of the resource, such as `process` or `data`.
 pub(super) const PART: &str = "rehearsal.part";
@@ -21,7 +21,7 @@ pub(super) struct Labels {
 }
 
 impl Labels {
-    /// Creates the labels for a run whose record is in `directory`.
+    /// Creates the labels for a run whose cleanup record is in `directory`.
     pub(super) fn new(run: &RunId, directory: &Path) -> Self {
         let records = directory.parent().unwrap_or(directory);
         Self {

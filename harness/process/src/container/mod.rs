@@ -10,14 +10,16 @@
 //!    worker-1#2      api-1#1       shares that endpoint, one incarnation at a time
 //! ```
 //!
-//! As in Kubernetes, a *pause container* does nothing but hold a network namespace open. Creating a
-//! network endpoint takes three times as long as starting a process, so pause containers are reused
-//! for the whole run. They also keep a process's address stable across restarts, and let the kernel
-//! close its connections when it is killed. If the network went away with the process, its peers
-//! would never see the connections close.
+//! As in Kubernetes, a *pause container* does nothing but hold a network namespace open. This has
+//! three benefits:
 //!
-//! Every resource has the run ID in both a label and its name. Cleanup only touches resources that
-//! have both, and only for runs that have a record on disk.
+//! - Network endpoints can be reused. Creating one takes three times as long as starting a process.
+//! - A process keeps its address across restarts.
+//! - When a process is killed, the kernel can still close its connections. If the network
+//!   disappeared with the process, its peers would never see the connections close.
+//!
+//! Every resource has the run ID in a label and in its name. Cleanup only removes a resource if
+//! both match a run that has a cleanup record on disk.
 
 mod addresses;
 mod dependency;

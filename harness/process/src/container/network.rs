@@ -8,7 +8,7 @@ use testcontainers::bollard::query_parameters::InspectNetworkOptions;
 use super::engine::Engine;
 use super::error::{EngineError, has_status};
 
-/// The number of subnets to try if concurrent runs keep taking them first.
+/// The maximum number of subnets to try. A concurrent run can take a free subnet first.
 const MAX_ATTEMPTS: u32 = 20;
 
 /// An internal network, from which only the host is reachable.
@@ -22,8 +22,8 @@ pub(super) struct Network {
 }
 
 impl Network {
-    /// Creates the network. It has an explicit subnet, because containers cannot request a fixed
-    /// address otherwise.
+    /// Creates the network. The subnet is set explicitly, because otherwise containers cannot
+    /// request a fixed address.
     pub(super) async fn create(engine: &Engine, part: &str) -> Result<Self, EngineError> {
         let name = engine.labels.name(part);
         for _ in 0..MAX_ATTEMPTS {
@@ -93,8 +93,8 @@ fn request(
     }
 }
 
-/// Finds a free subnet by creating a temporary network, because the engine knows which subnets and
-/// host routes are in use.
+/// Finds a free subnet by creating a temporary network and reading the subnet that the engine
+/// chose. The engine knows which subnets and host routes are in use.
 async fn find_free_subnet(
     engine: &Engine,
     name: &str,

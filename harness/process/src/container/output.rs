@@ -25,8 +25,10 @@ fn skip_copied<'p>(chunk: &'p [u8], copied: u64, seen: &mut u64) -> &'p [u8] {
     &chunk[usize::try_from(before).unwrap_or(chunk.len())..]
 }
 
-/// Copies a container's output to its logs until it exits. Skips the `copied` bytes, because the
-/// engine replays the output from before a restart.
+/// Copies a container's output to its logs until the container exits.
+///
+/// After a restart, the engine sends the earlier output again. `copied` is the number of bytes to
+/// skip.
 pub(super) fn pump(
     engine: &Engine,
     id: &str,

@@ -35,8 +35,8 @@ struct PoolInner {
     addresses: Mutex<AddressPool>,
     idle: Mutex<Vec<Endpoint>>,
     retiring: tokio_util::task::TaskTracker,
-    /// Held while a container joins or leaves the network. If both happen at once, Docker 20.10 can
-    /// miscount the endpoints and then never removes the network.
+    /// Held while a container joins or leaves the network. If a join and a leave overlap, Docker
+    /// 20.10 can miscount the endpoints and then refuses to remove the network.
     membership_lock: tokio::sync::Mutex<()>,
 }
 
@@ -47,7 +47,7 @@ pub(super) struct PauseContainer {
     /// `None` only during `drop`.
     endpoint: Option<Endpoint>,
     partitioned: tokio::sync::Mutex<bool>,
-    /// Whether the container has ever been partitioned. If so, it is not reused.
+    /// Whether the container has ever been partitioned. Such a container is not reused.
     was_partitioned: std::sync::atomic::AtomicBool,
 }
 

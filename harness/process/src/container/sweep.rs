@@ -1,7 +1,8 @@
 //! Removes a run's containers, networks and volumes. The public functions are blocking.
 //!
 //! A label alone does not prove ownership, because containers inherit the labels of their image. A
-//! resource is only removed if it has the labels and the name prefix of a run that has a record.
+//! resource is therefore only removed if its name also starts with the run's prefix. The run must
+//! also have a *record*: an on-disk list of resources to clean up.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
@@ -48,10 +49,11 @@ pub(crate) fn remove_all(host: &str, run: &str, records: &str) -> Removed {
     result.unwrap_or_else(|reason| Removed::failed(&reason))
 }
 
-/// Lists resources of runs that have no record, each with the command that removes it.
+/// Lists the resources whose run has no record. Each entry includes the command that removes the
+/// resource.
 ///
-/// These resources are not removed automatically, because their owner is unknown. A run always
-/// creates its record before any resource.
+/// A run always creates its record before any resource, so the owner of these resources is unknown.
+/// They are not removed automatically.
 pub(crate) fn unrecorded(host: &str, records: &Path) -> Vec<String> {
     let result = blocking(host, async |docker| {
         find(docker, &filter(RECORDS, Some(&records.to_string_lossy()))).await
@@ -66,10 +68,10 @@ pub(crate) fn unrecorded(host: &str, records: &Path) -> Vec<String> {
     unknown.map(|resource| resource.skipped_message()).collect()
 }
 
-/// Removes containers first, because they keep networks and volumes in use.
+/// Removes the run's resources. Containers go first, because they keep networks and volumes in use.
 ///
-/// Repeats until nothing is left, because a resource that was being created when the run was killed
-/// can still appear.
+/// Repeats until nothing is left. If the run was killed while creating a resource, that resource
+/// can still appear later.
 async fn remove(docker: &Docker, run: &str, should_remove: &dyn Fn(&Resource) -> bool) -> Removed {
     let mut resources = BTreeSet::new();
     let mut problems = Vec::new();
@@ -98,7 +100,8 @@ enum Round {
     Progress,
 }
 
-/// Retries until a resource is removed or none is left. `problems` holds the latest errors.
+/// Retries until a resource is removed or none is left. Stores the errors of the last attempt in
+/// `problems`.
 async fn remove_round(
     docker: &Docker,
     run: &str,
@@ -156,7 +159,7 @@ struct Resource {
 }
 
 impl Resource {
-    /// Returns the ID of the run that created it, if its label and name agree.
+    /// Returns the ID of the run that created the resource, if the label and the name agree on it.
     fn run(&self) -> Option<&str> {
         let run = self.labels.get(RUN)?;
         has_run_prefix(&self.name, run).then_some(run)
@@ -174,8 +177,7 @@ impl Resource {
         };
         let name = &self.name;
         format!(
-            "skipped {self} because its run has no record on this machine; remove it with \
-             `{command} {name}`"
+            "skipped {self} because it belongs to an unknown run; remove it with `{command} {name}`"
         )
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::future::BoxFuture;
 
-/// The latest observation while waiting, which is shown if the wait fails.
+/// The result of the latest readiness check, which is shown if the process never becomes ready.
 #[derive(Clone, Debug, Default)]
 pub struct LastObservation(Arc<Mutex<Option<String>>>);
 
@@ -23,7 +23,7 @@ impl LastObservation {
     }
 }
 
-/// A condition that makes a process ready.
+/// A condition that a process must meet to count as ready.
 pub struct Condition {
     pub(super) expected: String,
     pub(super) observed: LastObservation,
@@ -33,8 +33,8 @@ pub struct Condition {
 impl Condition {
     /// Creates a condition that is met when `watch` resolves.
     ///
-    /// `expected` completes the message "expected …". `watch` receives a handle for recording what
-    /// it observes in the meantime.
+    /// Error messages show `expected` after the word "expected". `watch` receives a handle with
+    /// which it records the result of each unsuccessful check.
     pub fn new<F>(expected: impl Into<String>, watch: impl FnOnce(LastObservation) -> F) -> Self
     where
         F: Future<Output = ()> + Send + 'static,

@@ -1,4 +1,4 @@
-//! Readiness by an HTTP health check.
+//! Checks readiness with an HTTP request.
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use super::condition::Condition;
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The prefix of the observation when the server responded with a non-2xx status.
+/// The word that precedes a non-2xx status in the recorded result, as in `status 503`.
 pub const STATUS_PREFIX: &str = "status";
 
 /// Returns a condition that is met when `GET http://address/path` returns 2xx.

@@ -1,4 +1,4 @@
-//! Readiness by a TCP connection.
+//! Checks readiness by opening a TCP connection.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,7 +10,8 @@ use super::condition::Condition;
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns a condition that is met when the address accepts a connection, which is then closed.
+/// Returns a condition that is met when `address` accepts a connection. The connection is closed
+/// immediately.
 pub fn listening(address: SocketAddr) -> Condition {
     Condition::new(
         format!("it to accept connections at {address}"),

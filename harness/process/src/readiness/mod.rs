@@ -1,5 +1,4 @@
-//! Waits for a process to become ready. Each strategy has its own file, and all share the timeout
-//! and the error type.
+//! Waits for a process to become ready. Each type of check has its own module.
 
 mod condition;
 mod http;
@@ -74,7 +73,7 @@ pub struct NotReady {
     pub cause: Cause,
     /// A description of the readiness condition.
     pub expected: String,
-    /// The last observation.
+    /// The result of the last check.
     pub observed: Option<String>,
     /// The last lines of output.
     pub output: Vec<String>,

@@ -1,4 +1,4 @@
-//! Readiness by a line of output.
+//! Checks readiness by waiting for a line of output.
 
 use super::condition::Condition;
 use crate::child::Child;

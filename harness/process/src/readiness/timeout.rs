@@ -1,5 +1,7 @@
-//! Extends the readiness timeout while a process is using the CPU, waiting for it or writing
-//! output. A slow start on an overloaded machine is not a bug in the process.
+//! Extends the readiness timeout while a process is busy, because a slow start on an overloaded
+//! machine is not a bug in the process.
+//!
+//! A process is *busy* if it is running, waiting for a CPU or writing output.
 
 use std::fs;
 use std::path::Path;
@@ -18,15 +20,19 @@ pub fn max_timeout(timeout: Duration) -> Duration {
     timeout.saturating_mul(MAX_EXTENSION_FACTOR)
 }
 
-/// A process that is runnable for less than this fraction of the time is only polling, not busy.
+/// The fraction of time that a process must be runnable to count as busy. A process below this
+/// threshold is probably just polling.
 const MIN_BUSY_FRACTION: f64 = 0.1;
 
-/// Waits until the timeout has expired and the process has been idle for a quarter of the timeout,
-/// or until `max_timeout`. Returns the time waited.
+/// Waits until `timeout` has expired and the process is no longer busy. Returns the time waited,
+/// which is limited by `max_timeout`.
+///
+/// Activity is measured in periods of a quarter of `timeout`.
 pub(super) async fn expired(child: &Child, timeout: Duration, max_timeout: Duration) -> Duration {
     let quarter = timeout / 4;
     let start = Instant::now();
-    // Sampling scans all of `/proc`, and most processes are ready long before it is needed.
+    // Delay the first sample. Sampling scans all of `/proc`, and most processes are ready long
+    // before the timeout.
     tokio::time::sleep(3 * quarter).await;
     let mut before = Activity::sample(child);
     loop {

@@ -17,8 +17,8 @@ pub trait Batch {
     /// Returns the reply for a batch in which every entry was refused.
     fn all_failed(&self, refused: &[RefusedEntry]) -> Reply;
 
-    /// Adds the refused entries to the dependency's reply as failures. Returns `None` if the
-    /// dependency did not reply.
+    /// Returns the dependency's reply with a failure added for each entry in `refused`. Returns
+    /// `None` if the dependency did not reply.
     fn add_failures(&self, reply: &Reply, refused: &[RefusedEntry]) -> Option<Reply>;
 }
 

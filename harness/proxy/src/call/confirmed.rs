@@ -1,4 +1,4 @@
-//! Queue effects that a reply confirms, in the form that the engine records.
+//! Changes to a queue that the server's reply confirms, in the form that the engine records.
 
 use serde_json::Value;
 
@@ -47,7 +47,7 @@ pub enum ConfirmedEffect {
 }
 
 impl ConfirmedEffect {
-    /// Converts a queue effect. `ids` extracts the candidate IDs from an item.
+    /// Converts a [`QueueEffect`]. `ids` extracts the candidate IDs from a queue message.
     pub(super) fn from_effect(
         effect: &QueueEffect,
         ids: impl Fn(&Item) -> Vec<IdCandidate>,

@@ -1,4 +1,7 @@
 //! The protocol-independent interface for finding the IDs in a call and the stages that it reaches.
+//!
+//! A *subject* is a part of a call that belongs to at most one message, such as a row or a batch
+//! entry. It holds the IDs that identify the message.
 
 use std::collections::BTreeMap;
 
@@ -19,24 +22,24 @@ pub struct CallContext<'a> {
     pub queues: QueueNames<'a>,
 }
 
-/// Finds the messages that a request belongs to and the stages that it reaches.
+/// Determines which messages a request belongs to and which stages it reaches.
 pub trait Correlate {
     /// Returns all candidate IDs in the request, regardless of stage.
     fn ids(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<IdCandidate>;
 
-    /// Returns the request's values, grouped by the row, queue message or request that they appear
-    /// in.
+    /// Returns the request's values in groups. Each group holds the values from one row, queue
+    /// message or request.
     fn value_groups(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Vec<String>> {
         vec![IdCandidate::exact_values(self.ids(manifest, dependency))]
     }
 
-    /// Returns one subject for each part of the request, as known before it is forwarded.
+    /// Returns one subject for each part of the request. Used before the request is forwarded.
     fn subjects_before(&self, manifest: &Manifest, dependency: &DependencyName) -> Vec<Subject> {
         subjects_from_ids(std::iter::once(self.ids(manifest, dependency)))
     }
 
-    /// Returns the subjects once the reply is known, or `None` for a receive that returned no
-    /// messages.
+    /// Returns the subjects of the request, including any that only the reply reveals. Returns
+    /// `None` if the request polled a queue and got no messages.
     fn subjects_after(
         &self,
         manifest: &Manifest,
@@ -56,12 +59,12 @@ pub trait Correlate {
         self.ids(manifest, dependency)
     }
 
-    /// Returns the IDs in a queue item that the request sent or received.
+    /// Returns the IDs in a queue message that the request sent or received.
     fn ids_in_item(&self, _: &Manifest, _: &DependencyName, _: &Item) -> Vec<IdCandidate> {
         Vec::new()
     }
 
-    /// Returns the queue effects that the reply confirms.
+    /// Returns the changes to queues that the reply confirms.
     fn confirmed_effects(
         &self,
         manifest: &Manifest,
@@ -78,8 +81,8 @@ pub trait Correlate {
     /// Returns the request's signature, which omits the values that differ between messages.
     fn normalize(&self, context: CallContext<'_>) -> Signature;
 
-    /// Returns the server-side name of each queue that the request receives from, and the number of
-    /// messages requested.
+    /// Returns the queues that the request polls. Each entry holds the queue's name on the server
+    /// and the number of messages requested.
     fn polled_queues(&self, _: &Manifest, _: &DependencyName) -> Vec<(String, u32)> {
         Vec::new()
     }
@@ -89,7 +92,7 @@ pub trait Correlate {
         false
     }
 
-    /// Returns the job ID in the reply, if it is a successful submission.
+    /// Returns the job ID in the reply, if the request successfully submitted a job.
     fn submitted_job(&self, _: &Manifest, _: &DependencyName, _: &Reply) -> Option<String> {
         None
     }
@@ -108,7 +111,8 @@ pub trait Correlate {
     /// Returns whether the request matches a manifest pattern.
     fn matches(&self, context: CallContext<'_>, pattern: &Pattern) -> bool;
 
-    /// Returns one subject for each part of the request, with the values that the stage captures.
+    /// Returns one subject for each part of the request. Each subject includes the values that the
+    /// stage captures.
     fn stage_subjects(&self, _context: CallContext<'_>, _stage: &Stage) -> Vec<Subject> {
         vec![Subject::default()]
     }
@@ -121,7 +125,8 @@ pub trait Correlate {
         stage: &Stage,
         pattern: &Pattern,
     ) -> Option<Vec<Subject>> {
-        // The messages are not known before a receive returns, so the hit has an empty subject.
+        // A global stage is not tied to a message, and a receive has no messages until it returns.
+        // Use one empty subject.
         let is_global_receive = stage.is_global() && pattern.is_receive();
         self.matches(context, pattern).then(|| {
             if is_global_receive {

@@ -3,6 +3,9 @@
 //! A proxy wraps its parsed values in a [`Request`] and a [`Reply`]. The engine reads them through
 //! [`ProtocolRequest`], [`Correlate`] and [`ProtocolResponse`]. Only protocol-specific code
 //! downcasts them with `get`.
+//!
+//! A call can belong to several messages. It is split into *subjects*, such as rows or batch
+//! entries, that each belong to at most one message.
 
 mod announcement;
 mod batch;
@@ -39,8 +42,8 @@ pub struct Call {
 }
 
 impl Call {
-    /// Returns whether the call made a durable write. Queue effects are tracked separately and do
-    /// not count.
+    /// Returns whether the call made a durable write. Changes to queues are tracked separately and
+    /// do not count.
     pub fn wrote(&self, reply: &Reply) -> bool {
         reply
             .response()
@@ -52,30 +55,30 @@ impl Call {
         self.request.inner().ids(manifest, &self.dependency)
     }
 
-    /// Returns the groups of values that occur together in the request.
+    /// Returns the request's values, grouped by the row or queue message that contains them.
     pub fn value_groups(&self, manifest: &Manifest) -> Vec<Vec<String>> {
         self.request
             .inner()
             .value_groups(manifest, &self.dependency)
     }
 
-    /// Returns the subjects as known before the call is forwarded.
+    /// Returns the subjects that are known before the call is forwarded.
     pub fn subjects_before(&self, manifest: &Manifest) -> Vec<Subject> {
         self.request
             .inner()
             .subjects_before(manifest, &self.dependency)
     }
 
-    /// Returns the subjects once the reply is known. Returns `None` if the call had no effect, or
-    /// was a receive that returned no messages.
+    /// Returns the subjects, including any that only the reply reveals. Returns `None` if the call
+    /// had no effect, or if it polled a queue and got no messages.
     pub fn subjects_after(&self, manifest: &Manifest, reply: &Reply) -> Option<Vec<Subject>> {
         let request = self.request.inner();
         let subjects = request.subjects_after(manifest, &self.dependency, reply);
         subjects.filter(|_| reply.took_effect())
     }
 
-    /// Returns the IDs in everything that the call made durable. For a `COMMIT`, that is the whole
-    /// transaction.
+    /// Returns the IDs in everything that the call made durable. For a `COMMIT`, these are the IDs
+    /// in the whole transaction.
     pub fn durable_ids(&self, manifest: &Manifest, reply: &Reply) -> Vec<IdCandidate> {
         let request = self.request.inner();
         request.durable_ids(manifest, &self.dependency, reply)
@@ -112,14 +115,15 @@ impl Call {
         }
     }
 
-    /// Returns the queue effects that the reply confirms.
+    /// Returns the changes to queues that the reply confirms.
     pub fn confirmed_effects(&self, manifest: &Manifest, reply: &Reply) -> Vec<ConfirmedEffect> {
         self.request
             .inner()
             .confirmed_effects(manifest, &self.dependency, reply)
     }
 
-    /// Adds candidate IDs to a queue effect that the proxy observed outside the reply.
+    /// Converts a queue change to its recorded form, which includes the candidate IDs. Used for
+    /// changes that the proxy detected separately from the reply.
     pub fn confirm_effect(&self, manifest: &Manifest, effect: &QueueEffect) -> ConfirmedEffect {
         let request = self.request.inner();
         ConfirmedEffect::from_effect(effect, |item| {

@@ -1,17 +1,18 @@
-//! Effects on queues that have no native receipts: lists, streams, sorted sets and tables.
+//! Changes to queues that are built on Redis lists, streams, sorted sets or SQL tables. These have
+//! no receipt handles, so the proxy generates a *receipt* for each delivery.
 
 use bytes::Bytes;
 
-/// The effect of a call on a queue.
+/// A change that a call made to a queue.
 #[derive(Clone, Debug, PartialEq)]
 pub enum QueueEffect {
     /// The item was enqueued.
     Sent(Item),
     /// The item was delivered with this receipt.
     Delivered(Item, String),
-    /// The item was deleted. The receipt is from its latest delivery, if it had one.
+    /// The item was deleted. The receipt identifies the item's latest delivery, if there was one.
     Deleted(Item, String),
-    /// The delivery with this receipt was returned to the queue.
+    /// An item was returned to the queue. The receipt identifies the delivery that ended.
     Released(String),
     /// A command changed the queue in a way that the proxy cannot observe.
     Unobservable {

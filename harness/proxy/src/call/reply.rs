@@ -72,8 +72,8 @@ pub trait ProtocolResponse: Any + Debug + Send + Sync {
         None
     }
 
-    /// Returns the content to record in the history. Content that the queue effects already record
-    /// is omitted.
+    /// Returns the content to record in the history. Queue messages are omitted, because the
+    /// history records them separately.
     fn content(&self) -> Vec<u8> {
         Vec::new()
     }
@@ -100,13 +100,12 @@ pub trait ProtocolResponse: Any + Debug + Send + Sync {
         None
     }
 
-    /// Returns the call's effects on queues.
+    /// Returns the changes that the call made to queues.
     fn effects(&self) -> &[QueueEffect] {
         &[]
     }
 
-    /// Returns whether the call requested a write, but the response does not show how much was
-    /// written.
+    /// Returns whether the call attempted a write whose result the response does not show.
     fn may_have_written(&self) -> bool {
         false
     }
@@ -116,8 +115,8 @@ pub trait ProtocolResponse: Any + Debug + Send + Sync {
         false
     }
 
-    /// Returns one of the SQL statements that the call made durable, or `None` after the last.
-    /// Access by index avoids an allocation for each call.
+    /// Returns the committed SQL statement at `index`, or `None` if `index` is out of range. Using
+    /// an index avoids allocating a list for each call.
     fn durable_statement(&self, _index: usize) -> Option<&dyn DurableStatement> {
         None
     }

@@ -36,22 +36,23 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     /// Returns a one-line description of the request.
     fn describe(&self) -> String;
 
-    /// Returns the operations in the request: a queue action, an HTTP method, the leading keywords
-    /// of each SQL statement, or Redis commands with their keys.
+    /// Returns the operations in the request. The form depends on the protocol: `DeleteMessage`,
+    /// `POST`, `insert into orders` or `LPUSH jobs`.
     fn actions(&self) -> Vec<String>;
 
-    /// Returns the body, the parameters, or the statements with their values.
+    /// Returns the content to record in the history, such as an HTTP body or SQL statements with
+    /// their values.
     fn payload(&self) -> Payload;
 
     /// Registers the values of sensitive headers and columns for masking.
     fn register_sensitive(&self, _redactor: &Redactor) {}
 
-    /// Returns the receipts of the deliveries that the request refers to.
+    /// Returns the receipt handles in the request.
     fn receipts(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// Returns whether the request matches the `only` filter of an outage.
+    /// Returns whether the request matches `filter`, which limits an outage to certain calls.
     fn matches_filter(&self, only: &str) -> bool;
 
     /// Returns whether a read-only server would reject the request.
@@ -59,17 +60,18 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
         false
     }
 
-    /// Builds the error reply that the dependency would send for a status code, error code or
-    /// SQLSTATE.
+    /// Builds an error reply as the dependency would send it. `code` is a status code, an error
+    /// code or a SQLSTATE.
     ///
     /// # Errors
     /// Fails if the protocol has no such code.
     fn error_reply(&self, code: &str) -> Result<Reply, String>;
 
-    /// Returns the strings that `rehearse record` searches for IDs.
+    /// Returns the strings in which `rehearse record` looks for IDs.
     fn searchable_texts(&self) -> Vec<Bytes>;
 
-    /// Returns the ID that all retries of one SDK call share, if the client sends one.
+    /// Returns the invocation ID, if the client sends one. An SDK uses the same ID for every retry
+    /// of a call.
     fn invocation_id(&self) -> Option<&str> {
         None
     }
@@ -103,25 +105,25 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
         Ok(())
     }
 
-    /// Returns the body with one letter changed, or the reason that it cannot be corrupted. Returns
-    /// `None` if the protocol does not support corruption.
+    /// Returns the body with one letter changed. Returns an error if this request cannot be
+    /// corrupted, and `None` if the protocol does not support corruption.
     fn corrupted_body(&self) -> Option<Result<Bytes, String>> {
         None
     }
 
-    /// Returns the body with a visibility timeout of `seconds`, or the reason that this request has
-    /// no such timeout. Returns `None` if the protocol has no visibility timeouts.
+    /// Returns the body with its visibility timeout set to `seconds`. Returns an error if this
+    /// request has no visibility timeout, and `None` if the protocol has none.
     fn body_with_visibility_timeout(&self, _seconds: u64) -> Option<Result<Bytes, String>> {
         None
     }
 
-    /// Returns whether the proxy itself must fake or corrupt this request, because doing so needs
-    /// session state. If so, [`Self::fake_success`] and [`Self::corrupted_body`] are not used.
+    /// Returns whether faking or corrupting this request needs the connection's state. If so, the
+    /// proxy does it, and [`Self::fake_success`] and [`Self::corrupted_body`] are not used.
     fn is_altered_by_proxy(&self) -> bool {
         false
     }
 
-    /// Returns which part of the harness can replay the request later.
+    /// Returns the part of the harness that can send the request again later.
     fn repeater(&self) -> Option<Repeater> {
         None
     }
@@ -131,7 +133,8 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
         Box::pin(async {})
     }
 
-    /// Returns whether a proxy sent this request as a replay. See [`Repeater::Proxy`].
+    /// Returns whether a proxy sent this request as a copy of an earlier one. See
+    /// [`Repeater::Proxy`].
     fn is_repetition(&self) -> bool {
         false
     }
@@ -151,7 +154,7 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
         &[]
     }
 
-    /// Parses the request as an announcement. Use this only for calls to the checkpoint dependency.
+    /// Parses the request as a checkpoint. Use this only for requests to the checkpoint URL.
     fn announcement(&self) -> Option<Announcement> {
         None
     }
@@ -162,7 +165,7 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     }
 }
 
-/// The component that replays a request.
+/// The component that sends a request again for a replay fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repeater {
     /// The proxy replays the request on behalf of the process. The replay is recorded as a new

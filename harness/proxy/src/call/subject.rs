@@ -1,4 +1,5 @@
-//! Subjects: the parts of a call that can each belong to a different message.
+//! A *subject* is a part of a call that belongs to at most one message. For example, a batch insert
+//! has one subject for each row.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,21 +7,22 @@ use std::sync::Arc;
 /// One part of a call, such as a row or a batch entry, with the IDs that link it to a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subject {
-    /// Values that may identify a message: job IDs, queue message IDs and receipts.
+    /// Values that may identify a message: job IDs, queue message IDs and receipt handles.
     pub ids: Vec<IdCandidate>,
     /// IDs from the rest of the transaction. They are used if `ids` identifies no message.
     pub inherited: Arc<[IdCandidate]>,
     /// The values that the stage captures.
     pub captured: BTreeMap<String, String>,
     pub effect: Effect,
-    /// The state that an idempotent write leaves behind. Repeating the write yields the same value.
+    /// The state that this write leaves behind, if it is idempotent. Repeating the write yields the
+    /// same value.
     pub idempotent_state: Option<Arc<str>>,
-    /// Whether the same statement already wrote this row. A repeated row counts as another stage
-    /// hit only if `ids` identifies its message.
+    /// Whether the same statement already wrote this row. A repeated row reaches the stage again
+    /// only if `ids` identifies its message.
     pub is_repeated_row: bool,
 }
 
-/// The effect of a call, as reported by the dependency.
+/// What a call changed, according to the dependency's reply.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Effect {
     /// The call took effect, as far as the protocol shows.
@@ -28,14 +30,14 @@ pub enum Effect {
     Applied,
     /// The number of rows written.
     Rows(u64),
-    /// The statement with this text was committed, but the reply does not show which rows it wrote,
-    /// if any.
+    /// The statement was committed, but the reply does not show which rows it wrote. Holds the
+    /// statement's SQL.
     Unreported(Arc<str>),
 }
 
 impl Subject {
-    /// Returns the subject for a stage hit that belongs to no message. It keeps only the values
-    /// captured for the first subject.
+    /// Returns a subject that belongs to no message. It has the captured values of the first entry
+    /// in `subjects`, and no IDs.
     pub fn without_message(subjects: Vec<Self>) -> Self {
         let captured = subjects.into_iter().next().map(|subject| subject.captured);
         Self {
@@ -86,8 +88,8 @@ impl IdCandidate {
     }
 }
 
-/// Returns whether a value is unlikely to equal an ID by chance. Only numbers with fewer than six
-/// digits fail this test.
+/// Returns whether a value is unlikely to equal an ID by chance. This is true for everything except
+/// numbers with fewer than six digits.
 pub fn is_distinctive(value: &str) -> bool {
     value.len() >= 6 || !value.bytes().all(|byte| byte.is_ascii_digit())
 }

@@ -17,7 +17,7 @@ pub struct ContainerSpec {
     /// Files to copy into the container before it starts, as path and content.
     pub files: Vec<(String, String)>,
     pub variables: Vec<(String, String)>,
-    /// The credentials that these variables set up.
+    /// The credentials that `variables` and `files` configure on the server.
     pub login: Login,
 }
 
@@ -150,7 +150,8 @@ mod server {
             "the containerized server"
         }
 
-        /// Returns no processes, because the container engine suspends and resumes them.
+        /// Returns an empty list. The harness does not signal these processes, because the
+        /// container engine suspends and resumes them.
         fn processes(&self) -> Vec<Pid> {
             Vec::new()
         }

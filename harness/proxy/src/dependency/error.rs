@@ -9,7 +9,7 @@ use rehearsal_process::readiness::NotReady;
 
 use crate::tls::Remote;
 
-/// An error while starting a server or creating a lease on it.
+/// An error while starting a server, or while creating a rehearsal's database or queues on it.
 #[derive(Debug, thiserror::Error)]
 pub enum ProvideError {
     /// A provider-specific error.
@@ -20,10 +20,10 @@ pub enum ProvideError {
     },
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// No database could be claimed on an external Redis server.
+    /// No database could be reserved on an external Redis server.
     #[error(
-        "cannot claim a database on `{dependency}` at {address}: {source}; start the server, or \
-         fix the dependency's `url` in the manifest"
+        "cannot reserve a database on `{dependency}` at {address}: {source}; start the server, \
+         or fix the dependency's `url` in the manifest"
     )]
     Claim {
         dependency: DependencyName,
@@ -52,13 +52,13 @@ pub enum ProvideError {
         address: SocketAddr,
         cause: std::io::Error,
     },
-    /// The run's certificate authority or a TLS relay could not be created.
+    /// The run's certificate authority or a TLS proxy could not be created.
     #[error("cannot set up TLS for this run: {0}")]
     TlsSetup(std::io::Error),
     /// AWS credentials are missing.
     #[error(
-        "cannot sign requests to `{dependency}`: {variable} is not set; export it, for example \
-         with `aws configure export-credentials --format env`"
+        "missing AWS credentials for `{dependency}`: {variable} is not set; export it, for \
+         example with `aws configure export-credentials --format env`"
     )]
     Credentials {
         dependency: DependencyName,

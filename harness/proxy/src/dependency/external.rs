@@ -1,5 +1,5 @@
-//! Servers that a provider does not start or stop: external servers, and processes of the system
-//! under test.
+//! Servers that are already running at a known address: external servers, and processes of the
+//! system under test.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 

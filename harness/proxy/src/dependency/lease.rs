@@ -1,4 +1,5 @@
-//! Leases: the resources that one rehearsal uses on a server.
+//! A *lease* is the part of a server that one rehearsal uses, such as a database or a set of
+//! queues. It is unrelated to a worker's lease on a job.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -13,7 +14,7 @@ use super::runtime::ProtocolRuntime;
 use super::server::{ConnectionLog, Server};
 use crate::intercept::{Proxy, ProxyContext};
 
-/// The source ports of all clients except the harness, or `None` if the server has no readable
+/// The source ports of all clients except the harness. Holds `None` if the server has no readable
 /// connection log.
 pub type ClientPorts = Result<Option<BTreeSet<u16>>, String>;
 
@@ -48,7 +49,8 @@ pub trait Lease: Send + Sync {
         Box::pin(async { Vec::new() })
     }
 
-    /// Opens a proxy in front of the server. Override this if the proxies of a lease share state.
+    /// Opens a proxy in front of the server. Override this method if all proxies for this lease
+    /// must share state.
     fn open_proxy<'a>(
         &'a self,
         protocol: &dyn ProtocolRuntime,
@@ -84,8 +86,8 @@ pub trait Queues: Send + Sync {
         self.put(queue, body)
     }
 
-    /// Returns the queue messages that a `put` also routed to other queues, as pairs of server-side
-    /// queue name and message ID.
+    /// Returns the copies of a message that the server routed to other queues after a `put`. Each
+    /// entry holds the queue's name on the server and the copy's message ID.
     fn fanned_out_messages(&self, _queue: &str, _message_id: &str) -> Vec<(String, String)> {
         Vec::new()
     }
@@ -102,8 +104,8 @@ pub trait Queues: Send + Sync {
         None
     }
 
-    /// Moves all visible messages of a dead-letter queue back to their source queues. Returns
-    /// their number.
+    /// Moves all visible messages of a dead-letter queue back to their source queues. Returns the
+    /// number of messages moved.
     fn redrive<'a>(
         &'a self,
         _queue: &'a str,
@@ -115,8 +117,8 @@ pub trait Queues: Send + Sync {
         Box::pin(async { Err(failure) })
     }
 
-    /// Makes a queue message's timer expire immediately. Returns `false` if the message or the
-    /// timer does not exist.
+    /// Immediately ends a queue message's delay or its deduplication window. Returns `false` if the
+    /// message does not exist or has no such timer.
     fn end_timer<'a>(
         &'a self,
         _server_name: &'a str,
@@ -131,9 +133,10 @@ pub trait Queues: Send + Sync {
         Box::pin(async { Ok(()) })
     }
 
-    /// Returns the number of messages that the proxy saw being sent but has not yet seen being
-    /// delivered. This covers a delivery whose reply is still in transit. Queues that count
-    /// in-flight messages do not need it.
+    /// Returns the number of messages that are waiting, according to the proxy.
+    ///
+    /// A message may have left the server while the reply that delivers it is still in transit.
+    /// This count includes such messages. It is not needed if the server counts in-flight messages.
     fn observed_waiting(&self, _queue: &str) -> i64 {
         0
     }
@@ -152,7 +155,7 @@ pub enum RedriveStep<'a> {
         from: &'a str,
         to: &'a str,
     },
-    /// The old queue message was deleted with this receipt.
+    /// The old queue message was deleted. `receipt` is the receipt handle that was used.
     Deleted {
         from: &'a str,
         to: &'a str,
@@ -165,7 +168,7 @@ pub enum RedriveStep<'a> {
 pub enum MessageTimer {
     /// The time until the message becomes visible.
     Delay,
-    /// The window in which the server drops duplicates of the message.
+    /// The time during which the server drops duplicates of the message.
     Deduplication,
 }
 
@@ -181,13 +184,13 @@ pub trait SqlDatabase: Send + Sync {
     /// Reads all tables of the system under test.
     fn tables(&self) -> BoxFuture<'_, Result<Vec<TableContents>, QueryFailure>>;
 
-    /// Advances every sequence by at least `by`, each by a different amount.
+    /// Advances every sequence by at least `amount`. Each sequence ends up with a different offset.
     fn advance_sequences(&self, by: i64) -> BoxFuture<'_, Result<(), QueryFailure>>;
 }
 
 /// All rows of a table.
 pub struct TableContents {
-    /// Includes the schema unless that is the default one.
+    /// The table's name, qualified with its schema unless it is in the default schema.
     pub name: String,
     pub rows: Vec<Map<String, Value>>,
 }
@@ -242,16 +245,16 @@ impl QueueFailure {
 
 /// A queue that the manifest does not declare.
 pub struct UndeclaredQueue {
-    /// Whether the system received messages from the queue. Such messages are not checked.
+    /// Whether the system received messages from the queue. The checker ignores those messages.
     pub was_consumed: bool,
-    /// The message for the user, including how to fix the problem.
+    /// The text to show to the user, including how to fix the problem.
     pub message: String,
 }
 
-/// The state of a queue message after its consumer has died and its delivery was expired.
+/// The state of a queue message after the harness has expired the delivery to a dead consumer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expiry {
-    /// The message is unchanged, and the system must recover it itself.
+    /// The message is unchanged. The system under test is responsible for recovering it.
     Unchanged,
     /// The message is visible again.
     Visible,

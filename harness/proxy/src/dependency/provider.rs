@@ -1,4 +1,5 @@
-//! The `Provider` trait, through which a protocol starts servers and creates leases on them.
+//! The `Provider` trait, which starts the servers for a protocol. It also gives each rehearsal a
+//! *lease*: its own database or queues on a server.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -36,7 +37,8 @@ pub trait Provider: Send + Sync {
         ContainerSpec::default()
     }
 
-    /// Returns the database that the `prepare` commands fill and that each lease copies.
+    /// Returns the template database, if the protocol has one. The `prepare` commands fill it, and
+    /// each lease gets a copy.
     fn template(
         &self,
         _context: &ServerContext<'_>,
@@ -67,38 +69,39 @@ pub struct RunResources {
 }
 
 impl RunResources {
-    /// Returns the value of `PATH`, which is searched for server executables.
+    /// Returns the value of `PATH`, for finding server executables.
     pub fn path(&self) -> Option<&OsStr> {
         let path = self.registry.environment().get(OsStr::new("PATH"))?;
         (!path.is_empty()).then_some(path.as_os_str())
     }
 }
 
-/// The loopback relays through which the harness reaches dependencies that require TLS.
+/// The addresses of the harness's relays. A *relay* is a local proxy that encrypts the harness's
+/// own connections to a dependency that requires TLS.
 #[derive(Default)]
 pub struct Relays {
-    /// The address of the server behind each relay.
+    /// Maps each relay's address to the server's real address.
     pub servers: BTreeMap<SocketAddr, SocketAddr>,
-    /// The relay to the management API of each dependency that has one.
+    /// Maps each dependency to the relay for its management API, if it has such an API.
     pub management: BTreeMap<DependencyName, SocketAddr>,
 }
 
 impl Relays {
-    /// Returns the address of the server that the harness reaches at `address`.
+    /// Returns the server's real address if `address` is a relay. Otherwise returns `address`.
     pub fn server_address(&self, address: SocketAddr) -> SocketAddr {
         self.servers.get(&address).copied().unwrap_or(address)
     }
 }
 
-/// A database that the `prepare` commands fill and that each rehearsal copies.
+/// A template database. The `prepare` commands fill it, and each rehearsal gets a copy.
 pub trait DatabaseTemplate: Send + Sync {
     fn dependency(&self) -> &DependencyName;
 
     /// Returns the address at which the harness reaches the server.
     fn address(&self) -> SocketAddr;
 
-    /// Returns the placeholder values for a command that connects to `address`, without `host` and
-    /// `port`.
+    /// Returns the placeholder values for a command that connects to `address`. `host` and `port`
+    /// are not included.
     fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)>;
 
     /// Creates the empty database.
@@ -116,7 +119,7 @@ pub trait DatabaseTemplate: Send + Sync {
 /// A callback that prints a progress line during a slow operation.
 pub type ProgressFn = std::sync::Arc<dyn Fn(&str) + Send + Sync>;
 
-/// Identifies the dependency and the rehearsal that a server is started or leased for.
+/// The dependency and the rehearsal that need a server.
 pub struct ServerContext<'a> {
     pub resources: &'a RunResources,
     pub name: &'a DependencyName,
@@ -161,8 +164,8 @@ impl ServerContext<'_> {
 /// The parameters of a new lease.
 pub struct LeaseRequest<'a> {
     pub server: &'a dyn Server,
-    /// Whether the server is shared with other rehearsals or programs. If not, it stops when the
-    /// rehearsal ends.
+    /// Whether the server is shared with other rehearsals or programs. A server that is not shared
+    /// stops when the rehearsal ends.
     pub shared: bool,
     /// Identifies the run and the rehearsal. Everything created on a shared server must have this
     /// tag in its name.
@@ -171,7 +174,8 @@ pub struct LeaseRequest<'a> {
     pub settings: &'a BTreeMap<String, String>,
 }
 
-/// The provider and lease for a protocol that needs only an address.
+/// A provider for protocols that create nothing on the server and need only its address. It is also
+/// its own lease.
 #[derive(Clone, Copy)]
 pub struct AddressOnly {
     /// The scheme of the dependency's `url`.

@@ -10,8 +10,8 @@ use rehearsal_process::Registry;
 use super::provider::{AddressOnly, Provider};
 use crate::intercept::{Proxy, ProxyContext};
 
-/// The runtime side of a [`Protocol`]. The requests and replies that its proxy parses implement the
-/// traits in [`crate::call`].
+/// Opens the proxies and provides the servers for a [`Protocol`]. Its request and reply types must
+/// implement the traits in [`crate::call`].
 pub trait ProtocolRuntime: Sync {
     /// Returns the protocol description used to parse manifests.
     fn protocol(&self) -> &'static dyn Protocol;
@@ -23,8 +23,8 @@ pub trait ProtocolRuntime: Sync {
         })
     }
 
-    /// Opens a proxy that knows only the address of the dependency. Proxies that share state are
-    /// opened by their `Lease`.
+    /// Opens a proxy that knows only the address of the dependency. If proxies must share state,
+    /// also override `Lease::open_proxy`.
     fn open(&self, context: ProxyContext) -> BoxFuture<'static, io::Result<Proxy>>;
 
     /// Checks the credentials for a dependency that requires TLS.
@@ -35,7 +35,8 @@ pub trait ProtocolRuntime: Sync {
         Ok(())
     }
 
-    /// Opens the relay through which the harness itself reaches a dependency that requires TLS.
+    /// Opens a *relay*: a local proxy that encrypts the harness's own connections to a dependency
+    /// that requires TLS.
     fn open_relay(
         &self,
         context: ProxyContext,
@@ -45,7 +46,7 @@ pub trait ProtocolRuntime: Sync {
         self.open(context)
     }
 
-    /// Returns the port of the HTTPS management API of a TLS dependency, if it has one.
+    /// Returns the port on which a TLS dependency serves its management API, if it has such an API.
     fn tls_management_port(&self, _config: &dyn Config) -> Option<u16> {
         None
     }

@@ -85,7 +85,7 @@ pub trait ManagedServer: Server {
     /// Kills the server and returns a description of the result.
     fn kill(&self) -> BoxFuture<'_, Result<String, String>>;
 
-    /// Restarts the server at the same address, with all the data that it had acknowledged.
+    /// Restarts the server at the same address. All acknowledged writes are preserved.
     fn restart(&self) -> BoxFuture<'_, Result<(), String>>;
 }
 
@@ -116,7 +116,7 @@ pub enum ConnectionLog {
     Ports(BTreeSet<u16>),
     /// A log file. The server logs each connection before serving it.
     File(PathBuf),
-    /// Output relayed by a container engine, which arrives with a delay.
+    /// A container's output. The container engine copies it to a file after a short delay.
     Relayed(Logs),
 }
 
@@ -127,7 +127,8 @@ pub fn read_log(path: &Path) -> Result<String, String> {
     Ok(String::from_utf8_lossy(&log).into_owned())
 }
 
-/// Returns a child's PID while it is running. After it exits, the PID may be reused.
+/// Returns the PID of `child` if it is still running. The PID of an exited process may belong to
+/// another process.
 pub fn running_pid(child: &Child) -> Option<Pid> {
     child.outcome().is_none().then(|| child.pid())
 }

@@ -1,4 +1,5 @@
-//! Partly read bodies: a buffered prefix, and the state needed to stream the rest.
+//! Bodies that have been read only in part. The start of the body is buffered, and the rest is
+//! streamed.
 
 use bytes::{Bytes, BytesMut};
 use sha2::{Digest, Sha256};
@@ -125,7 +126,7 @@ pub(crate) struct BodyDigest {
 }
 
 impl BodyDigest {
-    /// Starts with the buffered prefix.
+    /// Starts a digest with the part of the body that was already buffered.
     pub(crate) fn new(prefix: &Bytes) -> Self {
         let mut body_digest = Self {
             len: 0,

@@ -13,7 +13,7 @@ use crate::call::{Announcement, ProtocolRequest, ProtocolResponse, Repeater};
 use crate::intercept::{Reply, Request};
 use crate::protocol::INJECTED_ERROR_TEXT;
 
-/// An HTTP request. A streamed body is truncated to its buffered prefix.
+/// An HTTP request. If its body is streamed, only the start of the body is stored.
 #[derive(Clone, Debug)]
 pub struct HttpRequest {
     pub method: String,
@@ -28,7 +28,7 @@ pub struct HttpRequest {
     pub is_truncated: bool,
 }
 
-/// An HTTP response. A streamed body is truncated to its buffered prefix.
+/// An HTTP response. If its body is streamed, only the start of the body is stored.
 #[derive(Clone, Debug)]
 pub struct HttpReply {
     pub status: u16,
@@ -126,7 +126,7 @@ impl ProtocolRequest for HttpRequest {
                     request = request.header(name, value);
                 }
             }
-            // The service may have stopped by now.
+            // Ignore errors, because the service may have stopped by now.
             let _ = request.body(self.body.clone()).send().await;
         })
     }

@@ -4,7 +4,7 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::reader::MalformedHttp;
 
-/// The maximum length of a trailer, or of a chunk size line with its extensions.
+/// The maximum length of one trailer line or one chunk size line, in bytes.
 const MAX_LINE_LEN: usize = 16 * 1024;
 const MAX_TRAILERS: usize = 256;
 

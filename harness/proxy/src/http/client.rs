@@ -1,5 +1,5 @@
-//! The client side of a proxied connection: reads requests, sends responses and detects
-//! disconnects.
+//! The connection between a client and the proxy. This module reads requests, sends responses and
+//! detects disconnects.
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
@@ -15,8 +15,8 @@ use super::reader::{MAX_BODY_LEN, MalformedHttp, ReadError, Reader, RequestHead,
 use crate::intercept::CloseMode;
 use crate::tls::{ReadHalf, Stream, WriteHalf};
 
-/// The maximum number of bytes to read ahead while a call is held. Beyond this, a disconnect is
-/// only noticed after the call ends.
+/// The maximum number of bytes to read ahead while a call is held. At this limit the proxy stops
+/// reading, so it cannot detect a disconnect until the call ends.
 const MAX_READ_AHEAD: usize = MAX_BODY_LEN;
 /// The read-ahead limit while a body is streamed.
 pub(super) const MAX_STREAM_READ_AHEAD: usize = 256 * 1024;
@@ -29,7 +29,7 @@ const MAX_DISCARDED_BYTES: usize = MAX_BODY_LEN;
     reason = "values are consumed immediately and never stored"
 )]
 pub(crate) enum Incoming {
-    /// A request, with a decoder for the rest of its body if it is incomplete.
+    /// A request. If its body is incomplete, the decoder reads the rest.
     Request(RequestMessage, Option<BodyDecoder>),
     /// The client disconnected, possibly in the middle of a request.
     Disconnected,
@@ -42,8 +42,8 @@ pub(crate) enum Incoming {
 pub(crate) enum ClientClose {
     /// The client has already disconnected.
     Disconnected,
-    /// Leave the connection open until the process dies, so that the process does not notice that
-    /// its gate has closed.
+    /// Leave the connection open until the process dies. The process is about to be killed, and
+    /// must not see an error first.
     AwaitExit,
     /// Close or reset the connection.
     Disconnect(CloseMode),
@@ -53,7 +53,7 @@ pub(crate) enum ClientClose {
 pub(crate) struct Client {
     reader: Reader<ReadHalf>,
     writer: WriteHalf,
-    /// Resolves when the proxy closes, and stays ready afterwards. Reused for all calls.
+    /// Resolves when the proxy closes, and stays ready afterwards. All calls share this future.
     closing: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Whether the client disconnected while its call is still in progress.
     is_detached: bool,
@@ -72,8 +72,8 @@ impl Client {
         }
     }
 
-    /// Records that the client disconnected while its call continues. Later waits ignore the
-    /// disconnect.
+    /// Records that the client has disconnected, but that its call must continue. After this,
+    /// [`Self::wait_closed`] ignores the disconnect.
     pub(crate) fn detach(&mut self) {
         self.is_detached = true;
     }

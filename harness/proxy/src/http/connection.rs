@@ -5,6 +5,9 @@
 //!                                         │ on_forwarded
 //! client ◀──bytes── after ◀── buffer ◀────┴──reply────── dependency
 //! ```
+//!
+//! At `before` and `after`, the interceptor can hold the call or inject a fault. The *gate* blocks
+//! all traffic from a process that is being killed.
 
 use std::net::SocketAddr;
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -29,7 +32,8 @@ use crate::intercept::{
 };
 use crate::tls::Stream;
 
-/// Serves a connection until both sides have closed. Returns the reason that it ended.
+/// Serves a connection until both the client and the dependency have closed it. Returns the reason
+/// that it ended.
 pub async fn serve<D: Dialect>(stream: Stream, context: ConnectionContext, dialect: D) -> String {
     let stream_address = stream.local_addr().ok();
     let mut client = Client::new(stream, context.closing.clone());
@@ -174,8 +178,9 @@ impl<D: Dialect> Connection<D> {
         }
     }
 
-    /// Returns the request for a TLS dependency, with `Host` set to the name on its certificate.
-    /// Returns `None` without TLS.
+    /// Prepares a request for a dependency that uses TLS. Sets `Host` to the name on the
+    /// dependency's certificate and signs the request. Returns `None` if the dependency does not
+    /// use TLS.
     fn prepare_for_tls(&self, request: &RequestMessage) -> Option<RequestMessage> {
         let remote = self.context.proxy.tls.remote.as_ref()?;
         let mut request = request.clone();
@@ -217,8 +222,8 @@ impl<D: Dialect> Connection<D> {
                 self.interceptor().on_mutation_result(&call, Err(reason));
             }
             Some(RequestAction::ForwardWithBody(body)) => {
-                // Effects are reported for the altered call, which is the one that the dependency
-                // gets.
+                // Report the altered call from here on, because that is what the dependency
+                // receives.
                 let altered_request = self.dialect.with_body(&call.request, &body);
                 call = Arc::new(Call {
                     request: altered_request,
@@ -249,7 +254,7 @@ impl<D: Dialect> Connection<D> {
             .await
     }
 
-    /// Forwards the first of two identical requests and discards its reply.
+    /// Forwards the first copy of a duplicated request and discards its reply.
     async fn forward_duplicate(
         &self,
         call: &Arc<Call>,
@@ -354,7 +359,8 @@ impl<D: Dialect> Connection<D> {
     }
 
     /// Waits for the interceptor's decision on a call. Returns `None` if the client disconnects
-    /// first, unless the call is only delayed.
+    /// first. A call that simulates network delay is an exception: it continues after the
+    /// disconnect.
     async fn await_decision(&self, call: &Arc<Call>, client: &mut Client) -> Option<RequestAction> {
         let mut decision = self.interceptor().before(Arc::clone(call));
         let decided = client.unless_closed(&mut decision).await;
@@ -365,8 +371,8 @@ impl<D: Dialect> Connection<D> {
         client.unless_closed(&mut decision).await
     }
 
-    /// Replays a call on a new connection to this proxy, as if the process had sent it. The reply
-    /// is discarded.
+    /// Sends a call to this proxy again, on a new connection, as if the process had sent it. The
+    /// reply is discarded.
     fn spawn_replay(&self, call: &Arc<Call>, request: &RequestMessage, delay: Option<Duration>) {
         let (context, listen_address) = (self.context.clone(), self.listen_address);
         let (call, mut request) = (Arc::clone(call), request.clone());
@@ -459,7 +465,8 @@ impl<D: Dialect> Connection<D> {
     ) -> ControlFlow<HttpEnd> {
         let (recorded, reply) = self.read_reply(&call, reply);
         let deliverable = !self.gate().is_closed();
-        // Keep a reference to the recorded reply, so that freeing it does not delay the client.
+        // Keep the recorded reply alive until after delivery, so that the client does not wait
+        // while it is freed.
         let after = self
             .interceptor()
             .after(Arc::clone(&call), Arc::clone(&recorded), deliverable);
@@ -507,7 +514,8 @@ impl<D: Dialect> Connection<D> {
         }
     }
 
-    /// Drops the upstream connection if the reply is incomplete, and returns whether it did.
+    /// Drops the upstream connection if the reply is incomplete. Returns whether the connection was
+    /// dropped.
     fn abandon_stream(
         reply: &Result<StreamedResponse, ReplyError>,
         upstream: &mut Upstream,
@@ -519,7 +527,7 @@ impl<D: Dialect> Connection<D> {
         is_incomplete
     }
 
-    /// Sends a response to the client, unless its gate is closed.
+    /// Sends a response to the client, unless the client is being killed.
     pub(in crate::http) async fn send(
         &self,
         call: &Call,
@@ -679,13 +687,13 @@ impl<D: Dialect> Connection<D> {
     }
 }
 
-/// The header that all retries of one AWS SDK call share.
+/// The header that holds the invocation ID. The AWS SDK uses the same ID for every retry of a call.
 const INVOCATION_HEADER: &str = "amz-sdk-invocation-id";
 
-/// The prefix of the invocation ID of a call that the proxy replays.
+/// The prefix that marks an invocation ID as belonging to a replayed call.
 pub const REPLAY_PREFIX: &str = "rehearsal-again-";
 
-/// A response, with a decoder for the rest of its body if it is incomplete.
+/// A response. If its body is incomplete, the decoder reads the rest.
 type StreamedResponse = (ResponseMessage, Option<BodyDecoder>);
 
 /// Resets the client's connection, so that a truncated body does not look complete.
@@ -704,7 +712,7 @@ fn truncated_reply(failure: &ReadError) -> HttpEnd {
     HttpEnd::new(ClientClose::Disconnect(CloseMode::Reset), reason)
 }
 
-/// The reason that a connection ends, and the way to close it.
+/// The reason that a connection ends, and how the proxy must close it.
 pub(crate) struct HttpEnd {
     pub(crate) close: ClientClose,
     pub(crate) reason: String,
@@ -734,6 +742,6 @@ impl HttpEnd {
     }
 
     pub(crate) fn discarded(mode: CloseMode) -> Self {
-        Self::new(ClientClose::Disconnect(mode), "the call was discarded")
+        Self::new(ClientClose::Disconnect(mode), "a fault closed the connection")
     }
 }

@@ -24,14 +24,15 @@ pub trait Dialect: Send + Sync + 'static {
     /// Parses a request. May modify the message that the dependency receives.
     fn parse_request(&self, message: &mut RequestMessage) -> Result<Request, Rejection>;
 
-    /// Signs a request to a TLS dependency, after the interceptor has released and possibly altered
-    /// it.
+    /// Signs a request to a dependency that uses TLS. This runs after the interceptor has made any
+    /// changes to the request.
     fn sign(&self, _message: &mut RequestMessage) {}
 
     /// Parses a response. May modify the message that the client receives.
     fn parse_reply(&self, call: &Call, message: &mut ResponseMessage) -> Reply;
 
-    /// Encodes a reply from the interceptor. Returns `None` for a broken connection.
+    /// Encodes a reply that the interceptor supplied. Returns `None` if the reply represents a
+    /// broken connection.
     fn encode_reply(&self, reply: &Reply) -> Option<ResponseMessage>;
 
     /// Returns a copy of the parsed request with a different body.

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 const COLON: &[u8] = b": ";
 const LINE_END: &[u8] = b"\r\n";
 
-/// Headers that are never forwarded to the other connection.
+/// Headers that apply to a single connection. The proxy never forwards them.
 const HOP_BY_HOP: [&str; 10] = [
     "connection",
     "keep-alive",
@@ -21,13 +21,14 @@ const HOP_BY_HOP: [&str; 10] = [
     "content-length",
 ];
 
-/// The headers of a message. They are stored in wire format in one buffer, which takes two
-/// allocations per message instead of two per header.
+/// The headers of a message, stored in wire format in one buffer. This needs two allocations per
+/// message instead of two per header.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Headers {
     text: Vec<u8>,
     ranges: Vec<(Range<usize>, Range<usize>)>,
-    /// A Bloom filter of the header names. Most lookups are for absent headers.
+    /// A Bloom filter of the header names. It speeds up lookups of absent headers, which are the
+    /// most common.
     name_filter: u64,
 }
 
@@ -38,7 +39,8 @@ fn filter_bit(name: &str) -> u64 {
 }
 
 impl Headers {
-    /// Copies the headers of a message head that is `length` bytes long.
+    /// Copies parsed headers. `length` is the size of the message head in bytes, and is used to
+    /// reserve capacity.
     pub(super) fn from_parsed(parsed: &[httparse::Header<'_>], length: usize) -> Self {
         let mut headers = Self {
             text: Vec::with_capacity(length),

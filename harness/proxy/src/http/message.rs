@@ -1,7 +1,7 @@
 //! HTTP/1.1 messages and their encoding.
 //!
 //! A message keeps every header as it was read. Hop-by-hop and framing headers apply to only one
-//! connection, so they are replaced when the message is written to the other.
+//! connection, so they are replaced when the message is forwarded.
 
 use std::io::Cursor;
 
@@ -26,7 +26,8 @@ fn write_number(out: &mut Vec<u8>, number: usize) {
     out.push(b"0123456789"[number % 10]);
 }
 
-/// Joins a head and a body. The body is copied into the head's buffer if it fits.
+/// Joins a head and a body. If the head's buffer has enough spare capacity, the body is copied into
+/// it.
 pub(super) fn join_head_and_body(mut head: Vec<u8>, mut body: Bytes) -> impl Buf {
     if body.len() <= head.capacity() - head.len() {
         head.extend_from_slice(&std::mem::take(&mut body));
@@ -71,13 +72,13 @@ impl RequestMessage {
         self.version.keep_alive(&self.headers)
     }
 
-    /// Encodes the head for the dependency. The client's keep-alive choice is forwarded, so that
-    /// both connections have the same lifetime.
+    /// Encodes the head for the dependency. The client's keep-alive setting is forwarded, so that
+    /// the client and upstream connections close at the same time.
     pub(crate) fn encode_head(&self) -> Vec<u8> {
         self.encode_head_with_length(Some(self.body.len()))
     }
 
-    /// Encodes the head for a body of this length, or for a chunked body if it is `None`.
+    /// Encodes the head for a body of `length` bytes. If `length` is `None`, the body is chunked.
     pub(crate) fn encode_head_with_length(&self, length: Option<usize>) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEAD_CAPACITY);
         out.extend_from_slice(self.method.as_bytes());
@@ -205,7 +206,8 @@ impl ResponseMessage {
     pub(crate) fn encode(&self, request: &RequestMessage, keep_alive: bool) -> (Vec<u8>, Bytes) {
         let mut out = self.encode_status_and_headers();
         let body = if has_no_body(self.status) || request.method == "HEAD" {
-            // These responses declare the length that the body would have had.
+            // These responses have no body, but may declare the length of the body that a normal
+            // `GET` would return.
             if let (false, Some(length)) = (self.status == 204, self.headers.get("content-length"))
             {
                 write_header(&mut out, "content-length", length.as_bytes());

@@ -1,30 +1,36 @@
 //! The HTTP/1.1 proxy. Each request is one call.
 //!
 //! **Buffering.** Messages are read completely before they are forwarded, up to a limit. The limit
-//! is 64 MiB if the interceptor needs the body, and 1 MiB otherwise. A longer message is
-//! intercepted based on its head and buffered prefix, and the rest is streamed at the receiver's
-//! pace. A reply without a length is streamed if it is not complete within 50 ms, and an event
-//! stream is streamed immediately. A fault that needs the whole body, such as duplication, is
-//! reported as unconfirmed for a streamed request.
+//! is 64 MiB if the interceptor needs the body, and 1 MiB otherwise. For a longer message, the
+//! interceptor sees only the head and the start of the body. The rest is streamed as fast as the
+//! receiver reads it.
+//!
+//! A reply of unknown length is streamed if it is not complete within 50 ms. An event stream is
+//! streamed immediately. Some faults, such as duplication, need the whole body. They are reported
+//! as unconfirmed if the request is streamed.
 //!
 //! **Rewriting.** A fully buffered message is forwarded with a `Content-Length`. Trailers and
 //! interim (1xx) responses are dropped, and the proxy answers `Expect: 100-continue` itself.
-//! Upgrades are not forwarded. Unexpected TLS and prior-knowledge HTTP/2 get an error response.
+//! Upgrades are not forwarded. A client gets an error response if it uses HTTP/2, or if it uses TLS
+//! when the proxy does not offer it.
 //!
-//! **Half-closed clients.** A client that closes its sending side counts as disconnected, because
-//! the proxy cannot tell a half-close from a full close. A held call is then abandoned, and a later
-//! reply is reported as undeliverable. Requests pipelined behind an abandoned call are ignored.
+//! **Half-closed clients.** A client that stops sending with a half-close counts as disconnected,
+//! because the proxy cannot tell a half-close from a full close. If the interceptor is holding the
+//! client's call, that call is abandoned. Any later reply is reported as undeliverable, and any
+//! pipelined requests are ignored.
 //!
-//! **Unreachable dependencies.** The proxy listens even if the dependency does not, so the client
-//! can still connect and send. The call is recorded with nothing forwarded and a broken reply. The
-//! client sees a reset instead of a refused connection.
+//! **Unreachable dependencies.** The proxy accepts requests even if the dependency is down. The
+//! history then shows that the call was not forwarded and got no reply. The client sees a reset
+//! instead of a refused connection.
 //!
 //! **Idle connections.** When the dependency closes an idle connection, the proxy closes the
-//! client's too. The exception is a held call that has not been forwarded yet. It is sent on a new
-//! connection, so that holding a call does not itself cause a failure.
+//! client's connection too. However, if the interceptor is holding a call, the proxy keeps the
+//! client connected and later sends the call on a new connection. This ensures that holding a call
+//! does not itself cause a failure.
 //!
-//! **Closed gate.** After the gate closes, the proxy accepts no more calls and delivers no replies.
-//! It leaves the client's connection open until the process exits.
+//! **Killed processes.** Just before the harness kills a process, it closes the process's *gate*.
+//! The proxy then accepts no more calls and delivers no replies. It leaves the client's connection
+//! open until the process exits.
 
 pub(crate) mod body;
 mod call;

@@ -162,8 +162,8 @@ impl<R: AsyncRead + Unpin> Reader<R> {
             // Reuse the start of the buffer, which is still in the CPU cache.
             let _ = self.buffer.try_reclaim(self.buffer.capacity() + 1);
         }
-        // Reserve only when space runs low. An earlier message may still share the buffer, in which
-        // case reserving reallocates.
+        // Reserve only when space runs low. Reserving reallocates the buffer if an earlier message
+        // still refers to it.
         if self.buffer.capacity() - self.buffer.len() < READ_SIZE / 4 {
             self.buffer.reserve(READ_SIZE);
         }
@@ -209,8 +209,11 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         }
     }
 
-    /// Reads a response, buffering up to `max_buffered` bytes of its body. If `may_stream` is set,
-    /// a slow body of unknown length is returned incomplete. Interim (1xx) responses are skipped.
+    /// Reads a response, buffering up to `max_buffered` bytes of its body. Interim (1xx) responses
+    /// are skipped.
+    ///
+    /// If `may_stream` is set and the body's length is unknown, this waits only briefly for the
+    /// body. The caller must then stream the rest.
     pub(crate) async fn read_response(
         &mut self,
         is_head: bool,
@@ -317,7 +320,8 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         }
     }
 
-    /// Reads a body until it is complete, exceeds `max_buffered`, or the deadline passes.
+    /// Reads a body until it is complete. Stops early if it exceeds `max_buffered` bytes or the
+    /// deadline passes.
     async fn read_body(
         &mut self,
         framing: Framing,
@@ -357,7 +361,8 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         }
     }
 
-    /// Reads more of a body. Returns `false` at the end of a close-delimited body. Cancel safe.
+    /// Reads more of a body. Returns `false` if the peer ended the body by closing the connection.
+    /// Cancel safe.
     async fn read_more(&mut self, rest: &mut BodyDecoder) -> Result<bool, ReadError> {
         match self.fill().await {
             Ok(()) => Ok(true),

@@ -7,7 +7,7 @@ use rehearsal_manifest::lookup::decoding;
 
 use super::{HeaderList, HttpRequest};
 
-/// Returns the first header with this name, which must be in lower case.
+/// Returns the value of the first header called `name`. `name` must be in lower case.
 pub fn lookup_header<'a>(headers: &'a [(String, String)], name: &str) -> Option<&'a str> {
     headers
         .iter()
@@ -15,11 +15,13 @@ pub fn lookup_header<'a>(headers: &'a [(String, String)], name: &str) -> Option<
         .map(|(_, value)| value.as_str())
 }
 
-/// Returns the values that a selector finds in a request. A list yields several values.
+/// Returns the values that a selector finds in a request. If it selects a list, each element is a
+/// value.
 ///
-/// A [`Selector::Path`] holds either a pattern that captures one segment (`/files/{job}`) or the name
-/// of a segment (`message`). A name is resolved with the first of `patterns` that matches the path
-/// and has that segment. `patterns` are usually the dependency's routes.
+/// A [`Selector::Path`] holds either a whole pattern, such as `/files/{job}`, or the name of one
+/// path parameter, such as `message`. For a name, the value comes from the first entry in
+/// `patterns` that matches the path and has that parameter. `patterns` are usually the dependency's
+/// routes.
 pub fn lookup<'a>(
     selector: &Selector,
     request: &HttpRequest,

@@ -104,8 +104,8 @@ impl Correlate for HttpRequest {
     }
 }
 
-/// Returns the state that an idempotent request leaves its resource in. `PUT` and `DELETE` are
-/// idempotent (RFC 9110, 9.2.2).
+/// Returns a description of the resource's state after the request, if the request is idempotent.
+/// `PUT` and `DELETE` are idempotent (RFC 9110, 9.2.2).
 fn idempotent_state(request: &HttpRequest) -> Option<String> {
     let HttpRequest {
         method, path, body, ..

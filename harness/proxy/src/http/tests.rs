@@ -25,8 +25,8 @@ async fn expect_bytes(stream: &mut TcpStream, expected: &[u8]) {
 
 const LENGTHS: [usize; 9] = [0, 9, 10, 100, 5_000, 1, 20_000, 0, 999];
 
-/// Makes one call of each length. Returns the proxy, the client's socket and the dependency's
-/// socket.
+/// Makes one call for each body length in `LENGTHS`. Returns the proxy, the client's socket and the
+/// dependency's socket.
 async fn run_calls(interceptor: Arc<dyn Interceptor>) -> (Proxy, TcpStream, TcpStream) {
     let dependency = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let context = ProxyContext {

@@ -1,4 +1,5 @@
-//! The dependency side of a proxied connection.
+//! The connection from the proxy to the dependency. All writes go through a *gate*, which closes
+//! when the client's process is about to be killed.
 
 use std::pin::pin;
 
@@ -15,9 +16,10 @@ use crate::tls::{ReadHalf, Stream, WriteHalf};
 
 /// The upstream connection for one client connection.
 ///
-/// It connects when the first call is forwarded, so that a held call does not run into the
-/// dependency's idle timeout. It also reconnects if the dependency closed the connection while a
-/// call was held. It never reconnects once any byte of a call has been sent.
+/// It connects only when the first call is forwarded. Otherwise the dependency's idle timeout could
+/// expire while the interceptor holds the call. For the same reason, it reconnects if the
+/// dependency closed the connection during a hold. It never reconnects once any byte of a call has
+/// been sent.
 pub(crate) struct Upstream {
     proxy: ProxyContext,
     link: Option<Link>,
@@ -33,7 +35,7 @@ struct Link {
 pub(crate) struct Buffering {
     /// The maximum number of body bytes.
     pub(crate) max_bytes: usize,
-    /// Whether the rest may be streamed.
+    /// Whether the rest of a longer body may be streamed.
     pub(crate) may_stream: bool,
 }
 
@@ -120,7 +122,8 @@ impl Upstream {
         link.wait_idle_close().await
     }
 
-    /// Forwards a call. Stops early if the gate closes or either side disconnects.
+    /// Forwards a call. Stops early if the gate closes, or if the client or the dependency
+    /// disconnects.
     pub(crate) async fn forward(
         &mut self,
         gate: &Gate,
@@ -131,7 +134,8 @@ impl Upstream {
         if self.link.as_ref().is_some_and(Link::has_ended) {
             self.link = None;
         }
-        // Box the connect future, so that it does not enlarge the future of every call.
+        // Box this rarely used future. Otherwise it would increase the size of every `forward`
+        // future.
         if self.link.is_none()
             && let Err(nothing) = Box::pin(self.connect(gate, client)).await
         {
@@ -146,7 +150,8 @@ impl Upstream {
         }
     }
 
-    /// Connects to the dependency. The error is the `Forwarded` result to report for the call.
+    /// Connects to the dependency. On failure, returns the `Forwarded` result to report for the
+    /// call.
     async fn connect(&mut self, gate: &Gate, client: &mut Client) -> Result<(), Forwarded> {
         let nothing = Forwarded::nothing();
         let connecting = gate.forward(async {
@@ -244,8 +249,8 @@ impl Upstream {
         ReplyError::unreachable(reason)
     }
 
-    /// Half-closes the connection and waits for the dependency to close its side, which shows that
-    /// it has released the connection's resources.
+    /// Half-closes the connection and waits until the dependency closes it too. By then, the
+    /// dependency has released the connection's resources.
     pub(crate) async fn close(self) {
         let Some(Link {
             mut reader,
@@ -300,7 +305,8 @@ impl Link {
         let mut client_closed = false;
         let outcome = {
             let writing = pin!(gate.forward(writer.write_all_buf(&mut bytes)));
-            // A dependency may reply before it has read the whole request, and then stop reading.
+            // Read while writing. A dependency may reply before it has read the whole request, and
+            // then block until the reply is consumed.
             let reading = async {
                 while reader.buffered() < read_ahead && reader.fill().await.is_ok() {}
                 std::future::pending::<()>().await;

@@ -45,8 +45,8 @@ impl Default for ListenerControl {
 }
 
 impl ListenerControl {
-    /// Makes the operating system refuse new connections, and waits until it does. Existing
-    /// connections stay open.
+    /// Makes the operating system refuse new connections, and waits until that takes effect.
+    /// Existing connections stay open.
     pub async fn refuse(&self) {
         self.set_refusing(true);
         self.wait_until_applied(true).await;

@@ -1,9 +1,9 @@
 //! Closes a listener without resetting any client.
 //!
-//! Closing a listener resets the connections in its backlog. Unlike a refused connection, a reset
-//! leaves the client unsure whether its request was read. This module therefore blocks new
-//! handshakes, lets pending ones finish, and accepts every connection before it closes the
-//! listener.
+//! Closing a listener resets any connections that the kernel has queued for `accept`. After a
+//! reset, the client cannot tell whether its request was read. After a refused connection, it can.
+//! This module therefore blocks new handshakes, lets pending handshakes finish, and accepts every
+//! queued connection before it closes the listener.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -13,23 +13,24 @@ use std::time::Duration;
 use rehearsal_process::kernel;
 use tokio::net::TcpStream;
 
-/// The time allowed for pending handshakes. They finish instantly on one machine, unless the client
-/// is gone.
+/// The time allowed for pending handshakes. On a single machine, a handshake finishes instantly
+/// unless the client has exited.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state of a half-open connection in `/proc/net/tcp`.
 const SYN_RECV: &str = "03";
 
-/// Closes a listener and passes every connection in its backlog to `on_accept`.
+/// Closes a listener and passes every queued connection to `on_accept`.
 pub(super) async fn drain(listener: TcpListener, mut on_accept: impl FnMut(TcpStream)) {
     let address = listener.local_addr().ok();
-    // Without the filter, a client that connects at this exact moment may be reset.
+    // Attach a socket filter that drops new handshakes. If that fails, a client that connects at
+    // this exact moment may be reset.
     if kernel::drop_new_handshakes(&listener).is_ok()
         && let Some(SocketAddr::V4(address)) = address
     {
         let handshakes_done = async {
             while any_half_open(address) {
-                // Poll, because `accept` is the kernel's only signal that a handshake has finished.
+                // Poll, because the kernel sends no event when the last handshake finishes.
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
@@ -49,7 +50,7 @@ pub(super) async fn drain(listener: TcpListener, mut on_accept: impl FnMut(TcpSt
             }
             Err(_) => return,
         };
-        // A socket created after the filter was attached inherits it.
+        // An accepted socket may have inherited the listener's filter, so remove it.
         let _ = kernel::detach_filter(&client);
         if client.set_nonblocking(true).is_ok()
             && let Ok(client) = TcpStream::from_std(client)

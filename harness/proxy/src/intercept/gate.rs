@@ -1,5 +1,5 @@
-//! The gate of an incarnation. Once it is closed, no more of that incarnation's data reaches any
-//! dependency.
+//! A *gate* controls whether the data from one incarnation of a process may reach its dependencies.
+//! Once the gate is closed, nothing more is forwarded.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -16,10 +16,10 @@ use tokio::sync::watch;
 #[derive(Debug)]
 pub struct Gate {
     closed: watch::Sender<bool>,
-    /// The number of blocked writes. Writes that complete immediately are not counted, to avoid
-    /// contention on this lock, which all connections share.
+    /// The number of writes that are waiting for a socket. Writes that complete immediately are not
+    /// counted, because all connections would otherwise contend for this counter's lock.
     active: watch::Sender<usize>,
-    /// The gates of individual connections, which close with this one.
+    /// The gates of individual connections. Closing this gate closes them too.
     children: Mutex<Vec<Weak<Gate>>>,
 }
 
@@ -39,7 +39,8 @@ impl Gate {
         Self::default()
     }
 
-    /// Creates a gate for one connection. It closes with this gate, and can also be closed alone.
+    /// Creates a child gate for one connection. The child closes when this gate closes, and can
+    /// also be closed on its own.
     pub(super) fn child(&self) -> Arc<Self> {
         let mut children = self.children.lock().unwrap_or_else(PoisonError::into_inner);
         let child = Arc::new(Self {
@@ -82,7 +83,7 @@ impl Gate {
     /// Runs a write to the dependency, and aborts it if the gate closes.
     ///
     /// # Errors
-    /// Returns the write's own error. The amount written is then unknown, so assume
+    /// Returns the error from `write`. The amount written is then unknown, so callers should assume
     /// [`Extent::Partial`].
     pub async fn forward<F>(&self, write: F) -> io::Result<Extent>
     where
@@ -93,8 +94,8 @@ impl Gate {
         let mut closed = pin!(self.closed());
         poll_fn(|cx| {
             {
-                // Closing the gate blocks until this borrow ends, so no data can be written after
-                // it has closed.
+                // `close_now` blocks while this borrow is alive. The gate therefore cannot close
+                // between the check and the write.
                 let is_closed = self.closed.borrow();
                 if *is_closed {
                     let extent = if active.is_some() {
@@ -130,8 +131,8 @@ impl<'a> ActiveWrite<'a> {
 
 impl Drop for ActiveWrite<'_> {
     fn drop(&mut self) {
-        // Notify only if a task is waiting, because notifying takes eight locks. A later subscriber
-        // reads the new count anyway.
+        // Notify only if a task is waiting, because notifying takes eight locks. A task that starts
+        // waiting later sees the new count anyway.
         self.0.send_if_modified(|count| {
             *count -= 1;
             self.0.receiver_count() > 0

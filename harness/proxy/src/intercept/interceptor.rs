@@ -19,7 +19,7 @@ use crate::call::QueueEffect;
 /// the call is *held*.
 ///
 /// If the client disconnects while its call is held, the proxy drops the future and calls
-/// [`Self::on_abandoned`], unless the call [is delayed](Self::is_delayed).
+/// [`Self::on_abandoned`]. [Delayed calls](Self::is_delayed) are an exception.
 pub trait Interceptor: Send + Sync + 'static {
     /// Allocates an ID for a new call.
     fn next_call_id(&self) -> CallId;
@@ -27,7 +27,8 @@ pub trait Interceptor: Send + Sync + 'static {
     /// Reports a new client connection and returns its ID.
     fn on_connect(&self, caller: &Caller, dependency: &DependencyName) -> ConnectionId;
 
-    /// Reports the source address, destination address and gate of a client connection.
+    /// Reports the source and destination addresses of a client connection. Closing `gate` stops
+    /// all forwarding on that connection.
     fn on_accept(
         &self,
         connection: ConnectionId,
@@ -37,20 +38,21 @@ pub trait Interceptor: Send + Sync + 'static {
         let _ = (connection, addresses, gate);
     }
 
-    /// Reports the local address of an upstream connection, for comparison with the dependency's
-    /// connection log.
+    /// Reports the local address of a connection from the proxy to a dependency. The harness
+    /// compares these addresses with the dependency's log to detect clients that bypass the proxy.
     fn on_upstream_connect(&self, dependency: &DependencyName, local: SocketAddr) {
         let _ = (dependency, local);
     }
 
-    /// Reports that a connection has ended on both sides. The client is gone, and the dependency
-    /// has closed its side or was never reached.
+    /// Reports that a connection has ended completely. The client has disconnected, and the proxy
+    /// has no open connection to the dependency.
     fn on_disconnect(&self, connection: ConnectionId, reason: &str);
 
     /// Decides what happens to a call before it is forwarded.
     fn before(&self, call: Arc<Call>) -> BoxFuture<'static, RequestAction>;
 
-    /// Reports how much of a call the dependency received. This always precedes the reply.
+    /// Reports how much of a call the dependency received. This is always called before
+    /// [`Self::after`].
     fn on_forwarded(&self, call: &Call, extent: Extent);
 
     /// Decides what happens to a reply before it is delivered. `deliverable` is `false` if the
@@ -63,7 +65,7 @@ pub trait Interceptor: Send + Sync + 'static {
     ) -> BoxFuture<'static, ReplyAction>;
 
     /// Returns whether HTTP request bodies for this dependency must be buffered completely, up to
-    /// the memory limit. If not, long bodies are streamed.
+    /// the memory limit. Otherwise long bodies are streamed.
     fn needs_request_bodies(&self, dependency: &DependencyName) -> bool {
         let _ = dependency;
         true
@@ -87,8 +89,8 @@ pub trait Interceptor: Send + Sync + 'static {
         let _ = (call, side, len, sha256, is_complete);
     }
 
-    /// Reports a failed TLS handshake on either side of the proxy. Failures that result from it are
-    /// not bugs in the system under test.
+    /// Reports a failed TLS handshake with the client or the dependency. The calls that fail as a
+    /// result do not indicate bugs in the system under test.
     fn on_tls_error(&self, reason: &str) {
         let _ = reason;
     }
@@ -117,43 +119,47 @@ pub trait Interceptor: Send + Sync + 'static {
         let _ = (caller, dependency, channel, payload);
     }
 
-    /// Reports an ID that cannot belong to a message, such as the row ID of a periodic job.
+    /// Reports an ID that is known not to belong to any message. An example is the ID of a row that
+    /// schedules a periodic job.
     fn on_unrelated_id(&self, id: String) {
         drop(id);
     }
 
-    /// Returns whether a held call will never be released, which blocks its connection permanently.
+    /// Returns whether a held call will never be released. Such a call blocks its connection
+    /// permanently.
     fn is_black_holed(&self, call: CallId) -> bool {
         let _ = call;
         false
     }
 
-    /// Checks whether a client that disconnected abruptly has exited. If it has, the future
+    /// Checks whether a client's process has exited after an abrupt disconnect. If so, the future
     /// resolves to `true` once the exit is recorded.
     fn confirm_exit(&self, caller: &Caller) -> BoxFuture<'static, bool> {
         let _ = caller;
         Box::pin(async { false })
     }
 
-    /// Reports queue effects that were observed after the call's reply was reported.
+    /// Reports changes that `call` made to queues, if they were detected only after its reply was
+    /// reported.
     fn on_queue_effects(&self, call: &Call, effects: &[QueueEffect]) {
         let _ = (call, effects);
     }
 
-    /// Reports the result of a mutation that the proxy applies itself. `Ok` describes what was
-    /// done. `Err` explains why the call was forwarded unchanged.
+    /// Reports whether the proxy was able to alter a call as requested, for example to roll it
+    /// back. `Ok` describes what was done. `Err` explains why the call was forwarded unchanged.
     fn on_mutation_result(&self, call: &Call, outcome: Result<&str, &str>) {
         let _ = (call, outcome);
     }
 
-    /// Waits until a call is due to be replayed. Resolves to `false` if it never will be.
+    /// Waits until it is time to replay `call`. Resolves to `false` if the call will never be
+    /// replayed.
     fn wait_for_replay(&self, call: &Call) -> BoxFuture<'static, bool> {
         let _ = call;
         Box::pin(async { false })
     }
 
-    /// Reports that the client disconnected during a call. `side` is where the call was held. A
-    /// disconnect while waiting for the reply counts as [`Side::After`].
+    /// Reports that the client disconnected during a call. `side` is [`Side::Before`] if the call
+    /// had not been forwarded yet. It is [`Side::After`] if the client was waiting for the reply.
     fn on_abandoned(&self, call: &Call, side: Side);
 }
 
@@ -162,25 +168,26 @@ pub trait Interceptor: Send + Sync + 'static {
 pub enum RequestAction {
     /// Forward the request unchanged.
     Forward,
-    /// Forward the request twice and deliver the second reply. This applies to HTTP, Redis and AMQP
-    /// publishes. The PostgreSQL proxy forwards it once.
+    /// Forward the request twice and deliver the second reply. This is supported for HTTP requests,
+    /// Redis commands and AMQP publishes. The PostgreSQL proxy forwards the request only once.
     ForwardTwice,
     /// Forward an HTTP request with this body instead of its own.
     ForwardWithBody(bytes::Bytes),
     /// Run the call, roll it back and report success to the client. For a commit, this rolls back
     /// the whole transaction.
     ///
-    /// PostgreSQL only. The result is reported to [`Interceptor::on_mutation_result`], and an
-    /// unsuitable call is forwarded unchanged.
+    /// Only PostgreSQL supports this. The result is reported to
+    /// [`Interceptor::on_mutation_result`]. A call that cannot be rolled back is forwarded
+    /// unchanged.
     RollBack,
-    /// Acknowledge a commit immediately and perform it after this delay. PostgreSQL only, and
-    /// reported like [`Self::RollBack`].
+    /// Acknowledge a commit immediately and perform it after this delay. Only PostgreSQL supports
+    /// this. The result is reported as for [`Self::RollBack`].
     AcknowledgeEarly(std::time::Duration),
-    /// Change one letter in the longest value. PostgreSQL only, and reported like
-    /// [`Self::RollBack`].
+    /// Change one letter in the longest value. Only PostgreSQL supports this. The result is
+    /// reported as for [`Self::RollBack`].
     Corrupt,
-    /// Forward an HTTP request and replay it on a new connection. The replay happens after the
-    /// delay or, without one, when [`Interceptor::wait_for_replay`] resolves.
+    /// Forward an HTTP request, and send it again on a new connection after the delay. If the delay
+    /// is `None`, wait for [`Interceptor::wait_for_replay`] instead.
     ForwardAndReplay(Option<std::time::Duration>),
     /// Drop the request and disconnect the client.
     Disconnect(CloseMode),

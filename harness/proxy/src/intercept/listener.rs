@@ -1,5 +1,5 @@
-//! The listener that all proxies share. It accepts connections, assigns their IDs, and tracks them
-//! until both sides have closed.
+//! The listener that the proxies of all protocols use. It accepts connections, assigns their IDs,
+//! and tracks them until both the client and the dependency have closed them.
 
 use std::future::Future;
 use std::io;
@@ -19,7 +19,7 @@ use crate::tls::{Authority, Remote, Stream, Tls, is_tls_error};
 /// The configuration shared by all connections of one proxy.
 #[derive(Clone)]
 pub struct ProxyContext {
-    /// The caller that connects to this proxy.
+    /// The process or other client that connects to this proxy.
     pub caller: Caller,
     pub dependency: DependencyName,
     /// The dependency's real address.
@@ -27,14 +27,15 @@ pub struct ProxyContext {
     /// The IP address at which the caller reaches this machine.
     pub listen_ip: IpAddr,
     pub interceptor: Arc<dyn Interceptor>,
-    /// The gate of the caller's incarnation.
+    /// Stops all forwarding when the caller is about to be killed.
     pub gate: Arc<Gate>,
     pub tls: Tls,
 }
 
 impl ProxyContext {
     /// Connects to the dependency. The connection is reported to the interceptor even if this
-    /// future is dropped, because the dependency may already have logged it.
+    /// future is dropped. Otherwise it could appear in the dependency's log and look like a client
+    /// that bypassed the proxy.
     ///
     /// # Errors
     /// Fails if the dependency is unreachable or the TLS handshake fails.
@@ -60,7 +61,7 @@ impl ProxyContext {
         Ok(stream)
     }
 
-    /// Performs the server side of a client's TLS handshake.
+    /// Accepts a client's TLS handshake.
     pub async fn accept(&self, authority: &Authority, client: &mut Stream) -> io::Result<()> {
         let accepted = Box::pin(authority.accept(client)).await;
         if let Some(error) = accepted.as_ref().err().filter(|error| is_tls_error(error)) {
@@ -85,13 +86,14 @@ pub struct ConnectionContext {
     pub id: ConnectionId,
     /// Cancelled when the proxy closes. The handler then acts as if the client had disconnected.
     pub closing: CancellationToken,
-    /// Cancelled before `closing` if the connection must end with a reset.
+    /// Cancelled if the connection must end with a reset. This happens before `closing` is
+    /// cancelled.
     pub reset: CancellationToken,
 }
 
 impl ConnectionContext {
-    /// Starts TLS if the proxy offers it and the client opens with a handshake. The error is the
-    /// reason that the connection ends.
+    /// Starts TLS if the proxy offers it and the client begins with a handshake. On failure,
+    /// returns the reason for closing the connection.
     async fn negotiate_tls(&self, client: &mut Stream) -> Result<(), String> {
         let Some(authority) = &self.proxy.tls.authority else {
             return Ok(());
@@ -125,8 +127,8 @@ const BACKLOG: u32 = 4096;
 
 impl Proxy {
     /// Listens on a free port and passes each connection to `handle`. The handler must not return
-    /// until both sides of the connection have closed. It returns the reason that the connection
-    /// ended.
+    /// until both the client and the dependency have closed the connection. It returns the reason
+    /// that the connection ended.
     ///
     /// # Errors
     /// Fails if no port is available.
@@ -136,7 +138,8 @@ impl Proxy {
         F: Future<Output = String> + Send + 'static,
     {
         let listener = TcpListener::bind((context.listen_ip, 0)).await?;
-        // Tokio's default backlog is 128. In a larger burst, clients would wait a second to retry.
+        // Tokio lets only 128 connections wait for `accept`. If more clients connected at once,
+        // some would have to wait a second and retry.
         socket2::SockRef::from(&listener).listen(BACKLOG.cast_signed())?;
         let proxy = Self {
             address: listener.local_addr()?,
@@ -174,8 +177,8 @@ impl Proxy {
         self.address
     }
 
-    /// Stops accepting and waits until every connection has ended on both sides. Call this after
-    /// the caller has exited.
+    /// Stops accepting connections and waits until the existing ones have ended. Call this after
+    /// the client's process has exited.
     pub async fn drain(&self) {
         self.accepting.cancel();
         self.control.stop();
@@ -183,8 +186,8 @@ impl Proxy {
         self.connections.wait().await;
     }
 
-    /// Stops accepting, ends every connection as if its client had closed it, and waits until all
-    /// have ended on both sides.
+    /// Stops accepting connections and ends the existing ones, as if their clients had closed them.
+    /// Waits until the dependency has closed them too.
     pub async fn close(&self) {
         self.closing.cancel();
         self.drain().await;

@@ -23,15 +23,15 @@ pub enum ProxyEvent {
     Disconnected(ConnectionId, String),
     Before(Arc<Call>),
     Forwarded(CallId, Extent),
-    /// A reply, and whether it is deliverable.
+    /// A reply. The flag is `false` if the client had already disconnected.
     After(CallId, Arc<Reply>, bool),
     Abandoned(CallId, Side),
-    /// The proxy asked whether a call is delayed, and it was.
+    /// The recorder reported that this call simulates network delay.
     Delayed(CallId),
     /// The length of the body, its SHA-256 digest, and whether it was complete.
     Streamed(Side, u64, Vec<u8>, bool),
     InvalidAnnouncement(String),
-    /// The channel and the payload.
+    /// The channel and the payload of a pub/sub message.
     Notified(String),
     MutationResult(Result<String, String>),
 }
@@ -62,7 +62,8 @@ impl ProxyEvent {
 
 type Rule<Input, Decision> = Box<dyn Fn(&Input) -> Option<BoxFuture<'static, Decision>> + Send>;
 
-/// The decisions for one side of a call. Queued decisions are used first, then the rule.
+/// The decisions for either requests or replies. Queued decisions are used first. Once the queue is
+/// empty, `rule` decides.
 struct Decisions<Input, Decision> {
     queued: VecDeque<oneshot::Receiver<Decision>>,
     rule: Option<Rule<Input, Decision>>,
@@ -119,27 +120,29 @@ impl Recorder {
         self.streams_bodies.store(true, Ordering::Relaxed);
     }
 
-    /// Treats held calls as delayed from now on.
+    /// Treats held calls as network delay from now on, so that they are forwarded even if the
+    /// client disconnects.
     pub fn delay_held_calls(&self) {
         self.is_delayed.store(true, Ordering::Relaxed);
     }
 
-    /// Queues a decision for the next undecided call.
+    /// Queues a decision for the next call that does not have one yet.
     pub fn decide_before(&self, decision: RequestAction) {
         let _ = self.hold_before().send(decision);
     }
 
-    /// Queues a decision for the next undecided reply.
+    /// Queues a decision for the next reply that does not have one yet.
     pub fn decide_after(&self, decision: ReplyAction) {
         let _ = self.hold_after().send(decision);
     }
 
-    /// Holds the next undecided call until a decision is sent or the sender is dropped.
+    /// Holds the next call that has no queued decision. To release it, send a decision or drop the
+    /// sender.
     pub fn hold_before(&self) -> oneshot::Sender<RequestAction> {
         locked(&self.before).hold()
     }
 
-    /// Like [`Self::hold_before`], for the next undecided reply.
+    /// Like [`Self::hold_before`], but holds a reply.
     pub fn hold_after(&self) -> oneshot::Sender<ReplyAction> {
         locked(&self.after).hold()
     }

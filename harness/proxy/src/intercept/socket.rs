@@ -15,7 +15,8 @@ use crate::tls::Stream;
 pub struct BufferedSocket {
     pub stream: Stream,
     pub buffer: BytesMut,
-    /// The reason that the peer disconnected, if one of its calls is still in progress.
+    /// The reason that the peer disconnected. Only set if the peer's last call must still be
+    /// forwarded.
     pub close_reason: Option<String>,
 }
 
@@ -34,8 +35,8 @@ impl BufferedSocket {
         self.stream.read(&mut self.buffer).await
     }
 
-    /// Reads until the peer disconnects and returns the reason. Never resolves once `limit` bytes
-    /// are buffered, or if the disconnect is already recorded.
+    /// Reads until the peer disconnects and returns the reason. Waits forever if `limit` bytes are
+    /// buffered, or if `close_reason` is already set.
     pub async fn wait_closed(&mut self, limit: usize) -> String {
         loop {
             if self.buffer.len() >= limit || self.close_reason.is_some() {
@@ -65,7 +66,7 @@ impl BufferedSocket {
     }
 }
 
-/// Returns the reason that a stream ended, if this read reached its end.
+/// Returns the reason that a stream ended, or `None` if `read` returned data.
 pub fn close_reason(read: io::Result<usize>) -> Option<String> {
     match read {
         Ok(0) => Some("closed its connection".to_owned()),
@@ -84,8 +85,9 @@ pub enum Interrupted {
     Closing,
 }
 
-/// Waits for the interceptor's decision on a call. Fails if the client disconnects first, unless
-/// the call is only delayed. Buffers at most `read_ahead` bytes from the client.
+/// Waits for the interceptor's decision on a call, and buffers at most `read_ahead` bytes from the
+/// client. Fails if the client disconnects first. A call that simulates network delay is an
+/// exception: it continues after the disconnect.
 pub async fn await_decision(
     call: &Arc<Call>,
     context: &ConnectionContext,
@@ -111,9 +113,11 @@ pub async fn await_decision(
     Err(interrupted)
 }
 
-/// Writes to the dependency through the gate. Reads from the dependency at the same time, because
-/// it may stop reading until its reply has been consumed. Buffers at most `read_ahead` bytes from
-/// the client.
+/// Writes to the dependency, and stops if the client's process is about to be killed. Buffers at
+/// most `read_ahead` bytes from the client.
+///
+/// This also reads from the dependency while writing. Otherwise both could block, each waiting for
+/// the other to read.
 pub async fn forward(
     bytes: &[u8],
     context: &ConnectionContext,

@@ -3,11 +3,11 @@
 use serde_json::Value;
 use uuid::Uuid;
 
-/// Shorter strings are more likely to be names or states than content.
+/// The minimum length of a string to corrupt. Shorter strings are usually names or status values.
 const MIN_TEXT_LEN: usize = 8;
 
-/// Changes one letter in the longest string of `content`. Returns `None` if it has only short
-/// strings and IDs.
+/// Changes one letter in the longest string of `content`. Returns `None` if `content` has only
+/// short strings and IDs.
 pub fn corrupt(content: &[u8]) -> Option<Vec<u8>> {
     // PostgreSQL's binary `jsonb` format starts with a version byte.
     let json = content.strip_prefix(&[1]).unwrap_or(content);
@@ -55,7 +55,8 @@ fn collect_strings(value: &Value, texts: &mut Vec<String>) {
     }
 }
 
-/// Returns the position of the letter nearest the middle of `within` that is not part of an escape.
+/// Returns the position of the letter closest to the middle of `within`. Letters in escape
+/// sequences are skipped.
 fn middle_letter(content: &[u8], within: std::ops::Range<usize>) -> Option<usize> {
     let middle = within.start + within.len() / 2;
     let is_letter = |at: &usize| {

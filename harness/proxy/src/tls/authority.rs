@@ -1,5 +1,5 @@
 //! The certificate authority of one run. It signs a single certificate for the proxies, and then
-//! its key is dropped. No private key is ever written to a file.
+//! the authority's key is discarded. No private key is ever written to a file.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -22,8 +22,8 @@ use super::{Stream, provider};
 
 /// The file with only the authority's certificate.
 const CA_FILE: &str = "ca.pem";
-/// The file with the authority's certificate and the system roots, for variables that replace the
-/// trust store.
+/// The file with the authority's certificate and the system's root certificates. It is needed for
+/// variables such as `SSL_CERT_FILE`, which replace the system's trust store.
 const BUNDLE_FILE: &str = "bundle.pem";
 
 /// The environment variables from which clients read trusted certificates.
@@ -43,8 +43,8 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// Creates an authority for proxies on loopback and at `listen_ip`, and writes its certificate
-    /// to `directory`.
+    /// Creates an authority and writes its certificate to `directory`. The proxies' certificate is
+    /// valid for localhost and for `listen_ip`.
     pub fn new(listen_ip: IpAddr, directory: &Path) -> io::Result<Self> {
         let (root, leaf, key) = issue(listen_ip).map_err(io::Error::other)?;
         let key = PrivatePkcs8KeyDer::from(key.serialize_der());
@@ -55,8 +55,8 @@ impl Authority {
             .with_single_cert(vec![leaf], key.into())
             .map_err(io::Error::other)?;
         config.alpn_protocols = vec![b"http/1.1".to_vec(), b"postgresql".to_vec()];
-        // Send no session tickets. A client that closes without reading one would reset its
-        // connection.
+        // Send no session tickets. If a client closed its socket with a ticket still unread, the
+        // kernel would reset the connection.
         config.send_tls13_tickets = 0;
 
         let roots = rustls_native_certs::load_native_certs().certs;
@@ -85,7 +85,7 @@ impl Authority {
         TRUST_VARIABLES.into_iter().map(in_directory)
     }
 
-    /// Performs the server side of a client's handshake.
+    /// Accepts a client's TLS handshake.
     pub(crate) async fn accept(&self, client: &mut Stream) -> io::Result<()> {
         let server = ServerConnection::new(Arc::clone(&self.config)).map_err(io::Error::other)?;
         client.encrypt(server.into()).await

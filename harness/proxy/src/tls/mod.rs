@@ -1,10 +1,11 @@
-//! TLS on both sides of a proxy.
+//! TLS between a process and a proxy, and between the proxy and the dependency.
 //!
 //! ```text
 //! process ── TLS, trusting the run's Authority ──▶ proxy ── TLS, verified ──▶ Remote
 //! ```
 //!
-//! The two sides are independent. Protocols read and write a [`Stream`], encrypted or not.
+//! Each of the two connections can use TLS independently. Protocol code uses a [`Stream`], which
+//! works the same with or without encryption.
 
 mod authority;
 mod remote;
@@ -23,7 +24,7 @@ pub use self::stream::Stream;
 pub(crate) use self::stream::{ReadHalf, WriteHalf};
 pub use rehearsal_manifest::Verification;
 
-/// The TLS configuration for both sides of a proxy. By default, neither side uses TLS.
+/// The TLS configuration of a proxy. By default, TLS is off for both the client and the dependency.
 #[derive(Clone, Default)]
 pub struct Tls {
     /// The authority for clients that request TLS.

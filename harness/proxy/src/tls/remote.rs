@@ -15,7 +15,8 @@ use tokio::time::timeout;
 use super::verifier::Verifier;
 use super::{Stream, provider};
 
-/// The timeout for the probe's handshake. A server without TLS may wait for more data forever.
+/// The handshake timeout for [`Remote::probe`]. A server without TLS may wait for more data
+/// forever.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// PostgreSQL's `SSLRequest`.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
@@ -73,8 +74,8 @@ impl Remote {
             .await
     }
 
-    /// Makes a test connection, so that a bad certificate is reported up front instead of looking
-    /// like a failure of the system under test.
+    /// Makes a test connection, so that a bad certificate is reported early. Otherwise it would
+    /// look like a failure of the system under test.
     pub async fn probe(&self) -> io::Result<()> {
         let connecting = async {
             let mut stream = Stream::from(TcpStream::connect(self.address).await?);
@@ -108,7 +109,8 @@ impl Remote {
                 "set `ca` to the PEM file of the server's certificate authority"
             }
             Some(error) if *error == CERTIFICATE_REQUIRED => {
-                "client certificates are not supported, so configure the server to accept a password"
+                "the server requires a client certificate, which rehearse does not support; \
+                 configure the server to accept a password"
             }
             _ => "check that the server is running and accepts TLS on this port, or fix `url`",
         }

@@ -1,8 +1,10 @@
 //! A TLS session over a borrowed socket.
 //!
-//! A typical TLS stream buffers plaintext and sends it later, at the latest on shutdown. That would
-//! let data through a closed gate. Here, ciphertext exists only inside the future that writes it,
-//! and plaintext counts as written once the socket has accepted its whole record. The count is
+//! A typical TLS stream buffers data and sends it later. The proxy cannot allow that, because no
+//! data may reach a dependency after its sender was killed. Here, encrypted data exists only inside
+//! the future that writes it, so dropping the future discards the data.
+//!
+//! Plaintext counts as written once the socket has accepted its whole TLS record. The count is
 //! exact, because the peer cannot decrypt a partial record.
 
 use std::io::{self, ErrorKind, Read, Write};
@@ -28,7 +30,7 @@ struct SessionState {
     connection: Connection,
     /// Whether a record is partly written. If that write was cancelled, no other record can follow.
     is_mid_record: bool,
-    /// Whether this side has shut down writing.
+    /// Whether the proxy has shut down writing.
     finished: bool,
 }
 
@@ -83,8 +85,9 @@ impl Session {
             let finished = state.finished;
             let mut reader = state.connection.reader();
             let is_closed = match io::BufRead::fill_buf(&mut reader) {
-                // After a shutdown, wait for the socket itself to close, as without TLS. Only then
-                // has the peer released the connection's resources.
+                // The peer has ended the TLS session. If the proxy has too, wait until the TCP
+                // connection closes. The peer may not release the connection's resources before
+                // then.
                 Ok([]) if finished => true,
                 Ok(plain) => {
                     let count = plain.len().min(max_len);
@@ -93,7 +96,8 @@ impl Session {
                     return Poll::Ready(Ok(count));
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => false,
-                // A process that is killed sends no `close_notify`.
+                // Treat a missing `close_notify` as a normal close, because a killed process cannot
+                // send one.
                 Err(_) => return Poll::Ready(Ok(0)),
             };
             ready!(socket.poll_read_ready(cx))?;

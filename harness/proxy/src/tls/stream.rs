@@ -98,8 +98,9 @@ impl Stream {
         }
     }
 
-    /// Writes any data left in `unsent` by an earlier call, and then all of `plain`. Data survives
-    /// cancellation, so do not use this for writes through a gate.
+    /// Writes any data left in `unsent` by an earlier call, and then all of `plain`. If the future
+    /// is dropped, the remaining data stays in `unsent`. Do not use this for data that must be
+    /// discarded when its sender is killed.
     pub async fn write_buffered(
         &self,
         plain: &mut BytesMut,
@@ -156,8 +157,9 @@ pub(super) async fn write_plain(socket: &TcpStream, mut bytes: &[u8]) -> io::Res
     Ok(())
 }
 
-/// Reads from the socket. A short read means that the socket is empty, so this clears its readiness
-/// to avoid a system call that would return nothing.
+/// Reads from the socket. If the read does not fill the buffer, the socket is now empty. This
+/// function then marks the socket as not ready, which saves a system call that would return
+/// nothing.
 fn read_plain(socket: &TcpStream, buffer: &mut BytesMut) -> io::Result<usize> {
     let spare = buffer.capacity() - buffer.len();
     let mut short = None;
@@ -181,7 +183,7 @@ pub(crate) struct ReadHalf {
 
 impl ReadHalf {
     /// Returns whether the peer has neither sent data nor closed the connection. Checks the socket
-    /// directly, because the runtime's readiness may be stale.
+    /// directly, because Tokio's cached readiness may be out of date.
     pub(crate) fn is_idle(&self) -> bool {
         let socket = self.half.as_ref();
         if let Some(session) = &self.session {
@@ -219,7 +221,8 @@ impl WriteHalf {
     pub(crate) async fn write_all_buf(&mut self, bytes: &mut impl Buf) -> io::Result<()> {
         match &self.session {
             Some(session) => session.write(self.half.as_ref(), bytes).await,
-            // Use `send` for a single slice, which avoids the file checks that `writev` makes.
+            // Use `send` for a single slice. It is faster than `writev`, which performs extra file
+            // checks.
             None if bytes.chunk().len() == bytes.remaining() => {
                 while bytes.has_remaining() {
                     match self.half.write(bytes.chunk()).await? {
@@ -241,7 +244,7 @@ impl WriteHalf {
         self.half.shutdown().await
     }
 
-    /// Resets the connection as soon as the other half is dropped too.
+    /// Makes the connection end with a reset once the [`ReadHalf`] is dropped too.
     pub(crate) fn reset(self) {
         let _ = self.half.as_ref().set_zero_linger();
         // Dropping this half in the usual way would send a FIN first.

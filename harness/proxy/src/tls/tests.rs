@@ -1,4 +1,4 @@
-//! Tests for TLS verification and for writes through a gate.
+//! Tests for certificate verification and for aborted TLS writes.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -12,7 +12,8 @@ use tokio::net::{TcpListener, TcpStream};
 use super::*;
 use crate::intercept::Gate;
 
-/// Connects a client that expects `host` to a server. Returns both handshake results.
+/// Connects a client to a server. The client expects a certificate for `host`. Returns both
+/// handshake results.
 async fn connect(
     host: &str,
     verification: impl Fn(PathBuf) -> Verification,

@@ -13,8 +13,8 @@ use rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 #[derive(Debug)]
 pub(super) struct Verifier {
     roots: RootCertStore,
-    /// Certificates that are accepted without a chain. A self-signed certificate is usually marked
-    /// as a CA, which is not valid for the leaf of a chain.
+    /// Certificates that are accepted without verifying a chain. A self-signed certificate is
+    /// usually marked as a CA, and chain verification rejects a server certificate with that mark.
     pinned: Vec<CertificateDer<'static>>,
     checks_name: bool,
     algorithms: WebPkiSupportedAlgorithms,

@@ -1,5 +1,5 @@
-//! Provides Redis or Valkey to a rehearsal, either as a dedicated server or as an empty database on
-//! an external one.
+//! Provides Redis or Valkey to a rehearsal. The rehearsal gets either its own server or an empty
+//! database on an external server.
 
 mod server;
 

@@ -62,7 +62,8 @@ pub(super) struct RedisServer {
     program: PathBuf,
     /// The directory for the log.
     directory: PathBuf,
-    /// The directory for the configuration and the data, which must stay out of the reports.
+    /// The directory for the configuration and the data. It is separate from the log directory, so
+    /// that neither ends up in a report.
     data: PathBuf,
     password: String,
     registry: Registry,
@@ -243,8 +244,8 @@ fn arguments(port: u16) -> Vec<OsString> {
         .collect()
 }
 
-/// Returns the configuration file. The password goes there because other users can read
-/// command-line arguments.
+/// Returns the content of the configuration file. The password is passed in a file, because other
+/// users can read command-line arguments.
 pub(super) fn config(password: &str) -> String {
     format!("requirepass {password}\n")
 }

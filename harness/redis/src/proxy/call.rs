@@ -12,8 +12,8 @@ use super::value::RespValue;
 use super::view::QueueEffect;
 use super::{correlation, describe};
 
-/// One command, or a whole transaction. A transaction becomes a call at its `EXEC`, because queued
-/// commands have no effect before then.
+/// One command, or a whole transaction. A transaction is reported as one call when the client sends
+/// `EXEC`, because queued commands have no effect before then.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RedisRequest {
     /// The commands that this call executes, in order. Never empty.
@@ -29,7 +29,7 @@ pub struct RedisReply {
     pub results: Vec<RespValue>,
     /// The error, if the whole call failed.
     pub error: Option<String>,
-    /// The call's effects on queues.
+    /// The changes that the call made to queues.
     pub effects: Vec<QueueEffect>,
 }
 
@@ -53,7 +53,8 @@ impl RedisRequest {
 }
 
 impl RedisReply {
-    /// Builds the reply to `request`. It has no results if a watched key aborted the transaction.
+    /// Builds the reply to `request`. If a watched key aborted the transaction, the reply has no
+    /// results.
     pub(super) fn from_value(request: &RedisRequest, value: RespValue) -> Self {
         if let Some(error) = value.error() {
             return Self::failed(error);
@@ -89,13 +90,14 @@ impl RedisReply {
     }
 }
 
-/// Returns the reply that a server would send on success, if it can be predicted from the request.
+/// Returns the reply that a server would send on success. Fails if the reply depends on the
+/// server's data.
 pub(super) fn fake_success_reply(request: &RedisRequest) -> Result<RedisReply, String> {
     let [command] = request.commands.as_slice() else {
-        return Err("cannot fake a success reply to a transaction".to_owned());
+        return Err("fake success replies are not supported for Redis transactions".to_owned());
     };
     if request.transaction {
-        return Err("cannot fake a success reply to a transaction".to_owned());
+        return Err("fake success replies are not supported for Redis transactions".to_owned());
     }
     let count_after = |keys: usize| {
         let items = command.arguments.len().saturating_sub(keys);
@@ -107,7 +109,7 @@ pub(super) fn fake_success_reply(request: &RedisRequest) -> Result<RedisReply, S
         ("XACK", _) => count_after(2),
         ("LREM" | "EXPIRE" | "PEXPIRE" | "ZADD", _) => RespValue::Integer(1),
         ("SET", 2) => RespValue::Status(Bytes::from_static(b"OK")),
-        (name, _) => return Err(format!("cannot predict the success reply to `{name}`")),
+        (name, _) => return Err(format!("fake success replies are not supported for `{name}`")),
     };
     Ok(RedisReply {
         results: vec![result],

@@ -30,7 +30,8 @@ pub(super) struct CommandParser {
     scanner: Scanner,
 }
 
-/// The raw bytes of a request and its command, which is `None` for an empty request.
+/// The raw bytes of a request and the parsed command. The command is `None` if the request is
+/// empty.
 pub(super) type ParsedCommand = (Bytes, Option<Command>);
 
 impl CommandParser {
@@ -97,15 +98,16 @@ fn words(line: &[u8]) -> Result<Vec<Bytes>, MalformedResp> {
     Ok(words)
 }
 
-/// Commands that run a script. A script may take elements from any queue whose key it is given.
+/// Commands that run a script. If a script gets a queue's key as an argument, it may take elements
+/// from that queue.
 const SCRIPT_COMMANDS: [&str; 3] = ["EVAL", "EVALSHA", "FCALL"];
 
 /// The assumed number of elements for a command that sets no limit.
 const UNLIMITED_COUNT: u32 = 1_000;
 
 impl Command {
-    /// Returns the maximum number of elements that the command requests from `queue`, if it
-    /// requests any.
+    /// Returns the maximum number of elements that the command requests from `queue`. Returns
+    /// `None` if the command does not receive from `queue`.
     pub fn requested_count(&self, queue: &RedisQueue) -> Option<u32> {
         let named = self.touches_key(queue.key());
         let is_request = match &queue.kind {
@@ -125,8 +127,8 @@ impl Command {
         SCRIPT_COMMANDS.contains(&self.name.as_str())
     }
 
-    /// Returns `true` if `key` is one of the command's keys. For a script, a namespace prefix of
-    /// `key` also counts, because scripts can build keys from it.
+    /// Returns `true` if `key` is one of the command's keys. A script can build keys from a prefix,
+    /// so a script with the key `jobs` also touches `jobs:waiting`.
     pub(super) fn touches_key(&self, key: &str) -> bool {
         self.keys().into_iter().any(|named| {
             key.as_bytes()
@@ -242,7 +244,8 @@ impl Command {
         READS.contains(&self.name.as_str())
     }
 
-    /// Returns `true` if the command takes elements from a key. Only its reply shows which ones.
+    /// Returns `true` if the command takes elements from a key. Only the reply shows which elements
+    /// it took.
     pub fn is_receive(&self) -> bool {
         is_receive(&self.name)
     }
@@ -257,7 +260,8 @@ impl Command {
         }
     }
 
-    /// Returns a fingerprint of the write if it is idempotent, with timestamps masked.
+    /// Returns a fingerprint of the command if it is an idempotent write. Timestamps in the
+    /// arguments are masked.
     pub(crate) fn idempotent_fingerprint(&self) -> Option<String> {
         let increments = self
             .arguments
@@ -465,8 +469,8 @@ pub(super) fn number(text: &[u8]) -> Option<usize> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 
-/// Returns the members of a reply that lists them with scores, either as nested pairs or as a flat
-/// list.
+/// Returns the members in a reply that lists members with their scores. The reply can be a list of
+/// pairs or a flat list.
 fn members(reply: &RespValue) -> Vec<RespValue> {
     match reply.items().first() {
         Some(RespValue::List(_)) => {

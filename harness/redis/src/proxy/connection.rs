@@ -1,5 +1,7 @@
-//! One proxied Redis connection. Commands are forwarded one at a time, each after the previous
-//! reply.
+//! One proxied Redis connection. The proxy forwards one command at a time and waits for its reply.
+//!
+//! All writes to the server go through a *gate*. The harness closes the gate just before it kills
+//! the client, so that nothing more from that client reaches the server.
 
 use std::sync::Arc;
 
@@ -36,7 +38,8 @@ pub(super) enum CloseReason {
     Upstream(String),
     /// The `Interceptor` decided to drop the connection.
     Discarded(CloseMode),
-    /// The gate is closed. The client must not notice.
+    /// The gate is closed because the client is about to be killed. The client must not see a
+    /// disconnect.
     GateClosed,
     /// The client sent invalid RESP.
     Malformed(MalformedResp),
@@ -61,7 +64,8 @@ pub(super) struct RedisConnection {
     pub(super) scanner: Scanner,
     /// The forwarded call that is waiting for its reply.
     pub(super) outstanding: Option<Arc<Call>>,
-    /// Set if the outstanding call is a script that is wrapped in two snapshots.
+    /// Set if the outstanding call is a script. The proxy takes a snapshot of the queues before and
+    /// after the script.
     pub(super) script: Option<Script>,
     pub(super) view: Arc<QueueView>,
     commands: CommandParser,
@@ -69,7 +73,8 @@ pub(super) struct RedisConnection {
     password: Option<Arc<str>>,
 }
 
-/// Serves a connection until both sides are closed, and returns the reason.
+/// Serves a connection until both the client and the server have closed it. Returns the reason that
+/// it ended.
 pub(super) async fn serve(
     client: Stream,
     context: ConnectionContext,
@@ -99,7 +104,8 @@ pub(super) async fn serve(
     let upstream = match upstream {
         Ok(upstream) => upstream,
         Err(error) => {
-            // A reset is the closest thing to "connection refused" once a connection is accepted.
+            // The proxy has already accepted the client, so it cannot refuse the connection. Reset
+            // it instead.
             let _ = client.stream.reset_on_close();
             return format!("the dependency could not be reached: {error}");
         }
@@ -197,8 +203,8 @@ impl RedisConnection {
         Ok(())
     }
 
-    /// Substitutes the real password when a client logs in as the default user. The server then
-    /// appears to accept any password, as if it had none.
+    /// Substitutes the real password when a client logs in as the default user. From the client's
+    /// point of view, the server accepts any password.
     fn with_password(&self, command: &Command) -> Option<Vec<u8>> {
         let password = self.password.as_ref()?;
         let mut args = vec![command.name.as_bytes()];
@@ -234,7 +240,7 @@ impl RedisConnection {
             | RequestAction::RollBack
             | RequestAction::AcknowledgeEarly(_)
             | RequestAction::Corrupt => {
-                let reason = "this protocol mutation is not supported for Redis";
+                let reason = "this fault is not supported for Redis";
                 self.interceptor().on_mutation_result(&call, Err(reason));
             }
             RequestAction::ForwardTwice => {
@@ -248,7 +254,7 @@ impl RedisConnection {
                 }
                 return self.send_reply(reply).await;
             }
-            // The client could not understand a reply in another protocol.
+            // The injected reply belongs to another protocol, so it cannot be sent to this client.
             RequestAction::Respond(_) => return Err(CloseReason::Discarded(CloseMode::Close)),
         }
         self.send(&call, sent).await?;
@@ -267,7 +273,8 @@ impl RedisConnection {
         }
     }
 
-    /// Forwards a duplicated request for the first time. The client never sees this reply.
+    /// Forwards the first copy of a duplicated request. The client never sees the reply to this
+    /// copy.
     async fn send_first_of_duplicate(
         &mut self,
         call: &Arc<Call>,
@@ -334,7 +341,8 @@ impl RedisConnection {
         stopped.map_or(Ok(()), |stopped| Err(stopped.into()))
     }
 
-    /// Wraps a script in two snapshots of the queues, if that is necessary and possible.
+    /// Returns a transaction that snapshots the queues before and after a script. Returns `None` if
+    /// the call is not a script or cannot be wrapped in a transaction.
     async fn wrap(&mut self, call: &Call, sent: &[u8]) -> Option<Vec<u8>> {
         let request = call.request.get::<RedisRequest>()?;
         if request.transaction || self.session.is_watching || !request.commands[0].is_script() {
@@ -444,7 +452,7 @@ impl RedisConnection {
         }
     }
 
-    /// Closes both sides and returns the reason.
+    /// Closes the client and server connections. Returns the reason that they ended.
     async fn close(mut self, ending: CloseReason) -> String {
         match &ending {
             CloseReason::Malformed(malformed) => {
@@ -485,7 +493,8 @@ impl RedisConnection {
             view,
             ..
         } = self;
-        // Drop the client socket now, unless it must be drained for a graceful close.
+        // Drop the client socket now, unless a graceful close requires reading its remaining data
+        // first.
         let mut client = needs_drain.then_some(client);
         let interceptor = &context.proxy.interceptor;
         if let Some(call) = &late {
@@ -517,7 +526,7 @@ impl RedisConnection {
             }
             tokio::select! {
                 biased;
-                // This reply is never delivered, so the decision on it is ignored.
+                // The client has disconnected, so ignore the interceptor's decision on this reply.
                 _ = &mut decision, if is_deciding => is_deciding = false,
                 read = upstream.fill() => if matches!(read, Ok(0) | Err(_)) { break },
                 () = drained(&mut client) => client = None,
@@ -544,7 +553,8 @@ fn next_frame(
     Ok(Some((frame, value)))
 }
 
-/// Returns the reply for the client, if this frame completes one.
+/// Returns the reply to send to the client. Returns `None` if a wrapped script is still waiting for
+/// more replies.
 fn client_reply(
     script: Option<&mut Script>,
     response: (Bytes, RespValue),
@@ -579,7 +589,8 @@ async fn build_reply(
     Reply::new(reply)
 }
 
-/// Waits for the client to close its side, so that unread bytes do not turn the close into a reset.
+/// Discards the client's data until it disconnects. Closing a socket with unread data would send a
+/// reset.
 async fn drained(client: &mut Option<BufferedSocket>) {
     match client {
         Some(client) => client.drain().await,
@@ -592,8 +603,8 @@ fn reason(ending: &CloseReason) -> String {
         CloseReason::Client(reason) => format!("the client {reason}"),
         CloseReason::Closing => "the proxy was closed".to_owned(),
         CloseReason::Upstream(reason) => format!("the dependency {reason}"),
-        CloseReason::Discarded(CloseMode::Close) => "closed by a fault".to_owned(),
-        CloseReason::Discarded(CloseMode::Reset) => "reset by a fault".to_owned(),
+        CloseReason::Discarded(CloseMode::Close) => "a fault closed the connection".to_owned(),
+        CloseReason::Discarded(CloseMode::Reset) => "a fault reset the connection".to_owned(),
         CloseReason::GateClosed => "the gate was closed".to_owned(),
         CloseReason::Malformed(malformed) => format!("the client sent invalid data: {malformed}"),
     }

@@ -1,4 +1,7 @@
 //! Extracts IDs from Redis calls and matches the calls against stages.
+//!
+//! A command is split into *parts* that can each belong to a different message. For example, `LPUSH
+//! jobs a b` has two parts. The IDs and captured values of one part form a *subject*.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -63,7 +66,7 @@ impl Correlate for RedisRequest {
 
     fn matches(&self, wire: CallContext<'_>, pattern: &Pattern) -> bool {
         match pattern {
-            // An action pattern matches a consumer's first receive.
+            // A pattern that names a queue action matches any command that receives from the queue.
             Pattern::Action { queue, .. } => {
                 let mut candidates = wire.queues.iter().filter(|((dependency, name), _)| {
                     let is_wanted = queue.as_ref().is_none_or(|queue| queue == name);
@@ -136,7 +139,8 @@ impl Correlate for RedisRequest {
     }
 }
 
-/// Returns `true` if a command has this name and, if `key` is given, a matching key.
+/// Returns `true` if the command is called `name`. If `key` is given, one of the command's keys
+/// must also match it.
 pub(crate) fn command_matches(command: &Command, name: &str, key: Option<&KeyPattern>) -> bool {
     command.name == name
         && key.is_none_or(|pattern| {
@@ -181,7 +185,8 @@ fn parts_after_reply(command: &Command, result: &RespValue) -> Vec<Part> {
     received.map(|element| element.into_part(command)).collect()
 }
 
-/// Returns one subject for each message that a request may belong to.
+/// Returns one subject for each part of a request. If `reply` is given, only commands that took
+/// effect count.
 pub(crate) fn subjects(
     manifest: &Manifest,
     dependency: &DependencyName,
@@ -205,7 +210,7 @@ pub(crate) fn subjects(
 }
 
 /// Returns the subjects of the commands that match a stage, or `None` if no command matches. If
-/// there is a reply, only commands that took effect count.
+/// `reply` is given, only commands that took effect count.
 fn stage_hits(
     wire: CallContext<'_>,
     stage: &Stage,
@@ -304,10 +309,10 @@ pub(crate) fn part_ids(
     ids
 }
 
-/// Returns the queue message ID of the stream entry that a part refers to.
+/// Returns the queue message ID for a part that refers to a stream entry.
 ///
-/// If the part's consumer group is not declared in the manifest, another group of the same stream
-/// is used, because the entry belongs to the same message in every group.
+/// If the manifest does not declare the part's consumer group, this uses another group of the same
+/// stream. The entry belongs to the same message in every group.
 fn entry_message_id(
     manifest: &Manifest,
     dependency: &DependencyName,
@@ -347,8 +352,8 @@ pub(crate) fn ids_in_item(
     part_ids(manifest, dependency, &part)
 }
 
-/// Returns the server-side name of each queue that a request receives from, with the maximum number
-/// of elements.
+/// Returns the queues that a request receives from. Each entry holds the queue's name on the server
+/// and the maximum number of elements requested.
 fn receive_requests(
     manifest: &Manifest,
     dependency: &DependencyName,
@@ -387,8 +392,8 @@ pub(crate) fn receives_from(name: &str, request: &RedisRequest) -> bool {
     })
 }
 
-/// Returns the queue message ID for a stream entry. The entry ID alone is not enough, because it is
-/// only unique within its stream and is shared by all groups.
+/// Returns the queue message ID for a stream entry. It includes the queue name, because other
+/// streams and other consumer groups can use the same entry ID.
 pub(super) fn entry_id(queue: &str, entry: &[u8]) -> String {
     format!("{queue}/{}", String::from_utf8_lossy(entry))
 }

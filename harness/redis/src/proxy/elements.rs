@@ -14,7 +14,7 @@ pub(crate) struct Part {
     pub(crate) fields: Vec<(Bytes, Bytes)>,
     /// The ID of a stream entry.
     pub(crate) entry: Option<Bytes>,
-    /// The consumer group. Each group has its own queue message for an entry.
+    /// The consumer group. A stream entry counts as a separate queue message in each group.
     pub(crate) group: Option<Bytes>,
 }
 
@@ -29,7 +29,7 @@ pub(crate) struct Element {
 }
 
 impl Element {
-    /// Converts the element into a part of the command that received it.
+    /// Converts the element into a [`Part`]. `command` is the command that received the element.
     pub(super) fn into_part(self, command: &Command) -> Part {
         let texts = if self.entry.is_none() {
             vec![self.text]

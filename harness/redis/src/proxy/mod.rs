@@ -5,24 +5,26 @@
 //! client ◀── after? ◀── whole reply ◀────────── dependency
 //! ```
 //!
-//! **Calls.** A call is one command. For a transaction, the call is its `EXEC` together with all
-//! queued commands, because they have no effect before then. A pipeline is forwarded one command at
-//! a time, each after the previous reply, which matches how the server runs it. `MULTI`, queued
-//! commands and connection setup (`AUTH`, `HELLO`, `SELECT`, `CLIENT`, `COMMAND`) are forwarded but
-//! are not calls.
+//! `before?` and `after?` are the points at which the interceptor can hold a call or inject a
+//! fault. The *gate* blocks all traffic from a process that is being killed.
 //!
-//! **Blocking commands.** A blocked `BLPOP` or `XREADGROUP` is a forwarded call without a reply
-//! yet. If the client disconnects, the proxy closes its side of the upstream connection and waits
-//! for the server to close the other. A reply that arrives in the meantime is recorded as
-//! undelivered.
+//! **Calls.** A call is one command. A whole transaction is one call, which happens at its `EXEC`.
+//! The proxy forwards a pipeline one command at a time and waits for each reply. The server runs
+//! the commands in the same order either way. `MULTI`, queued commands and connection setup
+//! (`AUTH`, `HELLO`, `SELECT`, `CLIENT`, `COMMAND`) are forwarded but are not calls.
+//!
+//! **Blocking commands.** A blocked `BLPOP` or `XREADGROUP` is a call that has been forwarded and
+//! is waiting for its reply. If the client disconnects, the proxy half-closes the upstream
+//! connection and waits for the server to close it. A reply that arrives in the meantime is
+//! recorded as undelivered.
 //!
 //! **Pushes.** Pub/sub messages and RESP3 pushes are forwarded as they arrive.
 //!
 //! **Unsupported commands.** `MONITOR`, replication and `CLIENT REPLY` are rejected, because the
 //! proxy could no longer match replies to commands.
 //!
-//! **Scripts** are ordinary calls, identified by their key arguments. The `script` module reads
-//! their effects on queues from the server.
+//! **Scripts** are ordinary calls, identified by their key arguments. The `script` module queries
+//! the server to find out how a script changed the queues.
 
 mod call;
 mod client;
@@ -65,8 +67,8 @@ pub async fn open(context: ProxyContext) -> io::Result<Proxy> {
     open_with_view(context, Arc::default(), None).await
 }
 
-/// Opens a proxy that tracks queue elements in `view`. With a `password`, the proxy logs in on
-/// behalf of clients that belong to the run.
+/// Opens a proxy that tracks queue elements in `view`. If `password` is given, the proxy logs in on
+/// behalf of the run's own processes.
 ///
 /// # Errors
 /// Fails if no port can be bound.

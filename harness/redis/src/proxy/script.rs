@@ -1,7 +1,7 @@
-//! Observes the effects of Lua scripts, which are not visible in the network traffic.
+//! Detects how Lua scripts change queues. These changes are not visible in the network traffic.
 //!
-//! The proxy runs each script in one transaction between two snapshots of the queues' keys. Any
-//! difference between the snapshots must come from the script.
+//! The proxy wraps each script in a transaction that takes a snapshot of the queues' keys before
+//! and after the script. Any difference between the snapshots must come from the script.
 //!
 //! ```text
 //! MULTI, snapshot, the client's script, snapshot, EXEC ─▶ server
@@ -14,8 +14,9 @@ use tokio::sync::OwnedMutexGuard;
 use super::client::encode_command;
 use super::value::{RespValue, Scanner};
 
-/// A script that takes glob patterns and returns one row for each member of each matching key. A
-/// row holds the key, its type, the member, and its score or value.
+/// A script that lists the contents of all keys that match the given glob patterns. It returns one
+/// row per member. A row holds the key, the key's type, the member, and the member's score or
+/// value.
 const SNAPSHOT_SCRIPT: &str = include_str!("snapshot.lua");
 /// The number of replies to a wrapped script: `MULTI`, three queued commands and `EXEC`.
 const REPLY_COUNT: usize = 5;
@@ -42,12 +43,13 @@ pub(super) struct Script {
     replies: Vec<(Bytes, RespValue)>,
     /// `None` if the server rejected the snapshots.
     pub(super) snapshots: Option<Snapshots>,
-    /// The script lock, held until the script's effects are recorded.
+    /// A lock that makes other scripts and replies wait until this script's changes are recorded.
     _guard: OwnedMutexGuard<()>,
 }
 
 impl Script {
-    /// Wraps a script. Returns the bytes to send instead, and the state that collects the replies.
+    /// Wraps a script in a transaction with two snapshots. Returns the bytes to send, and a
+    /// `Script` that collects the replies.
     pub(super) fn wrap(
         sent: &[u8],
         globs: &[String],
@@ -68,7 +70,7 @@ impl Script {
         )
     }
 
-    /// Collects one server reply. After the last one, returns the reply for the client.
+    /// Collects one server reply. Once all replies have arrived, returns the reply for the client.
     pub(super) fn push_reply(&mut self, reply: (Bytes, RespValue)) -> Option<(Bytes, RespValue)> {
         self.replies.push(reply);
         let [opened, _, queued, _, executed] = self.replies.first_chunk::<REPLY_COUNT>()?;

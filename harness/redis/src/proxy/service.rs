@@ -40,7 +40,8 @@ pub enum ClaimError {
     Client(#[from] ClientError),
     /// Every database contains data.
     #[error(
-        "none of the server's {DEFAULT_DATABASE_COUNT} databases is empty; empty one so that rehearse can use it"
+        "all {DEFAULT_DATABASE_COUNT} databases on the server contain data, but rehearse needs \
+         an empty one"
     )]
     NoneEmpty,
 }
@@ -108,8 +109,8 @@ impl RedisService {
         Ok(())
     }
 
-    /// Returns the password of a server that the harness started. The proxy logs in with it, so
-    /// that processes need only a host and a port.
+    /// Returns the password if the harness started the server. The proxy logs in with this
+    /// password, so that processes need only a host and a port.
     pub(crate) fn generated_password(&self) -> Option<Arc<str>> {
         let password = self.settings.password.as_deref();
         password.filter(|_| !self.claimed).map(Arc::from)
@@ -162,8 +163,9 @@ impl RedisService {
         ports.extend(client.port());
     }
 
-    /// Handles a delivery whose consumer is gone. The element either becomes visible again, is lost
-    /// because it was popped, or stays in place for the system to recover.
+    /// Handles a delivery whose consumer has died. If the consumer had popped the element, the
+    /// element is lost. Otherwise it becomes visible again, or stays where it is for the system to
+    /// recover.
     pub(crate) async fn expire(&self, receipt: &str) -> Result<Expiry, ClientError> {
         match self.view.handle_orphan(receipt) {
             OrphanAction::Stays => Ok(Expiry::Unchanged),
@@ -244,7 +246,8 @@ impl RedisService {
         }
     }
 
-    /// Returns the numbers of unread and of pending entries for a consumer group.
+    /// Returns two counts for a consumer group: unread entries, and entries that were read but not
+    /// acknowledged.
     async fn group_counts(&self, stream: &[u8], group: &[u8]) -> Result<(i64, i64), ClientError> {
         let length = self.count(&[b"XLEN", stream]).await?;
         let groups = match self.query(&[b"XINFO", b"GROUPS", stream]).await {
@@ -273,8 +276,8 @@ impl RedisService {
             let waiting = if let Some(RespValue::Integer(lag)) = field(b"lag") {
                 *lag
             } else {
-                // Redis does not report the lag once entries have been deleted, so count the unread
-                // entries.
+                // `lag` is the number of unread entries, but Redis omits it once entries have been
+                // deleted. Count them directly instead.
                 let last = field(b"last-delivered-id")
                     .and_then(RespValue::text)
                     .cloned();

@@ -10,11 +10,13 @@ use super::value::RespValue;
 #[derive(Debug, PartialEq)]
 pub(super) enum Handling {
     Call(RedisRequest),
-    /// Forwarded together with its reply, but not a call, because it has no effect by itself.
+    /// The command and its reply are forwarded. It is not reported as a call, because it has no
+    /// effect by itself.
     PassThrough(Command),
-    /// Forwarded without waiting, because its replies arrive as pushes.
+    /// The command is forwarded without waiting for a reply, because its replies arrive as pushes.
     Subscription(Command),
-    /// Rejected with this message, because the proxy could no longer match replies to commands.
+    /// The command is rejected with this message. Forwarding it would stop the proxy from matching
+    /// replies to commands.
     Rejected(&'static str),
 }
 
@@ -22,7 +24,8 @@ pub(super) enum Handling {
 #[derive(Debug, Default)]
 pub(super) struct Session {
     is_resp3: bool,
-    /// Whether keys are being watched. Wrapping a script in a transaction would cancel the watch.
+    /// Whether a `WATCH` is active. If so, scripts cannot be wrapped in a transaction, because
+    /// `EXEC` would cancel the watch.
     pub(super) is_watching: bool,
     /// The commands since `MULTI`, if a transaction is open.
     queued: Option<Vec<Command>>,
@@ -121,8 +124,8 @@ impl Session {
         self.transaction_replies = 0;
     }
 
-    /// Returns the bytes that queue the same transaction again, and the number of replies to
-    /// expect.
+    /// Returns the bytes to send in order to queue the same transaction again. Also returns the
+    /// number of replies to expect.
     pub(super) fn replay_transaction(&self) -> (Bytes, usize) {
         (
             Bytes::copy_from_slice(&self.transaction_bytes),

@@ -13,11 +13,12 @@ use rehearsal_proxy::tls::Tls;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::process::{Child, Command as Program};
+use tokio::process::{Child, Command};
 
 use super::{RedisReply, describe, open_with_view};
 
-/// Formats the recorded events as lines. Forwarding events appear only if they were incomplete.
+/// Formats the recorded events as lines. Omits `Forwarded` events unless the request was only
+/// partly forwarded.
 fn lines(events: &[ProxyEvent]) -> Vec<String> {
     let commands = |id: &CallId| {
         let call = events.iter().find_map(|event| match event {
@@ -60,7 +61,7 @@ impl Fixture {
     async fn new() -> Option<Self> {
         let home = TempDir::new().unwrap();
         let port = rehearsal_process::free_port().unwrap();
-        let started = Program::new("redis-server")
+        let started = Command::new("redis-server")
             .args([
                 "--port",
                 &port.to_string(),
@@ -144,7 +145,7 @@ impl Fixture {
     }
 }
 
-/// Sends `sent` and reads until the reply ends with `end`.
+/// Sends a request and reads until the reply ends with `end`.
 async fn exchange(stream: &mut TcpStream, sent: &str, end: &str) -> String {
     stream.write_all(sent.as_bytes()).await.unwrap();
     let mut received = Vec::new();

@@ -72,8 +72,8 @@ struct Level {
 }
 
 impl Scanner {
-    /// Returns the length of the first frame in `buffer` once it is complete. Between calls,
-    /// `buffer` may only grow.
+    /// Returns the length of the first frame in `buffer`, or `None` if the frame is incomplete.
+    /// Until the frame is complete, the caller may only append to `buffer`.
     ///
     /// # Errors
     /// Fails if the bytes are not valid RESP.

@@ -10,7 +10,7 @@ use rehearsal_gherkin::{StepError, StepKind, StepText};
 use super::handle::{Rehearsal, serve};
 use crate::steps::{ScenarioWorld, Step};
 
-/// Returns all steps that are registered for the world `W`.
+/// Returns all steps that are registered for the Cucumber `World` type `W`.
 pub(super) fn collect<W: WorldInventory + AsMut<Rehearsal>>() -> Vec<Step> {
     let mut steps: Vec<Step> = steps_of_kind::<W, W::Given>(StepKind::Given)
         .chain(steps_of_kind::<W, W::When>(StepKind::When))
@@ -48,7 +48,7 @@ where
         Some(state) => state,
         None => W::new().await.map(Box::new).map_err(|error| {
             StepError::harness_error(format!(
-                "cannot create the world of the custom steps: {error}"
+                "cannot initialize the `World` for custom steps: {error}"
             ))
         })?,
     };

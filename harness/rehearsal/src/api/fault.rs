@@ -46,7 +46,7 @@ impl Fault {
         }
     }
 
-    /// Sends SIGKILL to the process. The harness restarts it.
+    /// Sends SIGKILL to the process. The harness then restarts the process.
     pub fn kill(process: &str, stage: &str) -> Self {
         Self::new(Effect::Signal(Signal::SIGKILL), process, stage)
     }
@@ -110,7 +110,7 @@ impl Fault {
         let manifest = world.manifest();
         if self.times == Times::First(0) || self.effect == Effect::Delay(Duration::ZERO) {
             return Err(StepError::invalid(
-                "the count and the delay of a fault must be above zero",
+                "a fault's count and delay must be greater than zero",
             ));
         }
         let role: RoleName = lookup("process", manifest.processes.keys(), &self.process)?;
@@ -158,13 +158,13 @@ impl Outage {
         }
     }
 
-    /// Refuses new connections. The attempts do not appear in the history; to count them, use
-    /// [`Outage::reset_connections`].
+    /// Refuses new connections. Refused connections do not appear in the history. If you need to
+    /// count them, use [`Outage::reset_connections`] instead.
     pub fn refuse_connections(dependency: &str) -> Self {
         Self::new(Effect::Refuse, dependency)
     }
 
-    /// Resets open connections at once, and new ones at their first call.
+    /// Resets open connections immediately. New connections are reset at their first call.
     pub fn reset_connections(dependency: &str) -> Self {
         Self::new(Effect::Reset, dependency)
     }
@@ -179,7 +179,8 @@ impl Outage {
         Self::new(Effect::BlackHole, dependency)
     }
 
-    /// Responds to every call with an HTTP status from 200 to 599 instead of forwarding it.
+    /// Responds to every call with this HTTP status instead of forwarding the call. The status must
+    /// be between 200 and 599.
     pub fn http_status(dependency: &str, status: u16) -> Self {
         Self {
             is_status: true,
@@ -187,7 +188,7 @@ impl Outage {
         }
     }
 
-    /// Responds to every call with an error, such as an SQLSTATE, instead of forwarding it.
+    /// Responds to every call with this error, such as an SQLSTATE, instead of forwarding the call.
     pub fn error(dependency: &str, error: &str) -> Self {
         Self::new(Effect::ErrorReply(error.to_owned()), dependency)
     }
@@ -214,7 +215,8 @@ pub(super) fn dependency(manifest: &Manifest, name: &str) -> Result<DependencyNa
     lookup("dependency", manifest.dependencies.keys(), name)
 }
 
-/// Finds `name` in `known`, or returns an error that lists the known names of this `kind`.
+/// Finds `name` in `known`, or returns an error that lists the known names. `kind` is the noun for
+/// the error message, such as `stage`.
 fn lookup<'m, N: Clone + ToString + 'm>(
     kind: &str,
     known: impl Iterator<Item = &'m N> + Clone,

@@ -1,9 +1,9 @@
 //! The handle through which the test author's code drives a scenario.
 //!
-//! The runner owns the scenario's state (the "world"), so that it can clean up no matter what the
-//! test does. The handle only sends requests, which [`serve`] runs on the world. As a result,
-//! harness errors and panics never pass through test code, where they could be ignored or mistaken
-//! for a failed assertion.
+//! The runner owns the scenario's state ([`ScenarioWorld`]), so that it can clean up no matter what
+//! the test does. The handle only sends requests, and [`serve`] applies them to that state. Harness
+//! errors therefore never pass through test code, which could ignore them or mistake them for a
+//! failed assertion.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
@@ -33,29 +33,31 @@ enum Request {
 
 /// Drives one scenario against one fresh deployment of the system under test.
 ///
-/// [`Harness::test`](crate::Harness::test) passes it to a plain Rust test. For custom steps, make it a
-/// field of your `cucumber::World`: see [`Harness::run_features_with`](crate::Harness::run_features_with).
+/// [`Harness::test`](crate::Harness::test) passes a `Rehearsal` to a plain Rust test. For custom
+/// steps, store one in your `cucumber::World`: see
+/// [`Harness::run_features_with`](crate::Harness::run_features_with).
 ///
-/// The system starts with the first call that needs it. Declare messages and change settings before that.
+/// The system starts when a method first needs it. Declare messages and change settings before
+/// then.
 ///
 /// # Errors
 ///
-/// The methods do not return errors. Like a failed assertion, a call that does not succeed ends the
-/// step or the test, and the [`Verdict`](crate::Verdict) says whether the system, the test or the
-/// harness was at fault.
+/// The methods do not return errors. If a method fails, it ends the step or test, like a failed
+/// assertion. The [`Verdict`](crate::Verdict) then says whether the system, the test or the harness
+/// caused the failure.
 ///
 /// # Panics
 ///
-/// The methods panic outside a step or a test. `Rehearsal::default()` is only a placeholder, which the
-/// harness connects before each custom step.
+/// The methods panic outside a step or a test. `Rehearsal::default()` is only a placeholder. The
+/// harness replaces it with a working handle before each custom step.
 #[derive(Debug, Default)]
 pub struct Rehearsal {
     requests: Option<mpsc::UnboundedSender<Request>>,
 }
 
 impl Rehearsal {
-    /// Declares messages: `M1`, `M1 and M3` or `M1 to M5`. They use the first kind listed under
-    /// `messages.kinds` in the manifest.
+    /// Declares messages: `M1`, `M1 and M3` or `M1 to M5`. Their content comes from the first entry
+    /// of `messages.kinds` in the manifest.
     pub async fn declare(&mut self, messages: &str) {
         let messages = fault::messages(messages);
         self.call(async |world| steps::declare(world, messages?).await)
@@ -69,13 +71,13 @@ impl Rehearsal {
             .await;
     }
 
-    /// Arms a fault, before or while the system runs.
+    /// Adds a fault. You can call this before or after the system starts.
     pub async fn inject(&mut self, fault: Fault) {
         self.call(async |world| world.arm(fault.resolve(world)?))
             .await;
     }
 
-    /// Starts an outage, before or while the system runs.
+    /// Starts an outage. You can call this before or after the system starts.
     pub async fn start_outage(&mut self, outage: Outage) {
         self.call(async |world| world.start_outage(outage.resolve(world.manifest())?).await)
             .await;
@@ -90,8 +92,8 @@ impl Rehearsal {
         .await;
     }
 
-    /// Waits until each of the messages has reached a stage. The scenario fails if one does not reach
-    /// it within the manifest's limits.
+    /// Waits until each of the messages has reached `stage`. The scenario fails if that takes
+    /// longer than the manifest's `limits` allow.
     pub async fn wait_for_stage(&mut self, messages: &str, stage: &str) {
         let (messages, stage) = (fault::messages(messages), stage.to_owned());
         self.call(async move |world| {
@@ -107,8 +109,8 @@ impl Rehearsal {
             .await;
     }
 
-    /// Waits until the system is idle and returns a total: a built-in one such as `left in queue`, or one
-    /// under `totals` in the manifest.
+    /// Waits until the system is idle and returns the value of a total. `name` is either a built-in
+    /// total, such as `left in queue`, or an entry of `totals` in the manifest.
     pub async fn total(&mut self, name: &str) -> i64 {
         let name = name.to_owned();
         self.call(async move |world| steps::total_when_idle(world, &name).await)
@@ -147,9 +149,9 @@ impl Rehearsal {
     pub async fn history(&mut self) -> Vec<HistoryEntry> {
         self.call(async |world| {
             let live = world.wait_until_idle().await?.history();
-            // Read the file, because the in-memory history may have dropped entries. The run is
-            // still going, so the file looks truncated. That is only an error if entries are
-            // missing.
+            // Read the file, because the in-memory history may have dropped entries. The file has
+            // no final entry yet, so it is reported as truncated. Ignore that unless entries are
+            // really missing.
             let last = live.last();
             let (entries, end) =
                 history::read_partial(live.path()).map_err(StepError::harness_error)?;
@@ -187,8 +189,8 @@ impl Rehearsal {
         .await;
     }
 
-    /// Runs `action` on the world. If the action fails, this never returns: [`serve`] drops the
-    /// calling future and reports the error.
+    /// Runs `action` on the scenario's state. If the action fails, this function never returns:
+    /// [`serve`] drops the calling future and reports the error.
     async fn call<T: Send + 'static>(
         &mut self,
         action: impl AsyncFnOnce(&mut ScenarioWorld) -> StepResult<T> + Send + 'static,
@@ -232,7 +234,8 @@ fn invalid(problems: Problems) -> StepError {
     ))
 }
 
-/// Runs the test author's `code` with a handle to `world`. A panic in `code` fails the scenario.
+/// Runs the test author's `code`, giving it a handle to the scenario. A panic in `code` fails the
+/// scenario.
 pub(super) async fn serve(
     world: &mut ScenarioWorld,
     code: impl AsyncFnOnce(Rehearsal),
@@ -252,8 +255,8 @@ pub(super) async fn serve(
         let result = AssertUnwindSafe(async { code(handle).await })
             .catch_unwind()
             .await;
-        // `Finish` is queued after any pending request, so a request that `code` stopped waiting
-        // for still runs to completion.
+        // `code` may have sent a request without waiting for the result. `Finish` is queued behind
+        // that request, so the request still completes.
         let _ = sender.send(Request::Finish);
         Ok(result.map_err(|panic| StepError::failed(gherkin::claim_panic(&*panic))))
     };

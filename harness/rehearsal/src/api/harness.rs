@@ -1,4 +1,4 @@
-//! The entry points: feature files as a test target, and plain Rust tests.
+//! The entry points for running feature files and plain Rust tests under `cargo test`.
 
 use std::env;
 use std::fmt::Write as _;
@@ -28,7 +28,7 @@ use crate::steps::{ScenarioWorld, Step};
 use crate::suite::{Machine, Suite};
 use crate::test_target::{self, Target};
 
-/// The only step of the scenario that represents a plain Rust test.
+/// A plain Rust test runs as a scenario with a single step. This is the text of that step.
 const TEST_STEP: &str = "the test runs";
 
 /// Runs rehearsals of one manifest under `cargo test` or nextest.
@@ -64,8 +64,9 @@ impl Harness {
         self
     }
 
-    /// Puts the directory of `program` first on the `PATH` of the system's processes, so that the manifest
-    /// can name a binary that Cargo built: pass `env!("CARGO_BIN_EXE_worker")`.
+    /// Adds the directory of `program` to the front of `PATH` for the system's processes. This lets
+    /// the manifest name a binary that Cargo built. For example, pass
+    /// `env!("CARGO_BIN_EXE_worker")`.
     pub fn program(mut self, program: impl Into<PathBuf>) -> Self {
         let mut directory = program.into();
         directory.pop();
@@ -73,8 +74,9 @@ impl Harness {
         self
     }
 
-    /// Runs each scenario under `features` as one test. Call it as the `main` of a test target with
-    /// `harness = false`. It accepts libtest's arguments and returns the exit code of `rehearse`.
+    /// Runs each scenario under `features` as one test. Call this from the `main` function of a
+    /// test target with `harness = false`. It accepts libtest's arguments and returns the same exit
+    /// codes as `rehearse`.
     ///
     /// ```no_run
     /// fn main() -> std::process::ExitCode {
@@ -86,10 +88,11 @@ impl Harness {
         self.run_target(features.into(), Vec::new)
     }
 
-    /// Like [`Harness::run_features`], but adds the custom steps of the world `W`.
+    /// Like [`Harness::run_features`], but adds the custom steps of the `cucumber::World` type `W`.
     ///
-    /// Each scenario gets a new `W` before its first custom step. A step that panics or returns `Err`
-    /// fails the scenario. A line that matches several steps is an error before anything starts.
+    /// Each scenario gets a new `W` before its first custom step. A step that panics or returns
+    /// `Err` fails the scenario. If a line in a feature file matches several steps, the run fails
+    /// before it starts.
     ///
     /// ```no_run
     /// use cucumber::then;
@@ -124,11 +127,12 @@ impl Harness {
         self.run_target(features.into(), custom_steps::collect::<W>)
     }
 
-    /// Runs `body` as one rehearsal. Then it waits until the system is idle, applies the checker's rules,
-    /// writes the reports and removes the deployment.
+    /// Runs `body` as one rehearsal. Afterward, the harness waits until the system is idle, applies
+    /// the checker's rules, writes the reports and removes the deployment.
     ///
-    /// The call blocks. `body` runs on its own thread and Tokio runtime, for at most
-    /// `limits.scenario`, so you can call this from both `#[test]` and `#[tokio::test]`.
+    /// This function blocks. `body` runs on its own thread and Tokio runtime, so you can call this
+    /// function from both `#[test]` and `#[tokio::test]`. The time limit for `body` is
+    /// `limits.scenario`.
     ///
     /// ```no_run
     /// use rehearsal::{Fault, Harness};
@@ -207,8 +211,8 @@ impl Harness {
         repeat: &RerunCommand,
     ) -> Result<RunResult, Report> {
         let suite = Arc::new(self.suite()?);
-        // Pad with blank lines so that the step's line number is that of the calling Rust code.
-        // Reports and CI annotations then point to the test.
+        // Add blank lines until the step has the same line number as the calling Rust code. Reports
+        // and CI annotations then point to the test.
         let padding = "\n".repeat(caller.line().saturating_sub(3) as usize);
         let text = format!("Feature: Rust tests\n{padding}Scenario: {name}\nWhen {TEST_STEP}\n");
         let feature = gherkin::read(&FeatureText::new(caller.file(), &text));

@@ -1,5 +1,7 @@
-//! Masks that select the parts of a row to compare. Values that vary between runs, such as
-//! timestamps and random IDs, only have to be present.
+//! Masks that select the parts of a row to compare.
+//!
+//! Some values differ between runs, such as timestamps and random IDs. A mask can check only that
+//! they are not null.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,8 +19,8 @@ pub enum Mask {
 }
 
 impl Mask {
-    /// Returns the strictest mask that makes the rows of two runs equal. Only the columns that
-    /// `is_selected` accepts are considered.
+    /// Returns the strictest mask under which two runs have equal rows. Only the columns for which
+    /// `is_selected` is true are considered.
     pub fn common(one: &[Value], other: &[Value], is_selected: &dyn Fn(&str) -> bool) -> Self {
         let names = names(one.iter().chain(other)).into_iter();
         let members = names.filter(|name| is_selected(name)).filter_map(|name| {
@@ -81,8 +83,8 @@ impl Mask {
     }
 }
 
-/// Replaces the values in each column that holds a secret with [`ANY`]. Otherwise they would be
-/// redacted, and could never match the real values in a later run.
+/// Replaces every value in a column with [`ANY`] if the column contains a secret. Otherwise the
+/// secret would be redacted, and the redacted text would never match in a later run.
 pub fn without_secrets(lines: &[String], redactor: &Redactor) -> Vec<String> {
     let rows = lines.iter().filter_map(|it| serde_json::from_str(it).ok());
     let rows: Vec<Value> = rows.collect();

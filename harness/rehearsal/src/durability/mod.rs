@@ -1,4 +1,4 @@
-//! Compares the expected contents of a table, service or queue with the durable state.
+//! Compares the expected and actual contents of a *store*, which is a table, a service or a queue.
 
 mod mask;
 
@@ -218,7 +218,8 @@ pub fn values(rows: &[&Row]) -> Vec<Value> {
         .collect()
 }
 
-/// Returns one line for each write to a service, except for the writes of the `skipped` messages.
+/// Returns one line for each write to `service`. Omits the writes that belong to the messages in
+/// `skipped`.
 pub fn writes(durable: &DurableState, service: &str, skipped: &[MessageName]) -> Vec<String> {
     let writes = durable.writes.iter();
     let service_writes = writes.filter(|write| write.service.as_str() == service);

@@ -23,7 +23,7 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
         StepDefinition::then(COUNT)
             .doc("Counts matching calls, including failed ones. The pattern is an SQS action with an \
              optional queue (`SendMessage of jobs`), an HTTP method and path, or part of a SQL \
-             statement. If a range includes 0 and no call matched, the scenario is \
+             statement. If no call matched and the expected range includes 0, the scenario is \
              inconclusive.")
             .example("Then the worker made 2 to 40 calls of ReceiveMessage")
             .run(async |world: &mut ScenarioWorld, process: ProcessRef, expected: Count, CallText(call): CallText| {
@@ -55,7 +55,7 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
     ]
 }
 
-/// Returns the dependencies for which a step counts attempted calls.
+/// Returns the dependencies whose calls a step counts, including calls that failed.
 pub(super) fn counted_dependencies(
     manifest: &Manifest,
     expression: &str,
@@ -93,7 +93,7 @@ pub(super) fn counted_dependencies(
     attempted_dependencies(manifest, &stages)
 }
 
-/// Returns the dependencies for which a total counts attempted calls.
+/// Returns the dependencies whose calls a total counts, including calls that failed.
 pub(super) fn total_dependencies(manifest: &Manifest, total: &str) -> Vec<DependencyName> {
     attempted_dependencies(manifest, &stages_of_total(manifest, total))
 }

@@ -1,4 +1,4 @@
-//! Faults at calls that are identified by a pattern instead of a stage.
+//! Steps that inject a fault at a call. They select the call with a pattern instead of a stage.
 
 use std::sync::Arc;
 
@@ -46,11 +46,12 @@ pub(super) fn process_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
     ]
 }
 
-/// Returns the faults that affect the call itself. Each effect implies a side of the call.
+/// Returns the faults that affect the call itself. The type of fault determines whether it acts
+/// before or after the call.
 pub(super) fn network_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         definition(PROCESS, "loses its request at")
-            .doc("Drops the request before it reaches the dependency and closes the connection.")
+            .doc("Drops the request before it reaches the dependency, then closes the connection.")
             .example("Given the worker loses its request at \"DeleteMessage\" of M1 once")
             .read_and_run(manifest, at_call(None, |()| Effect::LoseRequest), arm),
         definition(PROCESS, "loses the reply at")
@@ -71,24 +72,25 @@ pub(super) fn network_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
             .example("Given the worker sends a duplicate request at \"POST /parcels\" of M1 once")
             .read_and_run(manifest, at_call(None, |()| Effect::Duplicate), arm),
         definition(PROCESS, "gets a fake success reply to")
-            .doc("Replies with success but discards the call, which simulates a system that never \
-             makes it. A SQL statement is run and rolled back, and a commit rolls back its \
-             transaction. Other calls are not forwarded.")
+            .doc("Discards the call and reports success, as if the system had skipped the call. SQL \
+             statements are run and then rolled back. `COMMIT` is replaced with `ROLLBACK`. \
+             Other calls are not forwarded.")
             .example("Given the worker gets a fake success reply to \"DeleteMessage\" of M1 once")
             .read_and_run(manifest, at_call(None, |()| Effect::FakeSuccess), arm),
         definition(PROCESS, "sends a corrupted request at")
-            .doc("Changes one character in the longest string of the request that is not an ID. \
-             Supported for HTTP and databases.")
+            .doc("Changes one character in the request's longest string, ignoring IDs. Supported for \
+             HTTP and databases.")
             .example("Given the worker sends a corrupted request at \"insert into parcels\" of M1 once")
             .read_and_run(manifest, at_call(None, |()| Effect::Corrupt), arm),
         definition(PROCESS, "keeps polling at")
-            .doc("Keeps receiving every 250 ms on behalf of a process that was asked to stop or \
-             whose consumption is paused. This simulates a worker that does not stop polling. \
-             The received messages are not processed.")
+            .doc("Simulates a worker that keeps polling after it should have stopped or paused. The \
+             harness repeats the worker's receive call every 250 ms. The received messages are \
+             not processed.")
             .example("Given the worker keeps polling at \"ReceiveMessage\" of any message every time")
             .read_and_run(manifest, at_call(None, |()| Effect::KeepPolling), arm),
         definition(PROCESS, "sets an excessive visibility timeout at")
-            .doc("Sets the visibility timeout of a receive or a visibility change to twelve hours.")
+            .doc("Changes the visibility timeout in the request to twelve hours. Applies to \
+             `ReceiveMessage` and `ChangeMessageVisibility`.")
             .example("Given the worker sets an excessive visibility timeout at \"ChangeMessageVisibility\" of M1 once")
             .read_and_run(manifest, at_call(None, |()| Effect::ExtendVisibility), arm),
         definition(PROCESS, "replays its request {duration} after")
@@ -206,7 +208,7 @@ pub(super) fn check_supported(manifest: &Manifest, pattern: &CallPattern) -> Ste
     }
 }
 
-/// Checks that a matching call is possible and supports the effect.
+/// Checks that a call can match `pattern`, and that `effect` can be applied to such a call.
 fn check(manifest: &Manifest, pattern: &CallPattern, effect: &Effect) -> StepResult {
     check_supported(manifest, pattern)?;
     let protocol = pattern.protocol();

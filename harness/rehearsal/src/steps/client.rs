@@ -23,7 +23,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 pub(super) fn faults(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         definition("loses its request")
-            .doc("Drops the submission before it reaches the system and closes the connection.")
+            .doc("Drops the submission before it reaches the system, then closes the connection.")
             .example("Given the client loses its request when it submits M1 once")
             .read_and_run(manifest, at_submission(|()| Effect::LoseRequest), arm),
         definition("loses the reply")
@@ -150,8 +150,7 @@ pub(super) fn responses() -> Vec<Step> {
                 ensure(jobs.len() == 1, || format!("the responses contained different job IDs: {jobs:?}"))
             }),
         StepDefinition::then("the response has the job ID of {message}")
-            .doc("Checks that the client's last response contains the job ID that this message \
-             already had.")
+            .doc("Checks that the client's last response contains the existing job ID of this message.")
             .example("Then the response has the job ID of M1")
             .run(async |world: &mut ScenarioWorld, message: MessageName| {
                 let returned = world.client_responses()?.last().and_then(|response| response.job.clone());
@@ -168,9 +167,9 @@ pub(super) fn responses() -> Vec<Step> {
                 })
             }),
         StepDefinition::then("no response was a server error")
-            .doc("Checks that no client request in the scenario so far got a status of 500 or above, \
-             and that every submission in the last client step got a response. If the client \
-             sent no requests, the scenario is inconclusive.")
+            .doc("Checks that the client has never received a status of 500 or above. Also checks \
+             that every submission in the last client step got a response. If the client sent \
+             no requests, the scenario is inconclusive.")
             .example("Then no response was a server error")
             .run(async |world: &mut ScenarioWorld| {
                 for response in world.client_responses().unwrap_or_default() {

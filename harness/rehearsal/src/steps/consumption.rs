@@ -1,4 +1,5 @@
-//! Steps for consumption modes, barriers, stage counts and messages in flight.
+//! Steps that check whether consumers are running, how often stages were reached, and how many
+//! messages were in flight. Also defines *barriers*, which make messages wait for each other.
 
 use std::sync::Arc;
 
@@ -32,8 +33,8 @@ pub(super) fn modes(manifest: &Arc<Manifest>) -> Vec<Step> {
         StepDefinition::given("{message} waits at {stage} until {messages} has/have reached {stage}")
             .fault()
             .also(StepKind::When)
-            .doc("Holds the process that reaches the stage with this message until all the other \
-             messages have reached the second stage.")
+            .doc("Holds the process when this message reaches the first stage. Releases the process \
+             once all the other messages have reached the second stage.")
             .example("Given M3 waits at processing until M1 and M2 have reached processing")
             .run(async |world: &mut ScenarioWorld, message: MessageName, at: StageName, others: Messages, until: StageName| {
                 others.iter().try_for_each(|other| hold_until(world, &message, &at, other, &until))
@@ -80,7 +81,7 @@ pub(super) fn counts() -> Vec<Step> {
             .run(async |world: &mut ScenarioWorld, stage: StageName, expected: Count| {
                 world.wait_until_idle().await?;
                 let hits = world.stage_hits(&stage, None);
-                expected.check(format!("hits of {stage}"), hits.len()).map_err(|error| error.with_entries(hits))
+                expected.check(format!("times that {stage} was reached"), hits.len()).map_err(|error| error.with_entries(hits))
             }),
         StepDefinition::then("{stage} was reached with {string}")
             .doc("Checks that the stage captured this value at least once.")
@@ -140,13 +141,14 @@ pub(super) fn in_flight() -> Vec<Step> {
             async |world: &mut ScenarioWorld, role: RoleName, peak: i64, stage: StageName| {
                 world.wait_until_idle().await?;
                 let (first, _) = first_and_last(world, &stage)?;
-                check_peak_in_flight(world, &role, BEFORE, (0, first), peak).await
+                check_peak_in_flight(world, &role, &format!(" before {stage}"), (0, first), peak)
+                    .await
             },
         ),
         definition(
             BETWEEN,
             " between trial-started and trial-ended",
-            "between the first hits of the two stages",
+            "between the times when each of the two stages was first reached",
         )
         .run(
             async |world: &mut ScenarioWorld,
@@ -155,9 +157,10 @@ pub(super) fn in_flight() -> Vec<Step> {
                    from: StageName,
                    to: StageName| {
                 world.wait_until_idle().await?;
+                let period = format!(" between {from} and {to}");
                 let (from, _) = first_and_last(world, &from)?;
                 let (to, _) = first_and_last(world, &to)?;
-                check_peak_in_flight(world, &role, BETWEEN, (from, to), peak).await
+                check_peak_in_flight(world, &role, &period, (from, to), peak).await
             },
         ),
         definition(
@@ -169,7 +172,14 @@ pub(super) fn in_flight() -> Vec<Step> {
             async |world: &mut ScenarioWorld, role: RoleName, peak: i64, stage: StageName| {
                 world.wait_until_idle().await?;
                 let (_, last) = first_and_last(world, &stage)?;
-                check_peak_in_flight(world, &role, AFTER, (last, u64::MAX), peak).await
+                check_peak_in_flight(
+                    world,
+                    &role,
+                    &format!(" after {stage}"),
+                    (last, u64::MAX),
+                    peak,
+                )
+                .await
             },
         ),
     ]
@@ -180,12 +190,13 @@ fn check_barrier_size(messages: usize) -> StepResult {
         return Ok(());
     }
     let message = format!(
-        "too many messages in one barrier: got {messages}, the maximum is {MAX_BARRIER_SIZE}"
+        "too many messages wait for each other: got {messages}, the maximum is {MAX_BARRIER_SIZE}"
     );
     Err(StepError::invalid(message).with_help("use fewer messages"))
 }
 
-/// Holds `message` the first time it reaches `at`, until `other` has reached the stage `until`.
+/// Holds `message` when it first reaches the stage `at`. Releases it once `other` has reached the
+/// stage `until`.
 fn hold_until(
     world: &mut ScenarioWorld,
     message: &MessageName,
@@ -229,7 +240,7 @@ async fn check_percentage(
     })
 }
 
-/// Returns the sequence numbers of the first and last hit of a stage.
+/// Returns the sequence numbers at which `stage` was first and last reached.
 fn first_and_last(world: &ScenarioWorld, stage: &StageName) -> Result<(u64, u64), StepError> {
     let at = world.stage_hits(stage, None);
     let both = at.first().copied().zip(at.last().copied());

@@ -22,7 +22,7 @@ impl Count {
         (self.min..=self.max).contains(&actual)
     }
 
-    /// Returns whether this is the only accepted value.
+    /// Returns whether `actual` is the only accepted value.
     pub(super) fn is_exactly(self, actual: i64) -> bool {
         self.min == actual && self.max == actual
     }
@@ -40,7 +40,8 @@ impl Count {
         ))
     }
 
-    /// Returns a comparison row. For a value within a range, both columns show the range.
+    /// Returns a row for the table of expected and actual values. If `actual` is within the
+    /// expected range, both columns show the range, so that the row counts as a match.
     pub(super) fn row(self, name: &str, actual: i64) -> Row {
         if (self.min..=self.max).contains(&actual) && self.min != self.max {
             return Row::new(format!("{name} (actual: {actual})"), self, self);

@@ -8,7 +8,7 @@ use rehearsal_manifest::Manifest;
 use super::{ScenarioWorld, Step, StepResult};
 use crate::durability::{ExpectedState, NOTHING};
 
-/// The first value of database sequences, the same as in `rehearse explore`.
+/// The first value of database sequences. `rehearse explore` uses the same value.
 const SEQUENCE_START: i64 = 700_000;
 
 pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
@@ -67,7 +67,7 @@ async fn compare(world: &mut ScenarioWorld, expected: Vec<ExpectedState>) -> Ste
     Err(StepError::mismatch("the durable state differs", rows))
 }
 
-/// Parses the step's table into one expectation for each store.
+/// Parses the step's table into one expectation for each database table, service or queue.
 fn parse_table(
     manifest: &Manifest,
     table: Option<&Table>,

@@ -15,7 +15,8 @@ pub(super) fn definitions() -> Vec<Step> {
         StepDefinition::when(format!("{ENQUEUE_PREFIX} {{queue}} with this body"))
             .submission()
             .also(StepKind::Given)
-            .doc("Puts the step's doc string directly on the queue and gives the message this name.")
+            .doc("Puts the step's doc string directly on the queue. Later steps refer to the message \
+             by the given name.")
             .example("When M16 is put on the queue jobs with this body")
             .run(async |world: &mut ScenarioWorld, message: MessageName, queue: String, text: Option<DocString>| {
                 let text = text.ok_or_else(|| {

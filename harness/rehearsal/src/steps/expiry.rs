@@ -1,4 +1,4 @@
-//! Steps that expire a delay or a deduplication window without waiting for it.
+//! Steps that end a delay or a deduplication window early.
 
 use rehearsal_core::ids::MessageName;
 use rehearsal_gherkin::StepDefinition;
@@ -10,8 +10,8 @@ pub(super) fn definitions() -> Vec<Step> {
     vec![
         StepDefinition::when("the delay of {message} expires")
             .doc(
-                "Makes a delayed queue message of this message available immediately. Waits until \
-             such a queue message exists. Requires an embedded queue.",
+                "Waits until the message is sent with a delay, then makes it available \
+                 immediately. Requires an embedded queue.",
             )
             .example("When the delay of M2 expires")
             .run(async |world: &mut ScenarioWorld, message: MessageName| {
@@ -21,15 +21,15 @@ pub(super) fn definitions() -> Vec<Step> {
                 with_timeout(
                     timeout,
                     expiry,
-                    format!("no queue message of {message} was delayed"),
+                    format!("{message} was not sent with a delay"),
                 )
                 .await
             }),
         StepDefinition::when("the deduplication window of {message} expires")
             .doc(
-                "Makes stubs forget the idempotency keys of the message's writes. If there are \
-             none, makes an embedded FIFO queue forget the message's deduplication ID. A \
-             repeated write or send is then accepted as new.",
+                "Makes stubs forget the idempotency keys that they received for this message. \
+                 If they have none, makes an embedded FIFO queue forget the message's \
+                 deduplication ID. A repeated write or send is then accepted as new.",
             )
             .example("When the deduplication window of M2 expires")
             .run(async |world: &mut ScenarioWorld, message: MessageName| {

@@ -1,4 +1,5 @@
-//! Faults at stages: signals to the process, and changes to the call that the stage matches.
+//! Steps that inject a fault at a stage. A fault either sends a signal to the process or changes
+//! the call that defines the stage.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use rehearsal_manifest::{Binding, Manifest, Pattern, nearest};
 use super::parameters::Frequency;
 use super::{ScenarioWorld, Step, StepResult};
 
-/// The subjects that a fault step can start with.
+/// The words that a fault step can start with.
 pub(super) const PROCESS: &str = "the {process}";
 pub(super) const CHILD: &str = "a child of the {process}";
 
@@ -26,7 +27,7 @@ const KILLED: &str = "is killed";
 
 pub(super) const KILL: Effect = Effect::Signal(Signal::SIGKILL);
 
-/// Returns one step for each effect that can be injected at a stage.
+/// Returns one step for each type of fault that can be injected at a stage.
 pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         definition(PROCESS, KILLED)
@@ -34,13 +35,13 @@ pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
             .alias("the {process} crashes while {stage} {target}")
             .with_synonyms("crashes crash dies die sigkill kill oom after before while during when")
             .doc("Sends SIGKILL to the process when it reaches the stage with the message. The \
-             harness restarts it.")
+             harness then restarts the process.")
             .example("Given the worker is killed at processing of M3 every time")
             .read_and_run(manifest, at_stage(|()| KILL), arm),
         definition(PROCESS, "gets/receives {signal}")
             .with_synonyms("receives receive sent while during when after before")
-            .doc("Sends the signal to the process when it reaches the stage. After SIGSTOP, it stays \
-             suspended until a step resumes it.")
+            .doc("Sends the signal to the process when it reaches the stage. After SIGSTOP, the \
+             process stays suspended until a step resumes it.")
             .example("Given the worker gets SIGTERM at processing of M3 once")
             .read_and_run(manifest, at_stage(Effect::Signal), arm),
         definition(PROCESS, "is held")
@@ -50,7 +51,7 @@ pub(super) fn effects(manifest: &Arc<Manifest>) -> Vec<Step> {
             .read_and_run(manifest, at_stage(|()| Effect::Hold(None)), arm),
         definition(PROCESS, "loses its request")
             .with_synonyms("dropped drop lost")
-            .doc("Drops the stage's call before it reaches the dependency and closes the connection.")
+            .doc("Drops the stage's call before it reaches the dependency, then closes the connection.")
             .example("Given the worker loses its request at deleted of M1 the first 3 times")
             .read_and_run(manifest, at_stage(|()| Effect::LoseRequest), arm),
         definition(PROCESS, "loses the reply")
@@ -88,8 +89,9 @@ pub(super) fn other_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
         .also(StepKind::When)
         .doc(
             "Blocks the process at the first stage until the second message has reached the \
-             second stage. Does not block if that has already happened. If the messages are the \
-             same and the process has both stages, only a later hit counts.",
+             second stage. Normally, the process continues at once if that has already \
+             happened. The exception is a process that waits for its own message at one of its \
+             own stages. It always waits until that stage is reached again.",
         )
         .example("Given the worker-1 is held at processing of M1 until M2 has reached committed")
         .read_and_run(
@@ -112,8 +114,8 @@ pub(super) fn other_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
             .read_and_run(manifest, parse_redelivery, arm),
         StepDefinition::given("the {process} is killed at {int} of its first {int} stages")
             .doc(
-                "Sends SIGKILL at N of the process's first M stage hits, chosen using the \
-             scenario's seed.",
+                "Sends SIGKILL on N of the first M times that the process reaches any stage. \
+                 The scenario's seed determines which times are chosen.",
             )
             .example("Given the publisher is killed at 10 of its first 100 stages")
             .run(
@@ -158,7 +160,7 @@ pub(super) fn other_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
             }),
         StepDefinition::when("all faults are cleared")
             .fault_follow_up()
-            .doc("Disarms all faults.")
+            .doc("Disables all faults except outages and partitions.")
             .example("When all faults are cleared")
             .run(async |world: &mut ScenarioWorld| {
                 world.running().await?.disarm_all();
@@ -181,7 +183,7 @@ fn definition(subject: &str, effect: &str) -> StepDefinition {
     fault_step(subject, effect, AT_STAGE)
 }
 
-/// Creates a fault step with three word orders: `{times}` after the location, before it, or
+/// Creates a fault step with three spellings. `{times}` can follow the location, precede it or be
 /// omitted.
 #[track_caller]
 pub(super) fn fault_step(subject: &str, effect: &str, location: &str) -> StepDefinition {
@@ -237,8 +239,8 @@ fn parse_hold(
     awaited: MessageName,
     stage: StageName,
 ) -> Result<(Fault, MessageName), StepError> {
-    // The held process may already have reached the awaited stage with this message. In that case,
-    // only a later hit by another instance counts.
+    // The held process may itself have reached the awaited stage with this message. That must not
+    // release it, so wait until another instance reaches the stage.
     let is_same_process =
         awaited == held_message && manifest.stages[&stage].roles.contains(&process.role);
     let effect = Effect::Hold(Some(HoldCondition {
@@ -349,7 +351,8 @@ fn check_reachable(manifest: &Manifest, name: &StageName, fault: &Fault) -> Step
     Ok(())
 }
 
-/// Returns the error for a step that names a message at a global stage.
+/// Returns the error for a step that names a message at a `global` stage. Such a stage never
+/// belongs to a message.
 pub(super) fn global_stage_error(stage: &StageName) -> StepError {
     StepError::invalid(format!("stage `{stage}` is not associated with a message"))
         .with_help("use `of any message`, or choose a stage that messages reach")

@@ -1,4 +1,5 @@
-//! Converts the checker's result into a scenario's evidence, warnings and history excerpt.
+//! Converts the checker's result into what a scenario's report shows: the reasons for the verdict
+//! ([`Evidence`]), the warnings and an excerpt of the history.
 
 use indexmap::IndexMap;
 use rehearsal_checker::check::{CheckResult, Finding, Rule, Verdict, Violation};
@@ -64,7 +65,7 @@ pub(super) fn collect_evidence(result: &CheckResult, outcome: &ScenarioOutcome) 
                 .map(|reason| to_evidence(Exit::Inconclusive, reason)),
         );
     }
-    // The error that ended a step may also be in the history.
+    // The error that ended a step may also be in the history. Do not report it twice.
     let is_reported = |message: &str| outcome.evidence.iter().any(|one| one.message == message);
     evidence.retain(|one| !is_reported(&one.message));
     merge_duplicates(evidence)
@@ -82,7 +83,7 @@ pub(super) fn collect_warnings(result: &CheckResult) -> Vec<Warning> {
         .collect()
 }
 
-/// Merges evidence with identical messages, keeping a count and all history entries.
+/// Merges findings that have the same message. The result keeps a count and all history entries.
 fn merge_duplicates(evidence: Vec<Evidence>) -> Vec<Evidence> {
     let mut merged: IndexMap<(Exit, String), (Evidence, usize)> = IndexMap::new();
     for one in evidence {
@@ -118,8 +119,8 @@ fn count_violations(violations: &[Violation]) -> Vec<(Violation, usize)> {
     limit_per_rule(counts.into_values())
 }
 
-/// Limits the violations per rule, since every message may violate the same one. The last violation
-/// that is kept says how many were omitted.
+/// Limits how many violations are reported for each rule, because thousands of messages may violate
+/// the same rule. The last reported violation says how many were omitted.
 fn limit_per_rule(all: impl Iterator<Item = (Violation, usize)>) -> Vec<(Violation, usize)> {
     const MAX_PER_RULE: usize = 20;
     let mut kept = Vec::new();

@@ -17,8 +17,8 @@ pub(super) fn definitions() -> Vec<Step> {
         StepDefinition::when("the {process} is suspended permanently")
             .with_synonyms("stopped forever hangs freezes frozen paused never continues sigstop stuck ever")
             .doc("Sends SIGSTOP to one instance, or to all instances of the process, and never \
-             resumes them. Their in-flight messages become visible immediately, and the system \
-             can be idle while they are suspended.")
+             resumes them. Their in-flight messages become visible immediately. Suspended \
+             instances do not prevent the system from being idle.")
             .example("When the worker-1 is suspended permanently")
             .run(async |world: &mut ScenarioWorld, process: ProcessRef| {
                 let suspension = world.running().await?.suspend_permanently(&process.role, process.instance);

@@ -14,12 +14,13 @@ pub(super) fn definitions() -> Vec<Step> {
         StepDefinition::given(DECLARE_MESSAGES)
             .alias("the/a message {message}")
             .alias("messages {messages}")
-            .doc("Declares messages. By default they have the first kind listed under `messages.kinds`.")
+            .doc("Declares messages. By default, their content comes from the first entry of \
+             `messages.kinds`.")
             .example("Given the messages M1 to M5")
             .run(declare),
         StepDefinition::given("{messages} carry/carries {kind} content")
             .alias("{messages} is/are {kind}")
-            .doc("Sets the content of the messages to a kind from `messages.kinds`.")
+            .doc("Sets the content of the messages to an entry of `messages.kinds`.")
             .example("Given M3 is poison")
             .run(async |world: &mut ScenarioWorld, messages: Messages, kind: String| {
                 world.check_declared(&messages)?;
@@ -33,8 +34,9 @@ pub(super) fn definitions() -> Vec<Step> {
             .alias("I submit all messages")
             .alias("every message is submitted")
             .with_synonyms("submit send post enqueue everything i")
-            .doc("Submits all declared messages in order. With more than 50 messages, submits 16 at \
-             a time, unless a queue is FIFO or a fault targets submissions.")
+            .doc("Submits all declared messages in order. If there are more than 50, submits 16 at a \
+             time. Messages are always submitted one at a time if a queue is FIFO or a fault \
+             targets submissions.")
             .example("When all messages are submitted")
             .run(async |world: &mut ScenarioWorld| submit(world, &world.declared(), Concurrency::Auto).await),
         StepDefinition::when("all messages are submitted one after the other")
@@ -83,8 +85,8 @@ pub(crate) async fn submit_in_order(world: &mut ScenarioWorld, messages: Message
 #[derive(Clone, Copy)]
 enum Concurrency {
     Exactly(usize),
-    /// [`DEFAULT_CONCURRENCY`] if there are more than [`MAX_SEQUENTIAL`] messages and their order
-    /// does not matter, otherwise one.
+    /// Submits [`DEFAULT_CONCURRENCY`] messages at a time if there are more than [`MAX_SEQUENTIAL`]
+    /// and their order does not matter. Otherwise submits one at a time.
     Auto,
 }
 
@@ -118,7 +120,7 @@ async fn submit(
         "submitting {first} to {last}, {concurrency} at a time"
     ));
     submit_all(world, messages, concurrency).await?;
-    // Fail if consumption stopped in the meantime, as the sequential path does.
+    // Fail if the consumers stopped in the meantime. Sequential submission makes the same check.
     world.running().await.map(drop)
 }
 

@@ -95,8 +95,8 @@ async fn poll(
     }
 }
 
-/// Reads the current value. If the system returns an error, returns its text instead of failing,
-/// because errors are expected while faults are active.
+/// Reads the current value. Errors are expected while faults are active, so an error from the
+/// system is returned as the value.
 async fn read_now(
     world: &mut ScenarioWorld,
     name: &str,

@@ -31,9 +31,9 @@ pub(super) fn proxy_outages(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         definition(
             "refuses connections",
-            "Refuses new connections. Open connections can complete at most one more call. If the \
-         scenario counts calls to this dependency, connections are reset instead so that each \
-         attempt is recorded.",
+            "Refuses new connections. Open connections can complete at most one more call. \
+             Refused connections cannot be recorded, so they are reset instead if the scenario \
+             counts calls to this dependency.",
         )
         .alias("the {dependency} is down/unavailable/unreachable/offline/stopped")
         .alias("the {dependency} goes down/away/offline")
@@ -237,7 +237,7 @@ pub(crate) async fn end_outage(
     Ok(())
 }
 
-/// Builds an outage of all calls to a dependency that lasts until a step ends it.
+/// Builds an outage that affects all calls to a dependency. It lasts until a step ends it.
 pub(crate) fn unconditional_outage(
     manifest: &Manifest,
     dependency: DependencyName,
@@ -280,8 +280,8 @@ struct Options {
     optional: bool,
 }
 
-/// Builds an outage from a step and its table, or returns all errors in them. `is_status` is true
-/// if the step gives the error as an HTTP status.
+/// Builds an outage from a step and its table, or returns every error that they contain.
+/// `is_status` is true if the step specifies an HTTP status instead of an error name.
 fn outage(
     manifest: &Manifest,
     dependency: DependencyName,
@@ -467,7 +467,7 @@ fn parse_process(manifest: &Manifest, text: &str) -> Result<(RoleName, Option<u3
     instance.ok_or_else(|| StepError::invalid(format!("unknown process `{text}`")))
 }
 
-/// Parses a list of messages. Unlike in step text, either commas or spaces can separate them.
+/// Parses a list of messages from a table cell. Commas and spaces both work as separators.
 fn messages(text: &str) -> Result<Vec<MessageName>, StepError> {
     let words = text.split([',', ' ']);
     let words: Vec<&str> = words

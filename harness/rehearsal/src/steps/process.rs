@@ -100,9 +100,9 @@ pub(super) fn crashes() -> Vec<Step> {
             .with_synonyms("may allowed dies crashes exits exit itself unexpected death crash")
             .also(StepKind::When)
             .doc(
-                "Allows the process, or one instance of it, to exit on its own from this step on. \
-             The harness restarts it, unless it exits five times in a row before becoming \
-             ready. To require a crash, add `the worker crashed 1 time`.",
+                "Allows the process, or one instance of it, to exit on its own from this step \
+                 on. The harness restarts the process, unless it exits five times in a row \
+                 before becoming ready. To require a crash, add `the worker crashed 1 time`.",
             )
             .example("Given the worker is expected to crash")
             .run(
@@ -114,8 +114,8 @@ pub(super) fn crashes() -> Vec<Step> {
         StepDefinition::then("the {process} crashed {count} time(s)")
             .also(StepKind::When)
             .doc(
-                "Counts expected crashes: those caused by a message that is declared to crash the \
-             process, and those allowed by `is expected to crash`.",
+                "Counts expected crashes. A crash is expected if the manifest says that the \
+                 message crashes the process, or after the step `is expected to crash`.",
             )
             .example("Then the worker crashed 3 times")
             .run(
@@ -140,7 +140,7 @@ pub(super) fn crashes() -> Vec<Step> {
 pub(super) fn lifecycle() -> Vec<Step> {
     vec![
         StepDefinition::then("the {process} exited with code {int}")
-            .doc("Checks the exit code of the most recent exit of the process.")
+            .doc("Checks the code with which the process last exited.")
             .example("Then the worker exited with code 0")
             .run(check_exit_code),
         StepDefinition::then("the {process} was started {count} time(s)")

@@ -24,9 +24,9 @@ pub(super) fn definitions() -> Vec<Step> {
                 }
             }),
         StepDefinition::then("no receipt handle was used after a delete or release")
-            .doc("Checks that no receipt handle was used for a delete or a visibility change after \
-             its message was deleted or released. If no message was deleted or released, the \
-             scenario is inconclusive.")
+            .doc("Checks that the system stopped using each receipt handle once it had deleted or \
+             released the message. If no message was deleted or released, the scenario is \
+             inconclusive.")
             .example("Then no receipt handle was used after a delete or release")
             .run(async |world: &mut ScenarioWorld| match world.wait_until_idle().await?.history().read(find_reused_receipt) {
                 (0, None) => Err(StepError::inconclusive("no message was deleted or released, so there are no receipt handles to check")),
@@ -37,8 +37,9 @@ pub(super) fn definitions() -> Vec<Step> {
                 ))),
             }),
         StepDefinition::then("the visibility timeout of {message} was extended {count} time(s)")
-            .doc("Counts how often the visibility timeout of the message was extended. If 0 is \
-             accepted and the message was never submitted, the scenario is inconclusive.")
+            .doc("Counts how often the visibility timeout of the message was extended. If the \
+             message was never submitted and the expected range includes 0, the scenario is \
+             inconclusive.")
             .example("Then the visibility timeout of M1 was extended at least 2 times")
             .run(async |world: &mut ScenarioWorld, target: MessageName, expected: Count| {
                 world.check_countable(std::slice::from_ref(&target), expected).await?;
@@ -50,7 +51,7 @@ pub(super) fn definitions() -> Vec<Step> {
                 expected.check(format!("visibility timeout extensions of {target}"), extensions.len())
             }),
         StepDefinition::then("{messages} was/were sent {count} time(s)")
-            .doc("Counts the queue messages that queues accepted for each message. Accepts a number \
+            .doc("Counts how often each message was successfully sent to a queue. Accepts a number \
              or a range such as `1 to 2`, `at least 2` or `at most 4`.")
             .example("Then M1 was sent 1 to 2 times")
             .run(async |world: &mut ScenarioWorld, messages: Messages, expected: Count| {
@@ -67,8 +68,8 @@ pub(super) fn definitions() -> Vec<Step> {
     ]
 }
 
-/// Returns the number of incarnations that got the signal, and the sequence number of the first
-/// receive that one of them started afterwards.
+/// Returns how many incarnations got the signal. If any of them polled afterward, also returns the
+/// sequence number of the first such poll.
 fn received_after(entries: &[Entry], role: &RoleName, target: &str) -> (usize, Option<u64>) {
     let mut signaled: FxHashSet<&Incarnation> = FxHashSet::default();
     for entry in entries {
@@ -89,8 +90,8 @@ fn received_after(entries: &[Entry], role: &RoleName, target: &str) -> (usize, O
     (signaled.len(), None)
 }
 
-/// Returns the number of receipt handles that were deleted or released. If one was used again, also
-/// returns the sequence numbers of its release and its reuse.
+/// Returns how many receipt handles were used to delete or release a message. If a handle was then
+/// used again, also returns the sequence numbers of both uses.
 fn find_reused_receipt(entries: &[Entry]) -> (usize, Option<(u64, u64)>) {
     let mut closed: std::collections::BTreeMap<&str, u64> = std::collections::BTreeMap::new();
     for entry in entries {

@@ -26,7 +26,7 @@ pub(super) fn values(manifest: &Arc<Manifest>) -> Vec<Step> {
         StepDefinition::given("the {setting} of the {process} is {word}")
             .with_synonyms("one instance only other different worker-2 differs own")
             .doc("Overrides a setting for one process, or one instance of it, in this scenario. The \
-             value applies to its command and environment.")
+             value applies to that process's command and environment.")
             .example("Given the attempt limit of the worker-2 is 5")
             .run(async |world: &mut ScenarioWorld, setting: String, target: ProcessRef, value: String| {
                 world.plan(&format!("the {setting}"))?.overrides().set(target.role, target.instance, &setting, &value);
@@ -83,8 +83,9 @@ pub(super) fn preflight() -> Vec<Step> {
     vec![
         StepDefinition::then("the preflight warned {string}")
             .doc(
-                "Checks that a preflight warning contains this text. The preflight runs before the \
-             system starts and warns if the settings are too tight for the scenario.",
+                "Checks that a preflight warning contains this text. The preflight is a check \
+                 that runs before the system starts. For example, it warns if a queue would \
+                 dead-letter a message too early.",
             )
             .example("Then the preflight warned \"maxReceiveCount is 3\"")
             .run(async |world: &mut ScenarioWorld, text: String| {

@@ -22,8 +22,8 @@ pub(super) fn counts() -> Vec<Step> {
             .run(check_hits),
         StepDefinition::then("{messages} never reached {stage}")
             .doc(
-                "Checks that none of the messages reached the stage. If one was never submitted, \
-             the scenario is inconclusive.",
+                "Checks that none of the messages reached the stage. If any of the messages was \
+                 never submitted, the scenario is inconclusive.",
             )
             .example("Then M2 never reached partner-sent")
             .run(
@@ -33,8 +33,9 @@ pub(super) fn counts() -> Vec<Step> {
             ),
         StepDefinition::then("{messages} did not reach {stage} after {stage}")
             .doc(
-                "Checks that no message reached the first stage after reaching the second. If one \
-             never reached the second stage, the scenario is inconclusive.",
+                "Checks that no message reached the first stage after reaching the second. If \
+                 any of the messages never reached the second stage, the scenario is \
+                 inconclusive.",
             )
             .example("Then M1 did not reach accepted after marked")
             .run(check_not_after),
@@ -44,7 +45,7 @@ pub(super) fn counts() -> Vec<Step> {
 pub(super) fn captures(manifest: &Arc<Manifest>) -> Vec<Step> {
     vec![
         StepDefinition::then("{stage} of {message} captured the job ID as {word}")
-            .doc("Checks that the named capture of the stage equals the message's job ID.")
+            .doc("Checks that the value that the stage captured under this name is the message's job ID.")
             .example("Then partner-sent of M1 captured the job ID as key")
             .run(
                 async |world: &mut ScenarioWorld,
@@ -84,7 +85,7 @@ async fn check_hits(
     world.snapshot().await?;
     for message in &messages {
         let actual = world.running().await?.stage_hits(message, &stage);
-        let result = expected.check(format!("hits of {stage} by {message}"), actual);
+        let result = expected.check(format!("times that {message} reached {stage}"), actual);
         result.map_err(|error| error.with_entries(world.stage_hits(&stage, Some(message))))?;
     }
     Ok(())
@@ -142,8 +143,7 @@ enum After {
     Reached(u64),
 }
 
-/// Returns the result for each message that reached the earlier stage, in one pass over the
-/// history.
+/// Returns, for each message that reached `earlier`, whether it then reached `later`.
 fn hits_after(
     entries: &[Entry],
     later: &StageName,

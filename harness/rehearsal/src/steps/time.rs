@@ -14,9 +14,10 @@ pub(super) fn definitions() -> Vec<Step> {
         StepDefinition::then("{messages} reached {stage} within {duration} of {stage}")
             .with_synonyms("soon quickly promptly seconds later deadline latency after time")
             .doc(
-                "Checks that each hit of the first stage came at most this long after the latest \
-             hit of the second. Fails if the first stage never followed. If the second stage \
-             was never reached, the scenario is inconclusive.",
+                "Checks that the message reached the first stage within this time of last \
+                 reaching the second. The check applies each time the first stage was reached. \
+                 Fails if the first stage never followed the second. If the second stage was \
+                 never reached, the scenario is inconclusive.",
             )
             .example("Then M1 reached committed within 2s of received")
             .run(
@@ -33,9 +34,9 @@ pub(super) fn definitions() -> Vec<Step> {
                 "waits waited backoff back-off delay delayed pause earliest least sooner later",
             )
             .doc(
-                "Checks that each hit of the first stage came at least this long after the latest \
-             hit of the second. If the first stage never followed the second, the scenario is \
-             inconclusive.",
+                "Checks that the message reached the first stage at least this long after last \
+                 reaching the second. The check applies each time the first stage was reached. \
+                 If the first stage never followed the second, the scenario is inconclusive.",
             )
             .example("Then M1 reached received no sooner than 1s after released")
             .run(
@@ -71,7 +72,7 @@ async fn check(
     })
 }
 
-/// An upper or lower limit on the time between two stage hits.
+/// An upper or lower limit on the time that a message takes between two stages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Bound {
     limit: Duration,
@@ -103,7 +104,8 @@ impl Bound {
     }
 }
 
-/// The interval from the latest hit of the earlier stage to a hit of the later stage.
+/// The time that a message took to reach the later stage, measured from when it last reached the
+/// earlier stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Gap {
     from: u64,
@@ -114,7 +116,8 @@ struct Gap {
 /// The intervals between two stages for one message.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Intervals {
-    /// The sequence number and time, in microseconds, of the latest hit of the earlier stage.
+    /// When the message last reached the earlier stage: the sequence number and the time in
+    /// microseconds.
     earlier: Option<(u64, u64)>,
     gaps: Vec<Gap>,
 }
@@ -198,7 +201,8 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// Checks stage hits, given as second, stage and message, and returns the verdict.
+    /// Checks a sequence of events and returns the verdict. Each event is a time in seconds, a
+    /// stage and a message.
     fn verdict(hits: &[(u64, &str, &str)], bound: Bound) -> &'static str {
         let mut story = Story::new();
         for (_, stage, message) in hits {

@@ -45,8 +45,8 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
             .alias("{messages} is/are {state}")
             .alias("{messages} has/have finished as {state}")
             .with_synonyms("finished done finally")
-            .doc("Checks that each message is in this terminal state, and has reached no other since \
-             it was last replayed.")
+            .doc("Checks that each message is in this terminal state and no other. States from \
+             before the message's last replay are ignored.")
             .example("Then M4 and M5 finished as completed")
             .run(async |world: &mut ScenarioWorld, messages: Messages, terminal: String| {
                 world.check_declared(&messages)?;
@@ -119,7 +119,8 @@ async fn check_per_message(
     Ok(())
 }
 
-/// Checks delivery counts, including deliveries from before the queue message was correlated.
+/// Checks how often each message was delivered. This includes deliveries that were correlated only
+/// later.
 async fn check_deliveries(
     world: &mut ScenarioWorld,
     messages: Messages,
@@ -143,8 +144,8 @@ async fn check_deliveries(
 }
 
 /// Checks that a queue total can be measured. A manifest with `settle` may use a broker that has no
-/// proxy, and the total would then wrongly read as zero. Without `settle`, a system with no queues
-/// really has totals of zero.
+/// proxy, so the total would wrongly be zero. A manifest with neither `settle` nor queues describes
+/// a system without a queue, so zero is correct.
 fn check_observable(world: &ScenarioWorld, total: &str) -> StepResult {
     let queue_totals = [
         built_in_totals::LEFT_IN_QUEUE,
@@ -163,7 +164,7 @@ pub(super) fn total_names(manifest: &Manifest, table: Option<&Table>) -> Vec<Str
     terms.map(|(total, _)| total).collect()
 }
 
-/// Checks that the harness observes the total, which is required to count it per message.
+/// Checks that the total has an `observed` value. Only observed values can be split by message.
 fn check_observed(manifest: &Manifest, total: &str) -> StepResult {
     let is_observed = [
         built_in_totals::EXTERNAL_REQUESTS,

@@ -42,8 +42,9 @@ pub(super) fn definitions(manifest: &Arc<Manifest>) -> Vec<Step> {
         StepDefinition::when("the visibility timeout of queue message {int} of {message} expires")
             .fault()
             .with_synonyms("first second other duplicate single")
-            .doc("Expires the visibility timeout of one queue message when a message was sent \
-             several times. Queue messages are numbered from 1 in the order they were sent.")
+            .doc("Expires the visibility timeout of a single queue message. Use this if the message \
+             was sent several times. Queue messages are numbered from 1 in the order they were \
+             sent.")
             .example("When the visibility timeout of queue message 2 of M1 expires")
             .run(async |world: &mut ScenarioWorld, number: usize, message: MessageName| {
                 world.check_declared([&message])?;

@@ -1,4 +1,5 @@
-//! Steps that wait for a stage, or check one while the system is working.
+//! Steps that wait for a message to reach a stage, or check its progress while the system is
+//! working.
 
 use std::time::Duration;
 
@@ -44,8 +45,8 @@ pub(super) fn live_steps() -> Vec<Step> {
     vec![
         StepDefinition::then("{messages} has/have not reached {stage} yet")
             .also(StepKind::When)
-            .doc("Checks immediately that none of the messages has reached the stage. If one has not \
-             been submitted, the scenario is inconclusive.")
+            .doc("Checks immediately that none of the messages has reached the stage. If any of the \
+             messages has not been submitted, the scenario is inconclusive.")
             .example("Then M1 has not reached deleted yet")
             .run(async |world: &mut ScenarioWorld, messages: Messages, stage: StageName| {
                 world.check_submitted(&messages).await?;
@@ -104,8 +105,8 @@ async fn expect_within(
     Ok(())
 }
 
-/// Runs a harness action with a timeout. `missing` starts the timeout message, as in "M1 was not
-/// delivered".
+/// Runs a harness action with a timeout. `missing` is the first part of the timeout error, such as
+/// "M1 was not delivered".
 pub(super) async fn with_timeout(
     timeout: Duration,
     action: impl Future<Output = Result<(), RehearsalError>>,

@@ -1,5 +1,6 @@
-//! The state of one scenario. Early steps build up a plan, and the first step that needs the system
-//! starts it with that plan.
+//! The state of one scenario, which Cucumber calls its `World`.
+//!
+//! Early steps build up a plan. The first step that needs the system starts it with that plan.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -43,7 +44,7 @@ pub struct ScenarioWorld {
     last_snapshot: Option<Snapshot>,
     last_command: Option<OperatorOutput>,
     client_responses: Vec<ClientResponse>,
-    /// Dependencies for which a step counts attempted calls.
+    /// The dependencies whose calls a step counts, including calls that failed.
     counted: BTreeSet<DependencyName>,
     /// Dependencies that refused connections. No proxy saw those attempts.
     refused: BTreeSet<DependencyName>,
@@ -117,8 +118,9 @@ impl ScenarioWorld {
         )))
     }
 
-    /// Checks that every attempt to call these dependencies was recorded. Steps that run from Rust
-    /// code are not known in advance, so an earlier outage may have refused connections.
+    /// Checks that every attempt to call these dependencies was recorded. Refused connections are
+    /// not recorded, so the harness normally resets them instead when a later step counts calls. It
+    /// cannot do that for steps that run from Rust code, because those are not known in advance.
     pub(super) fn check_attempts_recorded(
         &self,
         counted: &[DependencyName],
@@ -164,8 +166,8 @@ impl ScenarioWorld {
         }
     }
 
-    /// Checks that a per-message count is meaningful. If zero is accepted, the messages must have
-    /// been submitted.
+    /// Checks that a per-message count is meaningful. If `expected` includes zero, the messages
+    /// must have been submitted. Otherwise the check would pass trivially.
     pub(super) async fn check_countable(
         &mut self,
         messages: &[MessageName],
@@ -177,7 +179,7 @@ impl ScenarioWorld {
         self.check_declared(messages)
     }
 
-    /// Checks that a queue has a proxy. Without one, every queue count would be zero.
+    /// Checks that at least one queue has a proxy. Otherwise every queue count would be zero.
     pub(super) fn check_queues_observable(&self) -> Result<(), StepError> {
         if self.manifest().queues().next().is_some() {
             return Ok(());
@@ -187,7 +189,7 @@ impl ScenarioWorld {
         ))
     }
 
-    /// Arms a fault, before or while the system runs.
+    /// Adds a fault. Works before and after the system starts.
     pub(crate) fn arm(&mut self, fault: Fault) -> Result<(), StepError> {
         self.check_declared(fault.scope.messages.named())?;
         match &mut self.rehearsal {
@@ -210,7 +212,7 @@ impl ScenarioWorld {
         }
     }
 
-    /// Arms an outage, before or while the system runs.
+    /// Starts an outage. Works before and after the system starts.
     pub(crate) async fn start_outage(&mut self, mut outage: Fault) -> Result<(), StepError> {
         let Some(name) = outage.outage().map(|calls| calls.dependency.clone()) else {
             return self.arm(outage);
@@ -336,7 +338,8 @@ impl ScenarioWorld {
         })
     }
 
-    /// Returns the sequence numbers of the hits of a stage, optionally for one message only.
+    /// Returns the sequence numbers at which the stage was reached. If a message is given, only
+    /// that message counts.
     pub(super) fn stage_hits(&self, target: &StageName, subject: Option<&MessageName>) -> Vec<u64> {
         self.find_entries(|event| {
             matches!(event, Event::Stage { stage, message, .. }
@@ -468,8 +471,9 @@ impl ScenarioWorld {
 
 /// Converts a failure to become idle into a step error.
 ///
-/// The result is inconclusive if the scenario caused it, for example by holding a call. It is a
-/// harness error if the system was still making progress, and a failure if the system is stuck.
+/// The result is inconclusive if the scenario kept the system busy, for example by holding a call.
+/// It is a harness error if the system was still making progress. It is a failure if the system is
+/// stuck.
 fn not_idle_error(pending: &PendingWork) -> StepError {
     match pending {
         PendingWork::NotIdle(not_idle) => match not_idle.blame() {

@@ -76,8 +76,8 @@ impl TestOptions {
         Ok(arguments)
     }
 
-    /// Returns whether the filters select a test. Ignored tests are selected so that they are
-    /// listed.
+    /// Returns whether the filters select a test. Ignored tests are selected too, so that they
+    /// appear in the output.
     pub(super) fn selects(&self, name: &str, is_ignored: bool) -> bool {
         let matches = |filter: &String| {
             if self.exact {

@@ -248,8 +248,8 @@ pub(crate) fn report_options(target: &Target, rerun: RerunCommand) -> ReportOpti
     }
 }
 
-/// Returns whether a scenario is an ignored test. This includes `@containers`, because a plain
-/// `cargo test` must not require a container engine.
+/// Returns whether a scenario counts as an ignored test. Scenarios tagged `@containers` do, because
+/// a plain `cargo test` must not require a container engine.
 fn is_ignored(tags: &[String]) -> bool {
     tags.iter()
         .any(|tag| ["ignore", "ignored", "containers"].contains(&tag.as_str()))

@@ -1,4 +1,6 @@
 //! Batch actions. A batch has up to ten entries, which succeed or fail independently.
+//!
+//! Error messages imitate the wording of AWS.
 
 use std::collections::BTreeSet;
 
@@ -188,8 +190,8 @@ impl ReceiptEntry {
     }
 }
 
-/// Applies `act` to each entry. Returns the batch result, and the successful values for the
-/// journal.
+/// Applies `act` to each entry. Returns the batch response, and the values that `act` returned for
+/// successful entries. The caller writes those values to the journal.
 fn for_each_entry<D>(
     entries: &[ReceiptEntry],
     mut act: impl FnMut(&ReceiptEntry) -> Result<D, ApiError>,

@@ -42,8 +42,8 @@ impl Client {
 pub(crate) struct ActionResponse {
     /// The JSON body.
     pub(crate) body: Vec<u8>,
-    /// The actual outcome of each deletion that the body reports as successful, separated by
-    /// commas.
+    /// A comma-separated list with the actual outcome of each deletion that `body` reports as
+    /// successful.
     pub(crate) deletions: Option<String>,
 }
 
@@ -56,8 +56,8 @@ impl From<Vec<u8>> for ActionResponse {
     }
 }
 
-/// The response to a deletion, together with the actual outcomes, all of which the client sees as
-/// success.
+/// The response to a deletion, together with the actual outcomes. The client sees every outcome as
+/// success, even if the message was not deleted.
 #[derive(Debug)]
 struct DeleteResponse<R> {
     reply: R,
@@ -208,7 +208,7 @@ fn page<'a>(
     (page, token)
 }
 
-/// Decodes a page token into the name after which the page starts.
+/// Decodes a page token. Returns the last name of the previous page.
 fn page_start(token: Option<&str>) -> Result<String, ApiError> {
     let Some(token) = token else {
         return Ok(String::new());

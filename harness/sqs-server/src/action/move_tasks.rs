@@ -126,7 +126,7 @@ pub(super) fn list(shared: &Shared, request: &ListTasks) -> Result<ListedTasks, 
             .into_iter()
             .take(count as usize)
             .map(|task| Task {
-                // Only a running task has a handle, because only it can be canceled.
+                // Only running tasks have a handle, because other tasks cannot be canceled.
                 task_handle: (task.status == Status::Running).then(|| handle(task.id)),
                 status: task.status.as_str(),
                 source_arn: source.clone(),

@@ -1,4 +1,6 @@
 //! Validates a message that a client sends, alone or in a batch.
+//!
+//! Error messages imitate the wording of AWS.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -94,7 +96,7 @@ impl Value {
     }
 }
 
-/// A message that passed all checks that do not depend on the queue.
+/// A message that passed validation, except for the checks that depend on the queue's settings.
 #[derive(Debug)]
 pub(super) struct ValidatedMessage {
     pub(super) outgoing: Outgoing,
@@ -134,7 +136,8 @@ impl SendResult {
 }
 
 impl MessageInput {
-    /// Returns the number of bytes that count toward the batch size limit, before validation.
+    /// Estimates how many bytes count toward the batch size limit. This works before the message is
+    /// validated.
     pub(super) fn estimated_size(&self) -> usize {
         let attributes = self.message_attributes.iter().flatten();
         let attributes: usize = attributes
@@ -262,6 +265,7 @@ pub(super) fn prepare_for_queue(
             ),
         ));
     }
+    // This is the exact text that AWS returns, including the grammar.
     let other_type = "The request include parameter that is not valid for this queue type.";
     let Some(fifo) = settings.fifo else {
         return match &outgoing.deduplication {

@@ -112,8 +112,8 @@ pub(super) struct ListSources {
     next_token: Option<String>,
 }
 
-/// The response to `ListDeadLetterSourceQueues`. Unlike other lists, this one is always present and
-/// its name starts in lower case.
+/// The response to `ListDeadLetterSourceQueues`. Unlike in other responses, the list is included
+/// even if it is empty, and its name starts in lower case.
 #[derive(Debug, Serialize)]
 pub(super) struct Sources {
     #[serde(rename = "queueUrls")]
@@ -158,7 +158,7 @@ pub(super) fn delete(shared: &Shared, request: &QueueRequest) -> Result<Empty, A
     Ok(Empty {})
 }
 
-/// Returns freed memory to the OS. Otherwise, the allocator would keep it for as long as the server
+/// Returns freed memory to the OS. Otherwise, the allocator would keep that memory while the server
 /// is idle.
 fn release_memory() {
     mimalloc::collect(true);

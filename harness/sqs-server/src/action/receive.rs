@@ -55,8 +55,8 @@ struct ReceivedMessage<'a> {
     message_attributes: BTreeMap<&'a str, Value>,
 }
 
-/// The system attributes that can be requested. The last three only exist in FIFO queues, except
-/// that fair queues also have `MessageGroupId`.
+/// The system attributes that can be requested. The last three apply to FIFO queues. Standard
+/// queues also have `MessageGroupId` if the sender set it.
 const SYSTEM_ATTRIBUTES: [&str; 9] = [
     "AWSTraceHeader",
     "ApproximateFirstReceiveTimestamp",
@@ -88,7 +88,7 @@ pub(super) async fn receive(
         wait: check_range("WaitTimeSeconds", request.wait_time_seconds, 0..=20)?,
         attempt: request.attempt,
     };
-    // The deprecated parameter name is still supported, and a request may use both.
+    // `AttributeNames` is deprecated but still supported, and a request may use both parameters.
     let system: Vec<String> = [
         request.attribute_names,
         request.message_system_attribute_names,

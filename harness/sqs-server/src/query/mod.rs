@@ -57,8 +57,8 @@ struct Form(Node);
 #[derive(Debug, Default)]
 struct Node {
     value: Option<String>,
-    /// The children, keyed by numeric value (or 0) and then by text, so that numbers sort
-    /// numerically.
+    /// The children, keyed by `(number, name)` so that `10` sorts after `9`. The number is 0 if the
+    /// name is not numeric.
     children: BTreeMap<(u32, String), Node>,
 }
 
@@ -68,7 +68,8 @@ impl Form {
             let mut halves = pair.splitn(2, |byte| *byte == b'=');
             let name = decode(halves.next().unwrap_or_default())?;
             let value = decode(halves.next().unwrap_or_default())?;
-            // Limit the depth against malicious input. No SQS parameter has more than six levels.
+            // Limit the depth to guard against malicious input. No SQS parameter has more than six
+            // levels.
             if name.is_empty() || name.split('.').count() > 8 {
                 continue;
             }

@@ -1,7 +1,7 @@
 //! The extra state of a FIFO queue: message order within groups, blocked groups, and deduplication.
 //!
-//! A group is open if none of its messages is in flight and its first message is visible. A receive
-//! only takes messages from open groups, starting with each group's first message.
+//! A group is *open* if its first message is visible and none of its messages is in flight. A
+//! receive only takes messages from open groups, starting with each group's first message.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -32,7 +32,7 @@ pub(super) struct Fifo {
     open: BTreeMap<u64, String>,
 }
 
-/// The identifiers that the sender of a message receives.
+/// The identifiers that are returned to the sender of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Sent {
     pub(crate) id: Uuid,
@@ -54,7 +54,8 @@ impl Fifo {
         (FIRST_SEQUENCE + u128::from(self.numbered) * 256).to_string()
     }
 
-    /// Returns the message that was sent with this deduplication ID within the window.
+    /// Returns the message that was sent with this deduplication ID during the last
+    /// [`DEDUPLICATION_WINDOW`].
     pub(super) fn sent_before(&mut self, id: &str, now: Timestamp) -> Option<Sent> {
         self.sent.get(id, now).cloned()
     }
@@ -63,12 +64,14 @@ impl Fifo {
         self.sent.put(id, sent, now);
     }
 
-    /// Ends the deduplication window of a message early. Returns `true` if it was in the window.
+    /// Ends the deduplication window of a message early. Returns `false` if the message has no open
+    /// window.
     pub(super) fn forget_sent(&mut self, message: Uuid) -> bool {
         self.sent.forget(|sent| sent.id == message)
     }
 
-    /// Returns the receipts of an earlier receive with this attempt ID within the window.
+    /// Returns the receipts of the receive that used this attempt ID during the last
+    /// [`DEDUPLICATION_WINDOW`].
     pub(super) fn attempt(&mut self, id: &str, now: Timestamp) -> Option<Vec<Receipt>> {
         self.attempts.get(id, now).cloned()
     }
@@ -100,8 +103,10 @@ impl Fifo {
         }
     }
 
-    /// Updates whether a group is open. Returns its number of messages if it just opened or its
-    /// first message changed, and 0 otherwise.
+    /// Recomputes whether a group is open.
+    ///
+    /// If the group just opened, or is open with a new first message, returns the number of
+    /// messages in it. Otherwise returns 0.
     pub(super) fn refresh(&mut self, name: &str, is_visible: impl Fn(u64) -> bool) -> usize {
         let Some(group) = self.groups.get_mut(name) else {
             return 0;
@@ -138,7 +143,7 @@ impl Fifo {
     }
 }
 
-/// A map whose entries expire after the window.
+/// A map whose entries expire after [`DEDUPLICATION_WINDOW`].
 #[derive(Debug, Serialize, Deserialize)]
 struct ExpiringMap<T> {
     by_id: BTreeMap<String, (Timestamp, T)>,

@@ -35,7 +35,8 @@ pub(crate) struct Message {
     pub(crate) sequence: Option<String>,
 }
 
-/// The delivery state of a message, which determines the queue index that holds it.
+/// The delivery state of a message. A queue has a separate index for visible and for invisible
+/// messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum MessageState {
     /// Cannot be received before this time.
@@ -63,7 +64,7 @@ impl Message {
         }
     }
 
-    /// Returns the identifiers for the sender.
+    /// Returns the identifiers to include in the response to the sender.
     pub(super) fn as_sent(&self) -> Sent {
         Sent {
             id: self.id,

@@ -1,9 +1,11 @@
 //! The queue state machine. It has no clock, sockets or files, and the caller passes in the current
 //! time. A test can therefore skip twelve hours instantly, and a journal can be replayed exactly.
 //!
-//! Every operation first advances time. Events that were due in the meantime, such as the end of a
-//! visibility timeout or retention period, are applied in chronological order. The result does not
-//! depend on how often time is advanced, which keeps replays exact.
+//! Every operation first advances time. Events that became due in the meantime, such as the end of
+//! a visibility timeout, are applied in chronological order. The result does not depend on how
+//! often time is advanced, which keeps replays exact.
+//!
+//! Error messages imitate the wording of AWS.
 
 mod config;
 mod counts;
@@ -42,7 +44,8 @@ pub(crate) use naming::check_tags;
 pub(crate) use outcome::{Deletion, Delivery, VisibilityError};
 pub(crate) use queue::Queue;
 
-/// How long SQS blocks another purge after a purge, or reuse of a name after a deletion.
+/// How long SQS makes clients wait before they can purge a queue again or reuse the name of a
+/// deleted queue.
 const COOLDOWN: Duration = Duration::from_mins(1);
 
 /// The state of all queues.
@@ -87,7 +90,7 @@ pub(crate) struct ReceiveRequest<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Received {
     pub(crate) deliveries: Vec<Delivery>,
-    /// Whether messages were dead-lettered, which changes the state even if nothing was delivered.
+    /// Whether messages were dead-lettered. If so, the state changed even if nothing was delivered.
     pub(crate) dead_lettered: bool,
 }
 
@@ -147,7 +150,8 @@ impl QueueStore {
 
     /// Advances time in one queue and in all move tasks.
     pub(crate) fn advance(&mut self, name: &str, now: Timestamp) {
-        // Advance the tasks first, because each of their steps has its own time, up to `now`.
+        // Advance the move tasks first. Their moves happen at times before `now`, so they must be
+        // applied before the queue reaches `now`.
         self.advance_move_tasks(now);
         if let Some(queue) = self.queues.get_mut(name) {
             queue.advance(now);
@@ -166,8 +170,8 @@ impl QueueStore {
         }
     }
 
-    /// Returns the next time at which a timer or move task may make a message visible in this
-    /// queue.
+    /// Returns the next time at which a message may become visible in this queue, because a delay
+    /// or visibility timeout ends or a move task runs.
     pub(crate) fn next_due(&self, name: &str) -> Option<Timestamp> {
         let queue = self.queues.get(name).and_then(Queue::next_due);
         queue.into_iter().chain(self.next_move_due()).min()
@@ -192,8 +196,8 @@ impl QueueStore {
         touched.into_iter().filter_map(summarize).collect()
     }
 
-    /// Creates a queue, unless one exists with the same attributes. Returns `true` if the queue is
-    /// new.
+    /// Creates a queue and returns `true`. Returns `false` if the queue already exists with the
+    /// same attributes.
     pub(crate) fn create(
         &mut self,
         name: &str,
@@ -430,8 +434,8 @@ impl QueueStore {
         queue.make_due(id).then_some(name)
     }
 
-    /// Ends the deduplication window of a message. Returns the name of its queue, or `None` if the
-    /// message is not in a window.
+    /// Ends the deduplication window of a message. Returns the name of the message's queue, or
+    /// `None` if the window has already ended.
     pub(crate) fn forget_sent(&mut self, id: Uuid) -> Option<String> {
         let mut queues = self.queues.iter_mut();
         queues.find_map(|(name, queue)| queue.forget_sent(id).then(|| name.clone()))
@@ -468,7 +472,7 @@ impl QueueStore {
         Ok(())
     }
 
-    /// Starts a move task. Without a rate, the task finishes before this returns.
+    /// Starts a move task. If `rate` is `None`, the task finishes before this returns.
     pub(crate) fn start_move_task(
         &mut self,
         id: Uuid,
@@ -646,7 +650,8 @@ impl QueueStore {
         }
     }
 
-    /// Returns the name and receive limit of a queue's dead-letter queue, if that queue exists.
+    /// Returns the name of `queue`'s dead-letter queue and the `maxReceiveCount`. Returns `None` if
+    /// there is no dead-letter queue.
     fn dead_letter_queue(&self, queue: &Queue) -> Option<(String, u32)> {
         let redrive = queue.settings.redrive.as_ref()?;
         let name = self.config.queue_name(&redrive.dead_letter_target_arn)?;
@@ -670,7 +675,7 @@ impl QueueStore {
         }
     }
 
-    /// Returns the queues whose redrive policy targets this one, in name order.
+    /// Returns the queues that use `name` as their dead-letter queue, sorted by name.
     pub(crate) fn dead_letter_sources<'a>(
         &'a self,
         name: &str,
@@ -686,8 +691,8 @@ impl QueueStore {
         })
     }
 
-    /// Rejects a redrive policy if its target is missing, has another type, or does not allow the
-    /// source.
+    /// Validates a redrive policy. The dead-letter queue must exist, have the same type (standard
+    /// or FIFO) as `source`, and allow `source` to use it.
     fn check_redrive(&self, source: &str, settings: &Settings) -> Result<(), ApiError> {
         let Some(redrive) = &settings.redrive else {
             return Ok(());

@@ -14,7 +14,8 @@ pub(crate) struct MoveTask {
     pub(crate) id: Uuid,
     /// The dead-letter queue.
     pub(crate) source: String,
-    /// The destination for all messages. With `None`, each returns to its source queue.
+    /// The destination for all messages. If `None`, each message returns to the queue that it came
+    /// from.
     pub(crate) destination: Option<String>,
     /// The rate in messages per second, or `None` for no limit.
     pub(crate) rate: Option<u32>,

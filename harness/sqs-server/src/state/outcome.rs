@@ -25,8 +25,8 @@ pub(crate) enum Deletion {
 }
 
 impl Deletion {
-    /// Returns the value for the deletions header, which tells the harness what a successful
-    /// response actually did.
+    /// Returns the value for the `x-rehearsal-deletions` header, which tells the harness whether
+    /// the message was really deleted.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Deleted => "deleted",

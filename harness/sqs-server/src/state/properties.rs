@@ -75,7 +75,7 @@ fn initial_state() -> QueueStore {
     state
 }
 
-/// Runs the steps. Read steps are skipped unless `with_reads` is set, just as a journal omits them.
+/// Runs the steps. If `with_reads` is `false`, skips the read steps, as replaying a journal does.
 fn run(steps: &[Step], with_reads: bool) -> QueueStore {
     let mut state = initial_state();
     let mut now = at(0);

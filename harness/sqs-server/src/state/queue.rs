@@ -225,7 +225,7 @@ impl Queue {
                 self.deliver(key, timeout, now, &mut batch);
             }
         }
-        // Do this last, so that one receive never returns a message twice.
+        // Make these messages visible only now, so that one receive never returns a message twice.
         for key in batch.visible_again {
             self.make_visible(key);
         }
@@ -442,8 +442,10 @@ impl Queue {
         self.refresh_group_of(key);
     }
 
-    /// Returns the next FIFO message to deliver. It continues with the current group as long as
-    /// possible, and then moves to the open group that has waited longest.
+    /// Returns the next FIFO message to deliver.
+    ///
+    /// Stays with the current group as long as possible, and then moves to the unblocked group that
+    /// has waited longest.
     pub(super) fn next_in_order(&self, batch: &mut ReceiveBatch) -> Option<u64> {
         loop {
             let fifo = self.fifo.as_ref()?;
@@ -464,7 +466,7 @@ impl Queue {
         }
     }
 
-    /// Updates whether a message's group is open.
+    /// Recomputes whether the group of message `key` can deliver messages.
     pub(super) fn refresh_group_of(&mut self, key: u64) {
         if let (Some(fifo), Some(message)) = (&mut self.fifo, self.messages.get(&key)) {
             self.newly_visible += Self::refresh_group(fifo, message.group(), &self.messages);
@@ -479,9 +481,10 @@ impl Queue {
         fifo.refresh(group, |key| is_visible(messages, key))
     }
 
-    /// Repeats the deliveries of an earlier receive with this attempt ID, and restarts their
-    /// visibility timeouts. Returns `None` unless all of them are still in flight under the same
-    /// handles.
+    /// Repeats the deliveries of an earlier receive that had the same attempt ID, and restarts
+    /// their visibility timeouts.
+    ///
+    /// Returns `None` if any of those messages is no longer in flight or has been received again.
     pub(super) fn repeat_attempt(
         &mut self,
         id: &str,
@@ -516,7 +519,7 @@ impl Queue {
     }
 
     /// Applies the queue's current delay to all delayed messages, counted from their send times. In
-    /// a FIFO queue, a new delay is retroactive.
+    /// a FIFO queue, changing the delay also affects messages that were already sent.
     pub(super) fn reapply_delay(&mut self) {
         let delay = Duration::from_secs(u64::from(self.settings.delay));
         let delayed = |(key, message): (&u64, &Message)| {
@@ -528,7 +531,8 @@ impl Queue {
         }
     }
 
-    /// Ends the deduplication window of a message. Returns `false` if it is not in the window.
+    /// Ends the deduplication window of a message. Returns `false` if the message has no open
+    /// window.
     pub(super) fn forget_sent(&mut self, message: Uuid) -> bool {
         let fifo = self.fifo.as_mut();
         fifo.is_some_and(|fifo| fifo.forget_sent(message))

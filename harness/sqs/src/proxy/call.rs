@@ -14,13 +14,14 @@ use serde_json::Value;
 pub struct SqsRequest {
     /// The action name, such as `ReceiveMessage`.
     pub action: String,
-    /// The queue name, which is the last segment of its URL, if the action has one.
+    /// The name of the queue that the action refers to, if any. This is the last segment of the
+    /// queue URL.
     pub queue: Option<String>,
     /// The JSON body, with the server-side queue URL.
     pub body: Value,
     /// `amz-sdk-invocation-id`, which is the same for every retry of one SDK call.
     pub invocation: Option<String>,
-    /// The attempt number within the invocation, starting at 1.
+    /// The attempt number within one SDK call, starting at 1.
     pub attempt: u32,
 }
 
@@ -155,8 +156,8 @@ impl ProtocolRequest for SqsRequest {
 }
 
 impl SqsReply {
-    /// Returns `true` if the body only describes sent or delivered messages, which the history
-    /// records separately.
+    /// Returns `true` if the body only describes sent or delivered messages. The history records
+    /// those messages separately.
     fn has_only_message_fields(&self) -> bool {
         const MESSAGE_FIELDS: [&str; 5] = [
             "Messages",

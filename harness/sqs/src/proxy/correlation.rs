@@ -1,5 +1,7 @@
-//! Extracts IDs from SQS calls and matches the calls against stages. Each batch entry and each
-//! received message is a separate subject.
+//! Extracts IDs from SQS calls and matches the calls against stages.
+//!
+//! A call can involve several messages. Each batch entry and each received message is correlated
+//! separately, as its own [`Subject`].
 
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::Signature;
@@ -81,7 +83,8 @@ impl Correlate for SqsRequest {
             return Some(subjects(wire, stage, self, None));
         };
         let subjects = subjects(wire, stage, self, Some(&reply.body));
-        // A global stage is hit once per call, regardless of the messages that the call received.
+        // A stage that is not tied to a message is reached once per call, no matter how many
+        // messages the call received.
         Some(if stage.is_global() && pattern.is_receive() {
             vec![Subject::without_message(subjects)]
         } else {
@@ -191,8 +194,8 @@ fn subjects(
             .map(|messages| messages.iter().map(subject).collect())
             .unwrap_or_default();
     }
-    // Count only the batch entries that the reply confirms. An entry that a fault removed never
-    // reached the server.
+    // Count only the batch entries that the reply confirms. If a fault removed an entry, that entry
+    // never reached the server.
     let confirmed = reply
         .filter(|_| request.body.get("Entries").is_some())
         .map(|body| confirmed_entries(body));

@@ -1,11 +1,13 @@
-//! Derives the queue effects that an SQS reply confirms. Failed batch entries have no effects.
+//! Derives from an SQS reply what happened to each message: sent, delivered, deleted or made
+//! invisible. Failed batch entries are ignored.
 
 use rehearsal_proxy::call::{ConfirmedEffect, IdCandidate};
 use serde_json::Value;
 
 use super::{Deletion, SqsReply, SqsRequest};
 
-/// Returns the effects that `reply` confirms. `ids` extracts the candidate IDs from a message.
+/// Returns the queue changes that `reply` confirms. `ids` extracts the candidate IDs from a
+/// message.
 pub(super) fn confirmed_effects(
     request: &SqsRequest,
     reply: &SqsReply,
@@ -77,7 +79,8 @@ pub(super) fn confirmed_effects(
     }
 }
 
-/// Returns whether a message survived a successful deletion, or `None` if that is unknown.
+/// Returns whether a message still exists although its deletion was reported as successful. Returns
+/// `None` if that is unknown.
 fn was_kept(reply: &SqsReply, index: usize) -> Option<bool> {
     match reply.deletions.get(index)? {
         Deletion::Deleted => Some(false),

@@ -6,8 +6,8 @@ use serde_json::{Map, Value, json};
 
 use super::SqsReply;
 
-/// The legacy error codes for `x-amzn-query-error`. SDKs that used to speak the query protocol
-/// check that header first.
+/// The legacy error codes for the `x-amzn-query-error` header. SDKs that migrated from the query
+/// protocol check this header before the body.
 const LEGACY_CODES: [(&str, &str); 12] = [
     (
         "BatchEntryIdsNotDistinct",

@@ -1,6 +1,6 @@
 //! The SQS proxy: the HTTP proxy with support for the SQS JSON protocol.
 //!
-//! Each HTTP attempt is one call. It carries the SDK's invocation ID, so that a retry can be
+//! Each HTTP attempt is one call. The call includes the SDK's invocation ID, so that a retry can be
 //! distinguished from a new call.
 //!
 //! Queue URLs, names and ARNs are rewritten in both directions. Clients see the proxy's address and
@@ -11,7 +11,7 @@
 //! Requests in the legacy query protocol are rejected with an explanation. Requests that are not
 //! SQS actions, such as health checks, are forwarded as plain HTTP calls.
 //!
-//! Requests to real AWS are signed again when they are forwarded.
+//! Requests to real AWS get a new signature before they are forwarded.
 
 mod batch;
 mod call;

@@ -1,8 +1,8 @@
 //! Maps queue names between the system and the server.
 //!
-//! Parallel scenarios share a server, so each one gets its own prefix. A queue that the system
-//! calls `jobs` is `RUN-7-jobs` on the server. This keeps a library that creates or looks up queues
-//! by name away from the queues of other scenarios.
+//! Parallel scenarios share a server, so each scenario gets its own prefix. A queue that the system
+//! calls `jobs` is `RUN-7-jobs` on the server. The system therefore cannot reach another scenario's
+//! queues, even if it creates or looks up queues by name.
 //!
 //! The system only sees its own names. The history records the server-side names.
 
@@ -26,7 +26,7 @@ pub struct QueueNames {
 
 #[derive(Debug, Default)]
 struct SeenNames {
-    /// The system's name for each server-side name.
+    /// The name that the system uses for each queue, keyed by the server-side name.
     system_names: BTreeMap<String, String>,
     declared: BTreeSet<String>,
     undeclared: BTreeMap<String, Undeclared>,
@@ -35,7 +35,7 @@ struct SeenNames {
 /// The system's use of a queue that the manifest does not declare.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Undeclared {
-    /// The number of messages that the system received from it.
+    /// The number of messages that the system received from the queue.
     pub received: usize,
 }
 
@@ -103,7 +103,8 @@ impl QueueNames {
         format!("{}{stem}-{digest}{suffix}", self.prefix)
     }
 
-    /// Returns the system's name for a queue, or `None` if it belongs to another scenario.
+    /// Returns the name that the system uses for a queue, or `None` if the queue belongs to another
+    /// scenario.
     pub fn system_name(&self, server_name: &str) -> Option<String> {
         if let Some(name) = self.seen().system_names.get(server_name) {
             return Some(name.clone());

@@ -1,5 +1,7 @@
-//! Rewrites queue URLs, names and ARNs in bodies for the side that will read them. All other values
-//! are preserved byte for byte.
+//! Rewrites queue URLs, names and ARNs in request and response bodies.
+//!
+//! The system and the server use different addresses and queue names, so each body is translated
+//! for its recipient. All other values are preserved byte for byte.
 
 mod fast_path;
 
@@ -15,14 +17,14 @@ use serde_json::value::{RawValue, to_raw_value};
 use self::fast_path::SimpleRequest;
 use super::names::QueueNames;
 
-/// The side that will read a body.
+/// The recipient of a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Audience {
     Server,
     System,
 }
 
-/// Rewrites bodies for one audience, using the origin and queue names that this audience knows.
+/// Rewrites bodies to use the address and queue names that the recipient knows.
 pub(super) struct Rewriter<'r> {
     pub(super) audience: Audience,
     pub(super) origin: &'r Origin,
@@ -233,7 +235,8 @@ impl Rewriter<'_> {
         Some(format!("{start}:{name}"))
     }
 
-    /// Rewrites the dead-letter source of received messages, and nothing else.
+    /// Rewrites the `DeadLetterQueueSourceArn` attribute of received messages. Everything else is
+    /// unchanged.
     fn messages(&self, value: &RawValue) -> Option<Box<RawValue>> {
         if !value.get().contains(SOURCE_ARN_ATTRIBUTE) {
             return None;

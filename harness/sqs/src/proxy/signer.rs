@@ -1,7 +1,7 @@
 //! Signs requests to AWS with Signature Version 4.
 //!
-//! The system signs with dummy credentials for the proxy's address, so it never sees the real
-//! credentials.
+//! The system signs its requests with dummy credentials, and the proxy replaces that signature. The
+//! system therefore never sees the real credentials.
 
 use std::ffi::OsStr;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ use rehearsal_manifest::Dependency;
 use rehearsal_process::{Registry, Variables};
 use rehearsal_proxy::http::message::RequestMessage;
 
-/// The headers of the system's own signature, which are removed before signing.
+/// The headers that make up the system's own signature. They are removed before the request is
+/// signed again.
 const SIGNATURE_HEADERS: [&str; 4] = [
     "authorization",
     "x-amz-date",
@@ -30,8 +31,8 @@ pub struct Signer {
 }
 
 impl Signer {
-    /// Returns a signer if the dependency is real AWS. An error contains the name of a missing
-    /// credential variable.
+    /// Returns a signer if the dependency is real AWS. If a credential is missing, the error is the
+    /// name of its environment variable.
     pub(crate) fn for_dependency(
         dependency: &Dependency,
         registry: &Registry,
@@ -42,8 +43,8 @@ impl Signer {
         signer.transpose()
     }
 
-    /// Reads the credentials from the harness's environment. An error contains the name of a
-    /// missing variable.
+    /// Reads the credentials from the harness's environment. If a credential is missing, the error
+    /// is the name of its variable.
     pub fn new(region: &str, environment: &Variables) -> Result<Self, &'static str> {
         let variable = |name: &'static str| {
             let value = environment.get(OsStr::new(name)).and_then(|it| it.to_str());

@@ -59,7 +59,7 @@ pub(super) struct QueueTotals {
 pub(super) struct MessageTable {
     all: Vec<QueuedMessage>,
     counts: IndexMap<String, QueueTotals>,
-    /// Tuples of fingerprint, queue position in `counts`, state kind and message index.
+    /// A sorted index of `(fingerprint, position of the queue in counts, state, message index)`.
     sorted: BTreeSet<(u64, usize, u8, usize)>,
     /// The first message with each body, keyed by the hash of the body as text.
     first_with_body: FxHashMap<u64, usize>,
@@ -109,8 +109,8 @@ impl MessageTable {
         self.update_indexes(index, false);
         let queued = &mut self.all[index];
         apply(queued);
-        // Drop the body to save memory. `find_by_body` can restore it from its argument, but only
-        // if the body is text.
+        // Drop the body to save memory. `find_by_body` can restore a text body from its argument,
+        // so only binary bodies are kept.
         if queued.state == MessageState::Gone
             && !queued.unconfirmed
             && str::from_utf8(&queued.message.body).is_ok()
@@ -149,7 +149,8 @@ impl MessageTable {
         }
     }
 
-    /// Returns the first message with this fingerprint for each combination of queue and state.
+    /// Finds the messages with this fingerprint, groups them by queue and state, and returns the
+    /// first of each group.
     pub(super) fn first_per_state(&self, fingerprint: u64) -> impl Iterator<Item = usize> {
         let last = (fingerprint, usize::MAX, MessageState::KINDS, 0);
         let from = move |queue, kind| {

@@ -1,4 +1,4 @@
-//! Finds sends, writes and stage hits that belong to no message or to the wrong one.
+//! Finds sends, writes and stages that the harness matched to no message or to the wrong message.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,8 +18,9 @@ pub(super) fn ambiguities(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Findin
     ambiguities
 }
 
-/// Detects a mismatch of job IDs: the IDs that clients received never appear in the system's calls,
-/// and some queue messages match no job. The system probably uses different IDs internally.
+/// Detects that the system probably uses other job IDs internally than it returns to clients. There
+/// are two signs: the returned IDs never appear in the system's calls, and some queue messages
+/// match no job.
 fn unused_job_ids(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let is_unattributed = |event: &Event| {
         matches!(
@@ -60,7 +61,7 @@ fn unused_job_ids(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
             _ => {}
         }
     }
-    // Ignore the queue messages that were attributed later.
+    // Ignore the queue messages that were matched to a job later in the run.
     let known: FxHashSet<u64> = ledger
         .accounts
         .values()
@@ -94,7 +95,8 @@ fn unused_job_ids(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     )]
 }
 
-/// Detects external writes without a job ID, which cannot be checked for duplicates.
+/// Detects external writes that have no job ID. The checker cannot tell whether such a write is a
+/// duplicate.
 fn writes_without_job(ledger: &Ledger) -> Option<Finding> {
     let writes = ledger.unattributed_writes.iter();
     let seqs: Vec<u64> = writes
@@ -111,7 +113,7 @@ fn writes_without_job(ledger: &Ledger) -> Option<Finding> {
     })
 }
 
-/// The hits of one stage for messages that the role never received.
+/// The times that a role reached one stage for messages that the role never received.
 struct UndeliveredHits<'e> {
     dependency: &'e DependencyName,
     seqs: Vec<u64>,
@@ -128,8 +130,11 @@ impl<'e> UndeliveredHits<'e> {
     }
 }
 
-/// Detects stage hits for messages that a role never received, although it received others. This
-/// applies to databases without selectors, where an unrelated value can be mistaken for a known ID.
+/// Detects a role that reached a stage for a message that the role never received. Roles that
+/// received no messages at all are ignored.
+///
+/// This check applies only to databases without selectors. There, the harness compares every value
+/// with the known job IDs, so an unrelated value can match by accident.
 fn stages_without_delivery(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let manifest = evidence.manifest;
     let inferred = |stage: &StageName| match manifest.stages.get(stage).map(|it| &it.binding) {
@@ -190,7 +195,7 @@ fn stages_without_delivery(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Findi
         } = hits;
         let messages: Vec<&MessageName> = messages.into_iter().collect();
         let text = format!(
-            "`{role}` reached stage `{stage}` for {} without having received it (history: {}); \
+            "`{role}` reached stage `{stage}` for {}, which it never received (history: {}); \
              an unrelated value may have matched a job ID, so add a selector under \
              `messages.correlate.{dependency}`",
             format_messages(&messages),

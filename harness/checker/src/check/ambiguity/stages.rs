@@ -1,5 +1,5 @@
-//! Finds terminal stages and totals that were never observed although there is evidence that they
-//! happened.
+//! Finds stages that the system apparently reached without the harness noticing. The usual cause is
+//! a wrong call pattern in the manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,8 @@ pub(super) fn ambiguities(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Findin
     ambiguities
 }
 
-/// The stages that were reached, and their unattributed hits.
+/// The stages that were reached, and the entries at which a stage was reached for an unknown
+/// message.
 struct StageHits<'e> {
     reached: BTreeSet<&'e StageName>,
     unattributed: BTreeMap<&'e StageName, Vec<u64>>,
@@ -54,7 +55,8 @@ impl<'e> StageHits<'e> {
     }
 }
 
-/// Detects terminal stage hits for unknown messages while known messages are unfinished.
+/// Detects a terminal stage that was reached for an unknown message. This matters only if a known
+/// message is unfinished, because the two may be the same message.
 fn unattributed_terminal_hits(
     evidence: Evidence<'_>,
     ledger: &Ledger,
@@ -81,8 +83,8 @@ fn unattributed_terminal_hits(
         .collect()
 }
 
-/// Detects totals for which the system reports a positive value although none of their stages was
-/// observed.
+/// Detects a total that the system reports as positive, although the harness never saw any of the
+/// stages that increase the total.
 fn unobserved_totals(evidence: Evidence<'_>, stages: &StageHits<'_>) -> Vec<Finding> {
     let snapshot = last_snapshot(evidence);
     evidence
@@ -136,9 +138,10 @@ fn unobserved_totals(evidence: Evidence<'_>, stages: &StageHits<'_>) -> Vec<Find
         .collect()
 }
 
-/// Detects a missing terminal stage. If the system reports more finished messages than the harness
-/// observed, and the difference equals the number of unfinished messages, a call that has no stage
-/// probably finished them.
+/// Detects a terminal stage that is missing from the manifest.
+///
+/// For example, the system reports five finished messages, the harness observed three, and exactly
+/// two messages look unfinished. Those two were probably finished by a call that has no stage.
 fn undeclared_terminal_calls(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let unsettled = ledger.unsettled(None);
     let snapshot = last_snapshot(evidence);
@@ -174,7 +177,8 @@ fn undeclared_terminal_calls(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Fin
     ambiguities.collect()
 }
 
-/// Describes a stage by its call pattern and by the most similar calls that were observed.
+/// Describes a stage for an error message. The description includes the stage's call pattern and
+/// the most similar observed calls.
 fn describe_stage(evidence: Evidence<'_>, name: &StageName) -> String {
     let Some(stage) = evidence.manifest.stages.get(name) else {
         return format!("`{name}`");
@@ -205,8 +209,8 @@ fn describe_stage(evidence: Evidence<'_>, name: &StageName) -> String {
     }
 }
 
-/// Detects a terminal stage that was never reached, although one of its roles wrote for an
-/// unfinished message with a similar call that matches no stage.
+/// Detects a terminal stage whose call pattern is probably wrong. The stage was never reached, but
+/// a similar call wrote data for an unfinished message and matched no stage.
 fn unmatched_terminal_stages(
     evidence: Evidence<'_>,
     ledger: &Ledger,
@@ -214,7 +218,8 @@ fn unmatched_terminal_stages(
 ) -> Vec<Finding> {
     let unsettled = BTreeSet::from_iter(ledger.unsettled(None));
     let terminal = &evidence.manifest.terminal;
-    // Check each subscriber separately: a hit for one says nothing about the patterns of another.
+    // Check each subscriber separately. One subscriber's pattern can be wrong even if the others
+    // match.
     let is_unseen = |state: &&Terminal| {
         let all = terminal.values();
         let mut alike =
@@ -276,8 +281,7 @@ fn unmatched_terminal_stages(
         .collect()
 }
 
-/// Returns the terminal stages that this call could have reached if its text were slightly
-/// different.
+/// Returns the terminal stages whose pattern almost matches this call.
 fn similar_stages<'e>(
     evidence: Evidence<'_>,
     terminals: &[&'e StageName],
@@ -310,9 +314,9 @@ fn similar_stages<'e>(
 /// The Jaro-Winkler similarity at or above which two words count as a possible typo.
 const TYPO_SIMILARITY: f64 = 0.85;
 
-/// Returns whether a pattern looks like a failed attempt to match a call with these actions. The
-/// call must have the same method or action, or a statement whose first words differ only in
-/// spelling.
+/// Returns whether `pattern` was probably meant to match a call with these `actions`. An HTTP
+/// method or a queue action must be equal. A SQL statement or a Redis key must differ only by a
+/// typo.
 fn is_similar(pattern: &Pattern, actions: &[String]) -> bool {
     let wanted = match pattern {
         Pattern::Statement(text) | Pattern::Transaction(text) => text.to_lowercase(),
@@ -343,11 +347,11 @@ fn is_similar(pattern: &Pattern, actions: &[String]) -> bool {
     actions.iter().any(is_typo)
 }
 
-/// Detects stages that were never reached although a call differs from their pattern by one
-/// misspelled word.
+/// Detects a typo in a stage's call pattern. The stage was never reached, but an observed call
+/// differs from the pattern by only one misspelled word.
 pub(super) fn misspelled(evidence: Evidence<'_>) -> Vec<Finding> {
     let mut reached: BTreeSet<&StageName> = BTreeSet::new();
-    // The first call of each normalized form.
+    // The entry at which each role first made each normalized call.
     let mut calls_made: BTreeMap<(&RoleName, &NormalizedCall), u64> = BTreeMap::new();
     for entry in evidence.entries {
         match &entry.event {

@@ -1,8 +1,8 @@
 //! Finds jobs that were sent to several queues when the manifest does not say which terminal state
-//! belongs to which queue.
+//! belongs to which queue. Such a job is called a *fork*.
 //!
-//! In that case a loss in one queue would go unnoticed, and the first consumer to finish would
-//! appear to delete early.
+//! The checker cannot give a verdict on a fork. It would miss a loss in one of the queues, and it
+//! could wrongly report that a consumer deleted its message early.
 
 use rehearsal_core::ids::{MessageName, RoleName};
 use rehearsal_manifest::{Level, Manifest};
@@ -30,13 +30,13 @@ fn ambiguous_subscriber(
         Event::Stage {
             stage, incarnation, ..
         } => format!(
-            "cannot determine the subscriber for which {incarnation} reached stage `{stage}` \
-             with {message}; give each subscriber its own stage under `terminal`, and set its \
+            "{incarnation} reached stage `{stage}` with {message}, but the subscriber is \
+             ambiguous; give each subscriber its own stage under `terminal`, and set its \
              `subscriber`"
         ),
         Event::Sent { queue, .. } | Event::Delivered { queue, .. } => format!(
-            "cannot determine the subscriber for which {message} was sent to `{}`, because the \
-             sender held messages of several; add this queue to the right `subscriber` under \
+            "{message} was sent to `{}` by a process that held messages from several \
+             subscribers; add this queue to the right `subscriber` under \
              `terminal`",
             queue_name(evidence.manifest, queue)
         ),
@@ -59,8 +59,8 @@ fn undeclared_subscriber(evidence: Evidence<'_>, ledger: &Ledger) -> Option<Find
     let hops = Hops::new(evidence, ledger);
     let (message, fork) = ledger.accounts.keys().find_map(|message| {
         let fork = Fork::find(evidence, ledger, &hops, message)?;
-        // With `early_delete: off`, one terminal state may cover all queues. Reaching several is
-        // still ambiguous.
+        // With `early_delete: off`, one terminal state may cover all queues. A job that reaches
+        // several terminal states is still ambiguous.
         let is_allowed = manifest.findings.early_delete == Level::Off
             && !fork.explains(ledger.subscriber_accounts_of(message).next()?.account);
         (!is_allowed).then_some((message, fork))
@@ -92,14 +92,13 @@ fn may_have_forks(manifest: &Manifest) -> bool {
     !manifest.terminal.is_empty() && queues.nth(1).is_some()
 }
 
-/// A job that was sent to several queues in parallel, at least one of which has no declared
+/// A job that was sent to several queues in parallel. At least one of the queues has no declared
 /// subscriber.
 pub(in crate::check) struct Fork<'h> {
-    /// Two parallel sends. The first went to a queue without a subscriber, and its message was
-    /// deleted.
+    /// Two parallel sends. The first send went to a queue without a subscriber, and that queue
+    /// message was deleted.
     sends: [&'h SendRecord<'h>; 2],
-    /// Whether more than one of the queues has a receiver that can finish the job or has forwarded
-    /// it.
+    /// Whether the job can finish through more than one of the queues. See [`Job::can_finish`].
     several_can_finish: bool,
 }
 
@@ -143,9 +142,11 @@ impl<'h> Fork<'h> {
         })
     }
 
-    /// Returns whether this fork explains several terminal states in one generation, as one per
-    /// subscriber. Their number is not compared, because a repeated write is counted again if
-    /// another write came in between.
+    /// Returns whether the job may have reached several terminal states only because each queue's
+    /// consumer finished the job once.
+    ///
+    /// This does not compare the number of terminal states with the number of queues. A consumer
+    /// that repeats its terminal write can be counted twice if another write happens in between.
     pub(in crate::check) fn explains(&self, account: &Account) -> bool {
         let mut generation = 0..account.generations.len().max(1);
         self.several_can_finish
@@ -158,13 +159,14 @@ struct Job<'h> {
     hops: &'h Hops<'h>,
     message: &'h MessageName,
     account: &'h Account,
-    /// The part of the job that belongs to no subscriber.
+    /// The job's events that belong to no subscriber.
     shared: &'h Account,
 }
 
 impl Job<'_> {
-    /// Returns whether two sends are a fan-out. They must be in one call, or come from a process
-    /// that did not receive the job in between.
+    /// Returns whether two sends fan the job out to different queues. That is true if one call made
+    /// both sends. It is also true if one process made both sends and did not receive the job in
+    /// between.
     fn are_parallel(&self, one: &SendRecord<'_>, other: &SendRecord<'_>) -> bool {
         let in_a_row = || {
             let between = one.at.min(other.at)..one.at.max(other.at);
@@ -188,9 +190,11 @@ impl Job<'_> {
             && is_for_work(other)
     }
 
-    /// Returns whether the deleted message `own` needs its own terminal state, given the parallel
-    /// message `other`. Two separate calls could also be consecutive steps of a pipeline, so they
-    /// need more evidence.
+    /// Returns whether the queue that received `own` needs a separate terminal state from the queue
+    /// that received `other`.
+    ///
+    /// Sends in separate calls could also be consecutive steps of a pipeline, so the conditions are
+    /// stricter in that case.
     fn needs_terminal_state(
         &self,
         own: &SendRecord<'_>,
@@ -233,7 +237,8 @@ impl Job<'_> {
         receives.filter_map(|it| Some(&it.receiver.incarnation()?.role))
     }
 
-    /// Returns whether a receiver of this message has a terminal stage or has forwarded the job.
+    /// Returns whether the job can finish through `send`. A role that received the queue message
+    /// must either have a terminal stage or have forwarded the job.
     fn can_finish(&self, send: &SendRecord<'_>) -> bool {
         let manifest = self.evidence.manifest;
         self.receivers(send).any(|role| {

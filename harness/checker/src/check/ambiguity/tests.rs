@@ -1,4 +1,4 @@
-//! Tests each ambiguity with a history that triggers it and one that does not.
+//! Tests each ambiguity with one history that is ambiguous and one history that is not.
 
 use rehearsal_core::ids::{Caller, ConnectionId};
 use rehearsal_core::normalized::{NormalizedCall, Signature};
@@ -77,7 +77,7 @@ fn unattributed_terminal_hit_is_ambiguous() {
     insta::assert_snapshot!(assert_ambiguous(&story, FindingKind::TerminalStageWithoutMessage), @"terminal stage `shipped` was reached 1 time for an unknown message (history: 10), and M1 \
      never finished; what `messages.correlate.database` names held no known id there: name the \
      place in that call that does, or have the call carry the id");
-    // If every message has finished, an extra unattributed hit is harmless.
+    // If every message has finished, it is harmless to reach the stage for an unknown message.
     let all = Story::new()
         .shipped("M1")
         .reached_unattributed("shipped")
@@ -107,7 +107,8 @@ fn reported_total_without_stage_hits_is_ambiguous() {
         .counted("shipments", None, CountSource::Observed, 0)
         .counted("shipments", None, CountSource::Reported, 0);
     assert_eq!(none.check().verdict, Verdict::Failed);
-    // Once the stage was observed, its pattern is right and a mismatch is a violation.
+    // The harness observed the stage, so the stage's pattern is right and the mismatch is a
+    // violation.
     let seen = Story::new()
         .shipped("M1")
         .idle()

@@ -1,10 +1,12 @@
-//! Splits the account of each job among its subscribers. Only used if the manifest declares
-//! subscribers.
+//! Splits the events of each job (its [`Account`]) among the job's subscribers. This module is used
+//! only if the manifest declares subscribers.
 //!
-//! A queue message belongs to the subscriber that owns its queue. A terminal state belongs to the
-//! subscriber named by its `subscriber` key. Every other send or stage hit belongs to the
-//! subscriber whose message the calling process had received, so retries, relays and dead letters
-//! stay with their original subscriber.
+//! A queue message belongs to the subscriber that owns the queue. A terminal state belongs to the
+//! subscriber named by its `subscriber` key.
+//!
+//! For any other send or stage, look at the queue message that the calling process had received.
+//! The event belongs to the same subscriber as that message. Retries, forwarded messages and dead
+//! letters therefore stay with their original subscriber.
 
 use indexmap::IndexMap;
 use rehearsal_core::ids::{CallId, DependencyName, Incarnation, MessageName};
@@ -29,7 +31,7 @@ pub(super) struct Subscribers {
     stage_hits: FxHashMap<MessageName, Vec<u64>>,
     /// The jobs whose account has changed since it was last split.
     changed: FxHashSet<MessageName>,
-    /// The jobs that reached at least one subscriber.
+    /// The split accounts of the jobs that reached at least one subscriber.
     splits: FxHashMap<MessageName, Split>,
 }
 
@@ -152,7 +154,8 @@ impl Subscribers {
 
 #[derive(Clone, Debug)]
 struct Split {
-    /// The part of the job that belongs to no subscriber, such as the steps before the fan-out.
+    /// The events that belong to no subscriber, such as those before the job was sent to the
+    /// subscribers.
     shared: Account,
     is_fanned_out: bool,
     /// The account of each subscriber, with the subscriber's index.
@@ -161,7 +164,7 @@ struct Split {
     ambiguous_entry: Option<u64>,
 }
 
-/// The index of a subscriber, or `None` for the part that belongs to no subscriber.
+/// The index of a subscriber, or `None` for events that belong to no subscriber.
 type SubscriberIndex = Option<usize>;
 
 enum Step<'a> {
@@ -206,7 +209,7 @@ fn split_account(
         .chain(delivered)
         .chain(stage_hits)
         .collect();
-    // If a message was first seen at its delivery, both steps have the same sequence number. The
+    // If the harness missed the send, the send gets the sequence number of the first delivery. The
     // stable sort keeps the send first.
     steps.sort_by_key(|(at, _)| *at);
     let mut splitter = Splitter {
@@ -330,18 +333,18 @@ impl<'a> Splitter<'a> {
             account.parked_at = Some(at);
         }
         if let Some((terminal, _)) = terminal {
-            // The write that this one repeats may belong to another subscriber, so always count a
-            // subscriber's first terminal state.
+            // `repeats` says that an identical write happened earlier, but another subscriber may
+            // have made that write. So always count a subscriber's first terminal state.
             let repeats = *repeats && !account.terminals.is_empty();
             account.record_terminal((at, *call), terminal, repeats);
         }
     }
 
-    /// Returns the subscriber for which a process makes a call, based on the messages that it
-    /// received.
+    /// Returns the subscriber that a call belongs to, based on the messages that the calling
+    /// process received.
     ///
-    /// It prefers messages that this call deletes, then in-flight ones, then unfinished ones, and
-    /// then any.
+    /// The messages are considered in this order: messages that this call deletes, in-flight
+    /// messages, unfinished messages, and all others.
     fn subscriber_of_call(&mut self, at: u64, by: &Incarnation, call: CallId) -> SubscriberIndex {
         let held_messages = self.received_by.get(by)?;
         let is_open = |held: &Held<'_>| {
@@ -390,9 +393,12 @@ impl<'a> Splitter<'a> {
         self.split
     }
 
-    /// Returns whether it is acceptable that a subscriber never got the job. That is the case if
-    /// the sender finished the job partway through the fan-out, or still holds its own queue
-    /// message. A terminal state before the first send does not count.
+    /// Returns whether it is acceptable that a subscriber never got the job. There are two such
+    /// cases:
+    ///
+    /// - The sender finished the job itself after it had started sending to the subscribers.
+    /// - The sender has not deleted its own queue message, so it can still send to the remaining
+    ///   subscribers.
     fn may_skip_subscribers(&self) -> bool {
         let (shared, job) = (&self.split.shared, self.job);
         let parts = self.split.parts.iter();

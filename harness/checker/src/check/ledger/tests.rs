@@ -1,5 +1,5 @@
-//! Tests for the ledger, including that incremental updates match a full read and that checking
-//! takes linear time.
+//! Tests for the ledger. They also verify that incremental updates match a full read, and that
+//! checking takes linear time.
 
 use super::*;
 use crate::check::check_history;
@@ -37,8 +37,8 @@ fn build_incrementally(entries: &[Entry]) -> Ledger {
     ledger
 }
 
-/// Rewrites a history so that no message is attributed until the clients get their job IDs at the
-/// end.
+/// Rewrites a history so that the clients get their job IDs at the very end. Until then, no event
+/// names its message.
 fn with_late_attribution(story: &Story) -> Story {
     let events = story.events().iter().cloned();
     let mut accepted = Vec::new();
@@ -131,7 +131,8 @@ fn conflicting_id_resolves_to_last_message() {
     );
 }
 
-/// Builds a history in which every message exhausts its two attempts and has a matching record.
+/// Builds a history in which every message exhausts its two attempts, and the system records that
+/// correctly.
 fn exhausted_history(messages: usize) -> Vec<Entry> {
     let mut story = Story::new();
     for number in 0..messages {
@@ -255,8 +256,8 @@ fn redelivery_undoes_deletion() {
     assert_eq!(account(&ledger, "M1").undeleted().len(), 1);
 }
 
-/// Builds a history in which one queue message carries M1 and M2, and is sent before M2's client
-/// has its job ID.
+/// Builds a history in which one queue message carries M1 and M2. The send happens before M2's
+/// client receives its job ID.
 fn multi_job_message() -> Story {
     let sending = Story::new()
         .accepted("M1")

@@ -1,6 +1,7 @@
-//! Rule `activity-after-idle`: nothing happens to a finished job during the observation period.
+//! Rule `activity-after-idle`: reports activity for a finished job during the observation period.
 //!
-//! This catches late writes and stage hits from a leftover thread, timer or child process.
+//! This catches a leftover thread, periodic task or child process that still writes or reaches
+//! stages.
 
 use rehearsal_core::ids::RoleName;
 
@@ -16,8 +17,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         return Vec::new();
     };
     let since = entries[observing].seq;
-    // An event is late if the job has finished for every subscriber, or at least for those that the
-    // event concerns.
+    // An event is a violation if every subscriber has finished the job. It is also a violation if
+    // the subscribers involved in the event have finished the job.
     let is_finished = |message: &Option<_>, concerns: &dyn Fn(&Account) -> bool| {
         let all_finished = |filter: &dyn Fn(&SubscriberAccount<'_>) -> bool| {
             let views = message

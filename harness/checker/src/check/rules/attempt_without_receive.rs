@@ -1,4 +1,5 @@
-//! Rule `attempt-without-receive`: every attempt is preceded by its own receive of the message.
+//! Rule `attempt-without-receive`: reports a message that was attempted more often than it was
+//! received.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +26,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             .and_then(|it| it.receiver.incarnation());
         by.is_some_and(|by| roles.contains(&by.role))
     };
-    // Sorting by account index groups the starts of each message.
+    // The attempt starts. Sorting them by account index groups them by message.
     let mut starts: Vec<(Option<usize>, &MessageName, u64)> = Vec::new();
     for entry in evidence.entries {
         if let Event::Stage {

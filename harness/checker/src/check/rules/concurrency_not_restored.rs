@@ -1,7 +1,9 @@
-//! Rule `concurrency-not-restored`: if a run ends in normal mode, every live consumer is back at
-//! its configured concurrency.
+//! Rule `concurrency-not-restored`: reports a live consumer that has not returned to its configured
+//! concurrency by the end of the run. The rule applies only if the system ends in its normal
+//! consumption mode.
 //!
-//! A consumer's concurrency is the size of its last poll plus the messages that it had in flight.
+//! A consumer's concurrency is the number of messages that its last poll requested, plus the number
+//! that it had in flight.
 
 use std::collections::BTreeSet;
 
@@ -48,8 +50,9 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
                 .iter()
                 .rev()
                 .find(|poll| poll.incarnation == *incarnation)?;
-            // A message stops being in flight when its delete is answered, but the process may have
-            // sized its poll before it saw that reply. The peak count allows for that.
+            // The harness stops counting a message as in flight as soon as the queue confirms the
+            // delete. The process may choose the size of its poll before it sees that reply, so use
+            // the peak count.
             let concurrency = poll.max_messages as usize + poll.peak_in_flight;
             let is_wrong = poll.max_messages > *configured
                 || (concurrency < *configured as usize && poll.max_messages < MAX_BATCH_SIZE);

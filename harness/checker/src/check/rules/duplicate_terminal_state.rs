@@ -1,5 +1,5 @@
-//! Rule `duplicate-terminal-state`: a job reaches at most one terminal state per generation. This
-//! applies to each subscriber separately.
+//! Rule `duplicate-terminal-state`: reports a job that reached more than one terminal state. Each
+//! subscriber is checked separately, and the count restarts when the job is replayed.
 
 use std::cell::LazyCell;
 
@@ -15,8 +15,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         .filter(|it| it.account.terminals.len() > 1)
     {
         let account = view.account;
-        // Terminal states that may belong to undeclared subscribers are reported as an ambiguity
-        // instead.
+        // If the extra terminal states may belong to undeclared subscribers, the checker reports an
+        // ambiguity instead of a violation.
         let is_ambiguous = || {
             view.subscriber.is_none()
                 && account.sent.len() > 1

@@ -1,6 +1,8 @@
-//! Rules `duplicate-write` and `missing-write`: a job's external write is performed at most once
-//! per generation, and exactly once if its terminal state requires it. Each route counts
-//! separately.
+//! Rules `duplicate-write` and `missing-write`.
+//!
+//! `duplicate-write` reports an external write that was performed twice for one job. The count
+//! restarts when the job is replayed. `missing-write` reports a job that finished without a write
+//! that its terminal state requires. Each HTTP route is checked separately.
 
 use std::collections::BTreeMap;
 
@@ -56,8 +58,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     violations
 }
 
-/// Reports terminal states that lack a required write. A later generation may rely on the write of
-/// an earlier one.
+/// Reports terminal states that lack a required write. A replayed job does not have to repeat a
+/// write that it made before the replay.
 fn missing_writes(
     evidence: Evidence<'_>,
     (message, account): (&MessageName, &Account),
@@ -92,7 +94,7 @@ fn missing_writes(
     violations
 }
 
-/// Reports groups of jobs whose write was performed more than once.
+/// Reports a write that a group of jobs shares and that was performed more than once.
 fn duplicate_group_writes(evidence: Evidence<'_>) -> Vec<Violation> {
     let mut writes: BTreeMap<(&str, &str), Vec<u64>> = BTreeMap::new();
     for entry in evidence.entries {
@@ -120,7 +122,7 @@ fn duplicate_group_writes(evidence: Evidence<'_>) -> Vec<Violation> {
         .collect()
 }
 
-/// Returns the route of each external request, by sequence number.
+/// Maps the sequence number of each external request to its route.
 fn routes(evidence: Evidence<'_>) -> FxHashMap<u64, &str> {
     evidence
         .entries

@@ -1,5 +1,6 @@
-//! Rule `early-delete`: a queue message is deleted only after its job has reached a terminal state,
-//! has been parked, or has been forwarded to a queue. This applies to each subscriber separately.
+//! Rule `early-delete`: reports a queue message that was deleted too early. Before the deletion,
+//! the job must have reached a terminal state, been parked, or been forwarded to a queue. Each
+//! subscriber is checked separately.
 
 use std::cell::LazyCell;
 
@@ -9,12 +10,12 @@ use crate::check::hops::Hops;
 use crate::check::{Evidence, Ledger, Rule, SubscriberAccount, Violation};
 
 pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Violation> {
-    // Without terminal states in the manifest, no job can be missing one.
+    // The rule does not apply if the manifest defines no terminal states.
     if evidence.manifest.terminal.is_empty() {
         return Vec::new();
     }
     let hops = LazyCell::new(|| Hops::new(evidence, ledger));
-    // Before the fan-out, a send to any subscriber also counts as forwarding.
+    // If the queue message belongs to no subscriber, a send to any subscriber counts as forwarding.
     let forwarding_account = |view: &SubscriberAccount<'l>| match view.subscriber {
         Some(_) => view.account,
         None => &ledger.accounts[view.message],
@@ -35,8 +36,8 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
     let is_forwarded_late = |view: &SubscriberAccount<'l>, deletion: &Deletion| {
         hops.is_forwarded_late(view.message, forwarding_account(view), deletion)
     };
-    // If terminal states cannot be assigned to subscribers, that is reported as an ambiguity
-    // instead.
+    // If terminal states cannot be assigned to subscribers, the checker reports an ambiguity
+    // instead of a violation.
     let is_ambiguous = |view: &SubscriberAccount<'l>| {
         ledger.ambiguous_entry(view.message).is_some()
             || (view.subscriber.is_none()
@@ -48,8 +49,8 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
     };
     let mut views: Vec<SubscriberAccount<'l>> =
         ledger.subscriber_accounts().filter(has_early).collect();
-    // If an early delete actually lost a message, omit the messages that were only forwarded late.
-    // They show the same bug without the loss.
+    // If an early delete actually lost a message, do not also report the messages that were only
+    // forwarded late. Both have the same cause, and the lost message is the clearer evidence.
     let is_lost =
         |view: &SubscriberAccount<'_>| view.is_unsettled() && view.account.undeleted().is_empty();
     if views.iter().any(is_lost) {
@@ -79,10 +80,10 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
     violations
 }
 
-/// Returns whether the job was finished or parked before the deletion or in the same transaction.
+/// Returns whether the job was finished or parked before the deletion. Finishing in the same
+/// transaction as the deletion also counts.
 ///
-/// A queue message belongs to the generation in which it was sent, so a terminal state from an
-/// earlier generation does not count.
+/// If a replay sent the queue message, a terminal state from before that replay does not count.
 fn has_finished(account: &Account, deletion: &Deletion) -> bool {
     if account.terminal_calls.contains(&deletion.call) {
         return true;

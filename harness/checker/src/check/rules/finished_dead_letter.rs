@@ -1,8 +1,8 @@
-//! Rule `finished-dead-letter`: a dead-letter queue holds no message of a finished job. An operator
-//! who found one might run the job again.
+//! Rule `finished-dead-letter`: reports a dead letter whose job has already finished. An operator
+//! who finds that dead letter might run the job again.
 //!
-//! A queue reports how many messages it holds, but not which. The rule therefore fires only if
-//! there are more dead letters than the unfinished jobs can account for.
+//! A queue reports how many messages it holds, but not which ones. The rule therefore reports a
+//! violation only if unfinished jobs cannot explain all the dead letters.
 
 use rehearsal_core::text::plural;
 use rehearsal_manifest::built_in_totals::DEAD_LETTERS;

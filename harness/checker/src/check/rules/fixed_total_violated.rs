@@ -1,5 +1,5 @@
-//! Rule `fixed-total-violated`: a total with an `always` value has that value whenever the system
-//! is idle.
+//! Rule `fixed-total-violated`: reports a total that differs from its `always` value in the
+//! manifest. Totals are read whenever the system is idle.
 
 use std::collections::BTreeSet;
 

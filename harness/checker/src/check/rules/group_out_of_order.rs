@@ -1,8 +1,7 @@
-//! Rule `group-out-of-order`: the messages of a FIFO group finish in queue order.
+//! Rule `group-out-of-order`: reports messages in a FIFO group that finished in the wrong order.
 //!
-//! The queue never delivers a later message before an earlier one, but it can deliver both in one
-//! batch. The consumer must then finish the earlier one first. A message that is delivered after
-//! the earlier one has left the group is not constrained.
+//! The queue delivers messages in order, but it can deliver several in one batch. The consumer must
+//! then finish them in that order. The rule does not compare messages from different batches.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,8 +49,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             let Some(receive) = table.latest_before(later.message_id, *finished_at) else {
                 continue;
             };
-            // Only a message in the same batch can be overtaken, so avoid scanning the whole group,
-            // which may have thousands.
+            // Only messages in the same batch can finish out of order. Avoid scanning the whole
+            // group, which may have thousands of messages.
             let same_batch = batches[&receive.call]
                 .iter()
                 .filter_map(|id| numbers.get(id));
@@ -64,8 +63,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                             .get(seq)
                             .is_some_and(|call| calls.get(finished_at) == Some(call))
                 });
-                // A deleted message has left the group. If it never finished, another rule reports
-                // that.
+                // A deleted message is no longer in the group. If the message never finished,
+                // another rule reports it.
                 let account = ledger.accounts.get(earlier.message);
                 let deleted = account.and_then(|account| account.deleted.get(earlier.message_id));
                 let gone = deleted.is_some_and(|seq| seq < finished_at);
@@ -122,7 +121,7 @@ fn groups(evidence: Evidence<'_>) -> BTreeMap<(&str, &str), Vec<GroupPosition<'_
     let mut groups: BTreeMap<(&str, &str), Vec<GroupPosition<'_>>> = BTreeMap::new();
     let mut seen = BTreeSet::new();
     for (queue, group, id, sequence) in sequenced {
-        // A resend within the deduplication window is the same message at the same position.
+        // If a message is sent again within the deduplication window, it keeps its ID and position.
         if let Some(message) = messages.get(id.as_str())
             && let Ok(sequence) = sequence.parse()
             && seen.insert((queue, id))
@@ -141,7 +140,7 @@ fn groups(evidence: Evidence<'_>) -> BTreeMap<(&str, &str), Vec<GroupPosition<'_
     groups
 }
 
-/// Returns the call of each stage hit, by sequence number.
+/// Maps the sequence number of each `Stage` entry to the call that reached the stage.
 fn stage_calls(evidence: Evidence<'_>) -> BTreeMap<u64, CallId> {
     let entries = evidence.entries.iter();
     let hits = entries.filter_map(|entry| match &entry.event {

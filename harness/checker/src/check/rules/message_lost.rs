@@ -1,5 +1,6 @@
-//! Rule `message-lost`: every accepted job reaches a terminal state, unless it is parked, still in
-//! a queue, or not yet sent. This applies to each subscriber separately.
+//! Rule `message-lost`: reports an accepted job that can no longer reach a terminal state. A job is
+//! not lost while it is parked, is in a queue, or may still be sent. Each subscriber is checked
+//! separately.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use crate::check::{Evidence, Ledger, QUEUE_MESSAGES, Rule, SubscriberAccount, Vi
 use crate::history::{CountSource, Event, ExitCause};
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
-    // Without terminal states in the manifest, no job can be missing one.
+    // The rule does not apply if the manifest defines no terminal states.
     if evidence.manifest.terminal.is_empty() {
         return Vec::new();
     }
@@ -63,7 +64,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     violations
 }
 
-/// Describes a job that was not sent to a queue in its current generation.
+/// Describes a job that was never sent to a queue, or was not sent again after a replay.
 fn describe_unsent(evidence: Evidence<'_>, ledger: &Ledger, view: SubscriberAccount<'_>) -> String {
     let mut dependencies = evidence.manifest.dependencies.values();
     let has_queues = dependencies.any(|dependency| !dependency.config.queues().is_empty());
@@ -85,11 +86,11 @@ fn describe_unsent(evidence: Evidence<'_>, ledger: &Ledger, view: SubscriberAcco
     }
 }
 
-/// The points after which a job that is in no queue can no longer finish.
+/// The history entries that show when nothing can still be working on a job.
 struct Cutoffs<'e> {
     /// The entry at which the system was last idle.
     idle: u64,
-    /// The entry at which each process exited, excluding the shutdown.
+    /// The entry at which each process exited. Exits during the final shutdown are omitted.
     exits: BTreeMap<&'e Incarnation, u64>,
 }
 
@@ -113,9 +114,11 @@ impl<'e> Cutoffs<'e> {
         cutoffs
     }
 
-    /// Returns whether a job whose queue messages were all deleted can no longer finish. A process
-    /// that deleted a message early may still be working on the job, so this holds only once the
-    /// system is idle or all deleting processes have exited.
+    /// Returns whether it is too late for a job to finish, given that all its queue messages were
+    /// deleted.
+    ///
+    /// A process that deleted a message early may still be working on the job. So it is too late
+    /// only once the system is idle, or all processes that deleted the messages have exited.
     fn is_final_for(&self, account: &Account) -> bool {
         let last = account.deletions.iter().map(|deletion| deletion.at).max();
         let all_exited = account.deletions.iter().all(|deletion| {
@@ -127,8 +130,8 @@ impl<'e> Cutoffs<'e> {
     }
 }
 
-/// Reports unfinished jobs whose queue messages disappeared without being deleted, because they
-/// expired or were purged.
+/// Reports unfinished jobs whose queue messages disappeared although no process deleted them. Such
+/// messages have expired or been purged.
 fn vanished(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let snapshot = last_snapshot(evidence);
     let count_from = |source: CountSource| {

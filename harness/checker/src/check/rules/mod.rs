@@ -40,7 +40,7 @@ use super::{Evidence, Ledger, Violation};
 /// A function that returns the violations of one rule.
 type Check = fn(Evidence<'_>, &Ledger) -> Vec<Violation>;
 
-/// The kind of evidence for a violation.
+/// Whether a violation is based on an event that happened or on an event that is missing.
 #[derive(PartialEq, Eq)]
 enum Basis {
     /// An observed event.
@@ -53,9 +53,10 @@ enum Basis {
 enum Checked {
     /// The rule is always checked, and a violation fails the scenario.
     Always(Check),
-    /// The rule has the severity that the manifest's `findings` section sets.
+    /// The manifest's `findings` section sets the rule's severity.
     Configured(fn(&Findings) -> Level, Check),
-    /// The rule is checked by another rule's function, or by a pass that needs more input.
+    /// The rule has no check function in this table. Either another rule's function reports it, or
+    /// it is checked separately because it needs more input.
     Elsewhere,
 }
 
@@ -78,8 +79,8 @@ macro_rules! rules {
                 }
             }
 
-            /// Returns whether a violation depends on the absence of an event, which the harness
-            /// may have missed.
+            /// Returns whether the rule reports an event as missing. Such a violation can be wrong
+            /// if the harness failed to observe the event.
             pub(super) fn rests_on_absence(self) -> bool {
                 match self {
                     $(Self::$rule => Basis::$basis == Basis::Absence,)*

@@ -1,4 +1,5 @@
-//! Rule `orphaned-attempt`: when the system is idle, every open attempt has a live owner.
+//! Rule `orphaned-attempt`: reports an attempt that is still open when the system is idle, although
+//! no live process owns the attempt.
 
 use rehearsal_core::text::plural;
 

@@ -1,8 +1,8 @@
-//! Rule `receive-while-paused`: while consumption is paused or stopped, consumers do not poll,
-//! except for the probes that the manifest allows.
+//! Rule `receive-while-paused`: reports a consumer that polls while consumption is paused or
+//! stopped. The manifest can allow a number of such polls with `consumption.probes`.
 //!
-//! A consumer that was already running gets one extra poll, because it may have been about to start
-//! one when the pause was committed.
+//! A consumer that was already running is allowed one extra poll, because it may have been about to
+//! poll when the pause began.
 
 use std::collections::BTreeMap;
 

@@ -1,13 +1,14 @@
-//! Rule `redelivery`: a message is not delivered again while it is in flight, unless a fault
-//! explains it. A violation means that the work takes longer than the visibility timeout.
+//! Rule `redelivery`: reports a message that was delivered again while it was still in flight. This
+//! means that the work takes longer than the visibility timeout. Redeliveries that a fault explains
+//! are ignored.
 //!
-//! Many consumers retry by letting the timeout expire, so an owner counts as having abandoned a
-//! message in two cases:
+//! Many consumers retry a message by letting the timeout expire, which is not a violation. The rule
+//! assumes that the receiving process (the *owner*) gave up on the message in two cases:
 //!
-//! - It polled again and has not used the message since.
-//! - Its last action on the message was to set the visibility timeout.
+//! - The owner polled again and has not used the message since.
+//! - The owner's last action on the message was to set the visibility timeout.
 //!
-//! If the owner later uses the old receipt, it had not abandoned the message after all.
+//! If the owner later uses the old receipt, it was still working, so the rule reports a violation.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use crate::check::{Evidence, Ledger, Rule, Violation};
 use crate::history::{Entry, Event};
 use crate::model::{Deliveries, DeliveryRecord};
 
-/// An owner's use of one delivery.
+/// A delivery, and when its owner last used the message.
 struct Hold<'e> {
     delivery: &'e DeliveryRecord,
     owner: &'e Incarnation,
@@ -28,7 +29,8 @@ struct Hold<'e> {
     polled_at: u64,
     /// The entry at which the owner last used the message.
     last_used: u64,
-    /// Whether the last use set the visibility timeout. That can be an extension or a release.
+    /// Whether the owner's last action was to set the visibility timeout, either to extend it or to
+    /// release the message.
     timeout_set: bool,
 }
 
@@ -70,16 +72,19 @@ impl Redelivered<'_> {
 /// Tracks which process holds which message, one entry at a time.
 #[derive(Default)]
 struct Tracker<'e> {
-    /// The message of each delivery, by sequence number.
+    /// Maps the sequence number of each delivery to the name of the delivered message.
     message_names: FxHashMap<u64, &'e str>,
-    /// The state as of the current entry. It ignores releases by a process other than the owner.
+    /// The state of all deliveries at the current entry. A release is ignored unless it comes from
+    /// the owner.
     table: Deliveries,
-    /// The latest delivery of each queue message. `table` says whether it is still in flight.
+    /// The latest delivery of each queue message. `table` says whether the delivery is still in
+    /// flight.
     holds: FxHashMap<&'e str, Hold<'e>>,
     /// The redeliveries, by the receipt of the earlier delivery.
     redelivered: FxHashMap<&'e str, Redelivered<'e>>,
     callers: FxHashMap<CallId, (u64, &'e Incarnation)>,
-    /// The keys of `holds` for each message. This index avoids scanning thousands of entries.
+    /// Maps each message name to its keys in `holds`. This index avoids scanning thousands of
+    /// entries.
     ids_by_message: FxHashMap<&'e str, Vec<&'e str>>,
     /// The entry of each owner's latest poll.
     last_polls: FxHashMap<&'e Incarnation, u64>,
@@ -179,8 +184,8 @@ impl<'e> Tracker<'e> {
         }
     }
 
-    /// Records that a process used a message. This counts for each of its queue messages that the
-    /// process holds.
+    /// Records that a process used `message`. This updates every queue message that the process
+    /// holds for `message`.
     fn record_use(&mut self, message: &MessageName, by: &Incarnation, at: u64, sets_timeout: bool) {
         for id in self
             .ids_by_message
@@ -207,7 +212,7 @@ impl<'e> Tracker<'e> {
             && earlier.delivery.queue == delivery.queue
             && !self.disturbance.has_occurred_since(earlier.polled_at)
         {
-            // An owner that gets the message again must have been polling.
+            // If the same process receives the message again, it must have polled again.
             let last_poll = self.last_polls.get(earlier.owner);
             let abandoned = earlier.owner == owner
                 || earlier.timeout_set

@@ -1,5 +1,5 @@
-//! Rule `stage-out-of-order`: each message reaches its stages in the order that the manifest
-//! requires.
+//! Rule `stage-out-of-order`: reports a message that reached its stages in a different order than
+//! the manifest requires.
 
 use rehearsal_core::ids::{MessageName, StageName};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -23,8 +23,8 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
             .filter(|order| order.stage == *stage)
         {
             let count = |stage| counts.get(stage).copied().unwrap_or_default();
-            // For an unattributed hit, only the counts can be compared: the required stage must
-            // have at least as many hits.
+            // If the message is unknown, only the counts can be compared. The earlier stage must
+            // have been reached at least as often as this stage.
             let is_in_order = match message {
                 Some(message) => reached.contains(&(&order.after, message)),
                 None => count(stage) <= count(&order.after),

@@ -1,5 +1,5 @@
-//! Rule `stale-receipt-reused`: a receipt is not used after its message was deleted or released,
-//! even if the queue rejects the call.
+//! Rule `stale-receipt-reused`: reports a process that keeps using a receipt after the message was
+//! deleted or released. Calls that the queue rejects count too.
 //!
 //! This typically catches a heartbeat that keeps running after the work is done.
 
@@ -11,13 +11,14 @@ use rustc_hash::FxHashMap;
 use crate::check::{Evidence, Ledger, Rule, Violation};
 use crate::history::Event;
 
-/// The number of late calls to tolerate, because one may race with the delete or release.
+/// The number of late calls to tolerate. A single call may race with the delete or release.
 const MAX_RACING_CALLS: usize = 1;
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let lost_replies = lost_replies(evidence);
     let table = ledger.deliveries();
-    // Maps each receipt to the entry of its delete or release, and to its owner's later calls.
+    // For each receipt: the entry at which the message was deleted or released, and the later calls
+    // that used the receipt.
     let mut late_uses: FxHashMap<&str, (u64, Vec<u64>)> = FxHashMap::default();
     for entry in evidence.entries {
         let Event::Called {
@@ -57,7 +58,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     violations
 }
 
-/// Returns the calls whose reply never reached the caller. Retrying them is correct.
+/// Returns the calls whose reply never reached the caller. The caller is right to retry these
+/// calls.
 fn lost_replies(evidence: Evidence<'_>) -> BTreeSet<CallId> {
     let entries = evidence.entries.iter();
     entries

@@ -1,8 +1,8 @@
-//! Rule `terminal-state-mismatch`: the system's stored state agrees with the terminal stage that a
-//! message reached.
+//! Rule `terminal-state-mismatch`: reports a message whose stored state disagrees with the terminal
+//! stage that the message reached.
 //!
-//! The stage alone is not enough, because its call may have changed another message's row, or the
-//! change may have been undone.
+//! Reaching the stage does not prove that the state was stored. The call may have changed another
+//! message's row, or the change may have been undone.
 
 use crate::check::{Evidence, Ledger, Rule, Violation};
 use crate::history::Event;

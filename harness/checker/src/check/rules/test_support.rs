@@ -1,4 +1,4 @@
-//! Test helpers for the rules about consumption.
+//! Test helpers for the rules that check how consumers pause, resume and stop.
 
 use rehearsal_core::ids::{CallId, Incarnation};
 use rehearsal_manifest::{Consumption, Manifest, SqlQuery, Template};
@@ -6,8 +6,8 @@ use rehearsal_manifest::{Consumption, Manifest, SqlQuery, Template};
 use crate::check::story::{MANIFEST, Story};
 use crate::history::Event;
 
-/// Returns the test manifest with a `consumption` section: `tried` pauses, `tried-again` resumes
-/// and `put-aside` stops.
+/// Returns the test manifest with a `consumption` section. The stage `tried` pauses consumption,
+/// `tried-again` resumes it, and `put-aside` stops it.
 pub(super) fn consumption_manifest() -> Manifest {
     let mut manifest = MANIFEST.clone();
     manifest.consumption = Some(Consumption {

@@ -346,7 +346,7 @@ mod job_ids {
         })
     }
 
-    /// Appends a stage hit that captures the job ID.
+    /// Appends an event in which `message` reaches a stage that captures its job ID.
     fn created(story: Story, message: &str) -> Story {
         story.reached_with("tried", message, "job", &job(message))
     }
@@ -399,7 +399,7 @@ mod job_ids {
         assert_eq!(violations(&early).len(), 1);
         let late = with_job_id(Story::new().reached("tried", "M1"), "M1", job("M1"));
         assert_eq!(violations(&late).len(), 0);
-        // An unattributed stage hit may have belonged to this message.
+        // The stage was reached for an unknown message, which may have been M1.
         let open = Story::new().reached_unattributed("tried");
         let open = with_job_id(open, "M1", job("M1")).reached("tried", "M1");
         assert_eq!(violations(&open).len(), 0);

@@ -1,4 +1,5 @@
-//! Rule `total-mismatch`: the observed and the reported value of a total are equal.
+//! Rule `total-mismatch`: reports a total for which the harness observed a different value than the
+//! system reports.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,7 @@ use crate::history::CountSource;
 /// Returns the mismatches that the violations in `earlier` do not already explain.
 pub(in crate::check) fn check(evidence: Evidence<'_>, earlier: &[Violation]) -> Vec<Violation> {
     let mut violations = Vec::new();
-    // `message-lost` has already named the missing queue messages.
+    // Skip missing queue messages if `message-lost` has already reported them.
     let is_explained = |total: &str, at: u64| {
         total == QUEUE_MESSAGES
             && earlier

@@ -1,5 +1,5 @@
-//! Rule `two-owners`: two live processes that received a job from the same queue do not both make
-//! changes for it at the same time.
+//! Rule `two-owners`: reports a job that two processes received from the same queue and worked on
+//! concurrently.
 //!
 //! A queue may deliver a message twice at any time, and an idempotent system still gets the right
 //! result. The rule is therefore a warning by default.
@@ -13,7 +13,8 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::check::{Evidence, Ledger, Rule, Violation};
 use crate::history::Event;
 
-/// The period from the delivery of a job to its owner's last change for it.
+/// The period in which one process worked on a job. It starts when the process receives the job and
+/// ends with the last work that the process does.
 struct Ownership<'e> {
     owner: &'e Incarnation,
     queue: &'e str,
@@ -30,7 +31,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     ownerships.sort_unstable_by_key(|(message, _)| *message);
     let mut violations = Vec::new();
     for (message, ownerships) in ownerships {
-        // Subscribers may share a queue for retries or dead letters.
+        // Different subscribers may work on a job concurrently, even if they share a retry queue or
+        // a dead-letter queue.
         let subscriber = |ownership: &Ownership<'_>| {
             let mut views = ledger.subscriber_accounts_of(message);
             views.position(|it| it.account.delivered.binary_search(&ownership.from).is_ok())
@@ -141,7 +143,8 @@ fn ownerships<'e>(
     ownerships
 }
 
-/// Returns this owner's latest ownership period that started before the entry `seq`.
+/// Returns the last period in which `process` owned `message`. Only periods that started before the
+/// entry `seq` count.
 fn latest<'t, 'e>(
     ownerships: &'t mut FxHashMap<&'e MessageName, Vec<Ownership<'e>>>,
     message: &MessageName,
@@ -168,8 +171,9 @@ fn queue_calls(evidence: Evidence<'_>) -> FxHashSet<CallId> {
         .collect()
 }
 
-/// Decides what counts as work. If the manifest has an `attempts` section, only attempt starts,
-/// checkpoints, external writes and terminal states count. Otherwise every change does.
+/// Decides which events count as work on a job. If the manifest has an `attempts` section, only
+/// attempt starts, checkpoints, external writes and terminal states count. Otherwise every write
+/// counts.
 struct Work<'e> {
     manifest: &'e Manifest,
     attempts: Option<&'e StageCount>,

@@ -1,8 +1,8 @@
-//! Rule `unattributed-write`: every external write belongs to a job.
+//! Rule `unattributed-write`: reports an external write that belongs to no job.
 //!
-//! It fires for a request without any data on a route where other writes name their job. No
-//! manifest could attribute such a request. A request with unrecognized data is reported as an
-//! ambiguity instead.
+//! The rule applies to an empty request on a route where other requests do contain a job ID. No
+//! selector could find an ID in an empty request, so the system is at fault. If the request has
+//! data but no recognizable ID, the checker reports an ambiguity instead.
 
 use std::collections::BTreeSet;
 

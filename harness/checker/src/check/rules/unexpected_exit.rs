@@ -1,9 +1,10 @@
-//! Rule `unexpected-exit`: a process exits only if the scenario causes or expects it.
+//! Rule `unexpected-exit`: reports a process exit that the scenario did not cause or expect.
 //!
 //! Two cases are errors instead of violations:
 //!
 //! - The process never made a call, so it probably failed to start.
-//! - The process held an unidentified message, which may be one that is expected to crash it.
+//! - The process held a message that the harness could not identify. The scenario may have expected
+//!   that message to crash the process.
 //!
 //! Identical exits of one instance are reported together.
 
@@ -30,7 +31,8 @@ enum Excuse {
     None,
     /// The process never made a call.
     NeverCalled,
-    /// The process held an unidentified message, and some messages are expected to crash its role.
+    /// The process held an unidentified message, and the manifest has messages that are expected to
+    /// crash this role.
     MayBeExpected,
 }
 

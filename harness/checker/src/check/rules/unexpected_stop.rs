@@ -1,4 +1,5 @@
-//! Rule `unexpected-stop`: consumption stops only if the scenario expects it.
+//! Rule `unexpected-stop`: reports a system that stops consuming messages when the scenario does
+//! not expect it.
 
 use crate::check::{Evidence, Ledger, Rule, Violation};
 use crate::history::Event;

@@ -1,8 +1,8 @@
-//! Rule `visibility-too-long`: after its owner exits, a message becomes visible again within the
-//! queue's visibility timeout.
+//! Rule `visibility-too-long`: reports a message that stays invisible for too long after the
+//! process that received it exits. The limit is the queue's visibility timeout.
 //!
-//! The harness expires such messages immediately to save time, so this rule computes how long they
-//! would have stayed invisible.
+//! To save time, the harness makes such messages visible immediately. This rule computes how long
+//! they would otherwise have stayed invisible.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use crate::check::{Evidence, Ledger, Rule, Violation};
 use crate::history::Event;
 
 pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
-    // The visibility timeout that each receive call requested, and the one that a fault set
-    // instead.
+    // `receives` has the visibility timeout that each receive call requested. `extended` has the
+    // timeouts that faults set instead.
     let mut receives: FxHashMap<CallId, u64> = FxHashMap::default();
     let mut extended: FxHashMap<CallId, u64> = FxHashMap::default();
-    // Maps each receipt to the time at which its timeout was set, and to the timeout in seconds.
+    // For each receipt: the time at which the timeout was set, and the timeout in seconds.
     let mut timeouts: FxHashMap<&str, (u64, u64)> = FxHashMap::default();
     let mut exited: BTreeSet<&Incarnation> = BTreeSet::new();
     let mut violations = Vec::new();
@@ -89,8 +89,8 @@ mod tests {
     use crate::check::story::{Story, packer};
     use crate::history::ExitCause;
 
-    /// Builds a history in which the owner of M1 sets this visibility timeout and optionally
-    /// crashes.
+    /// Builds a history in which a process receives M1 and sets its visibility timeout to
+    /// `seconds`. If `crashes` is set, the process then crashes.
     fn with_timeout(seconds: i64, crashes: bool) -> Story {
         let story = Story::new()
             .accepted("M1")

@@ -1,8 +1,9 @@
-//! Rule `wrong-exhaustion-record`: the record of a job that exhausted its attempts is correct.
+//! Rule `wrong-exhaustion-record`: checks the record that the system stores when a job runs out of
+//! attempts.
 //!
-//! The recorded count must equal the limit, and at least that many attempts must have been
-//! observed. The record must preserve the content byte for byte and name the last stage. This also
-//! applies to messages in a dead-letter queue.
+//! The recorded count must equal the attempt limit, and the harness must have observed at least
+//! that many attempts. The record must preserve the message's content byte for byte and name the
+//! last stage. The rule also applies to messages in a dead-letter queue.
 
 use rehearsal_core::ids::MessageName;
 use rustc_hash::FxHashMap;
@@ -41,7 +42,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         else {
             continue;
         };
-        // The record refers to the generation that was current when it was read.
+        // Skip the record if the job has been replayed and has not exhausted its attempts again.
         let Some(at) = so_far.exhausted_at(message) else {
             continue;
         };
@@ -302,7 +303,7 @@ mod tests {
             .idle();
         insta::assert_snapshot!(violation(&again.clone().then(correct_record())), @"M1 exhausted its attempts (limit: 2), but the harness observed only 1");
         let story = put_aside(2, "worn out").reached("tried-again", "M1");
-        // This record belongs to an earlier generation.
+        // This record is from before the replay.
         assert_eq!(
             violation_texts(&story.then(record_event(Some(0), None, None))),
             Vec::<String>::new()

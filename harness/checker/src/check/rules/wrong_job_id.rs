@@ -1,5 +1,5 @@
-//! Rule `wrong-job-id`: a client receives the ID of its own job, and only after that job is
-//! durable.
+//! Rule `wrong-job-id`: reports a client that received the wrong job ID, or received the ID before
+//! the job was stored durably.
 
 use rehearsal_core::call::JOB;
 use rehearsal_core::ids::MessageName;
@@ -61,12 +61,12 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
 
 /// The entries at which jobs became durable, according to the manifest's `durable` stage.
 ///
-/// A job that never reaches the stage does not violate this rule, because the reply to its commit
-/// may have been lost. If it really was never stored, `message-lost` reports it.
+/// A job that never reaches the stage does not violate this rule. The commit may have succeeded
+/// even though its reply was lost. If the job was never stored, `message-lost` reports it.
 struct Durable<'e> {
     by_message: FxHashMap<&'e MessageName, u64>,
-    /// The first hit of the stage that has no message. It could belong to any message, because a
-    /// job ID may be unknown until a client receives it.
+    /// The first entry at which the stage was reached for an unknown message. That could be any
+    /// message, because the harness may not know a job ID until a client receives it.
     unattributed: Option<u64>,
 }
 
@@ -93,7 +93,7 @@ impl<'e> Durable<'e> {
         }
     }
 
-    /// Returns the message's first hit, if every hit that could belong to it comes after `seq`.
+    /// Returns the entry at which `message` became durable, if that certainly happened after `seq`.
     fn only_after(&self, message: &MessageName, seq: u64) -> Option<u64> {
         let own = *self.by_message.get(message)?;
         let has_earlier_unattributed = self.unattributed.is_some_and(|hit| hit < seq);
@@ -101,8 +101,8 @@ impl<'e> Durable<'e> {
     }
 }
 
-/// Returns the messages that each job was created for. Only stages that capture a job ID provide
-/// this information.
+/// Maps each job ID to the messages that the job was created for. Only stages that capture a job ID
+/// provide this information.
 fn created_jobs(evidence: Evidence<'_>) -> FxHashMap<&str, Vec<&MessageName>> {
     let mut created: FxHashMap<&str, Vec<&MessageName>> = FxHashMap::default();
     for entry in evidence.entries {

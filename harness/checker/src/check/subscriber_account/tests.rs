@@ -173,7 +173,7 @@ fn ids(edits: Edits<'_>, story: Story) -> Vec<&'static str> {
     found.map(|it| it.rule.id()).chain(errors).collect()
 }
 
-/// Like [`ids`], but includes the texts, because only they name the subscriber.
+/// Like [`ids`], but includes the descriptions, because the IDs do not name the subscriber.
 fn report(edits: Edits<'_>, story: Story) -> String {
     let result = check_story(edits, &story.idle());
     let found = result.violations.iter().chain(&result.warnings);
@@ -187,7 +187,8 @@ fn assert_clean(edits: Edits<'_>, story: Story) {
     assert_eq!(report(edits, story), "");
 }
 
-/// Asserts that the verdict is `error` and that the first ambiguity has this kind, and returns it.
+/// Asserts that the verdict is `error` and that the first ambiguity matches `kind`. Returns that
+/// ambiguity.
 #[track_caller]
 fn assert_ambiguous(edits: Edits<'_>, story: Story, kind: FindingKind) -> Finding {
     let mut result = check_story(edits, &story.idle());
@@ -198,7 +199,7 @@ fn assert_ambiguous(edits: Edits<'_>, story: Story, kind: FindingKind) -> Findin
     result.ambiguities.remove(0)
 }
 
-/// Returns the queue without a declared subscriber, from the first entry that the finding cites.
+/// Returns the queue that the checker reports as having no declared subscriber.
 #[track_caller]
 fn undeclared(edits: Edits<'_>, story: Story) -> String {
     let entries = story.entries();
@@ -210,7 +211,8 @@ fn undeclared(edits: Edits<'_>, story: Story) -> String {
     message_id.to_string()
 }
 
-/// Asserts that the findings match those for an auditor that deletes its message without finishing.
+/// Asserts that the history has the same findings as when the auditor deletes its message without
+/// finishing the job.
 #[track_caller]
 fn assert_audit_lost(story: Story) {
     let dropped = fanned_out_in_one_call().packs().drops("auditor", "audit");
@@ -319,15 +321,15 @@ fn event_for_either_subscriber_is_ambiguous() {
     let aside = both.clone().reaches("clerk", "put-aside");
     let ambiguous = |story| assert_ambiguous(&[], story, FindingKind::AmbiguousSubscriber).text;
     let with_both = ambiguous(aside.deletes("clerk", "audit"));
-    insta::assert_snapshot!(with_both, @"cannot determine the subscriber for which clerk-1#1 reached stage `put-aside` with M1; \
+    insta::assert_snapshot!(with_both, @"clerk-1#1 reached stage `put-aside` with M1, but the subscriber is ambiguous; \
      give each subscriber its own stage under `terminal`, and set its `subscriber`");
     assert_eq!(
         ambiguous(fanned_out_in_one_call().reaches("clerk", "put-aside")),
         with_both
     );
     let later = both.sends("clerk", &["later"]).deletes("clerk", "audit");
-    insta::assert_snapshot!(ambiguous(later.clone()), @"cannot determine the subscriber for which M1 was sent to `queue/later`, because the sender \
-     held messages of several; add this queue to the right `subscriber` under `terminal`");
+    insta::assert_snapshot!(ambiguous(later.clone()), @"M1 was sent to `queue/later` by a process that held messages from several \
+     subscribers; add this queue to the right `subscriber` under `terminal`");
     let declared = [(
         "subscriber: queue/audit",
         "subscriber: [queue/audit, queue/later]",
@@ -503,8 +505,8 @@ fn warns_about_subscriber_queue_not_consumed() {
     ");
 }
 
-/// Builds a history in which the shop has received the job from a queue and will relay it to the
-/// subscribers.
+/// Builds a history in which the shop has received the job from a queue but has not forwarded it to
+/// the subscribers yet.
 fn received() -> Story {
     let sent = accepted().sent_by(&process("gateway"), "intake", "M1", "intake");
     sent.receives("shop", "intake")

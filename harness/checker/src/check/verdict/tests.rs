@@ -1,4 +1,5 @@
-//! Tests each reason for a verdict with a history that has it and one that does not.
+//! Tests each reason for a verdict, using one history where the reason applies and one where it
+//! does not.
 
 use rehearsal_core::ids::FaultId;
 

@@ -1,5 +1,5 @@
-//! The options that select the tests of an exploration. They are saved with the run, so that
-//! `--resume` continues with the same tests.
+//! The options that determine which tests `rehearse explore` runs. These options are saved in the
+//! run directory, so that `--resume` continues with the same tests.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -35,22 +35,26 @@ pub(super) struct Scope {
     /// Number of messages to submit in each test
     #[arg(long, value_name = "N", default_value = "1")]
     messages: NonZeroUsize,
-    /// Inject faults into the calls for this message
+    /// Message whose processing the faults interrupt
     #[arg(long, value_name = "MESSAGE", default_value = "M1")]
     target: String,
     /// Number of faults per test: 1, or 2 to also test pairs of faults
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=2))]
     depth: u8,
-    /// Maximum number of randomly chosen fault pairs to test (ignored if --for is given)
+    /// Maximum number of fault pairs to test, chosen at random
+    ///
+    /// This limit does not apply if --for is given.
     #[arg(long, value_name = "N", default_value_t = 400)]
     pairs: usize,
     /// Stop starting new tests after this time, such as 10m
     #[arg(long = "for", value_name = "TIME")]
     until: Option<String>,
-    /// Inject each fault once, or every time the message reaches the crash point (a poison message)
+    /// Whether to inject each fault once or on every attempt
+    ///
+    /// Use `every` to simulate a poison message.
     #[arg(long, value_name = "TIMES", default_value = "once")]
     times: Frequency,
-    /// Test every crash point, including equivalent ones that are normally merged
+    /// Test every crash point separately instead of merging equivalent ones
     #[arg(long)]
     unmerged: bool,
     /// Seed for the random number generator
@@ -90,8 +94,8 @@ impl Scope {
         Ok(selected)
     }
 
-    /// Returns the options of an earlier run. Fails if `self` conflicts with them; only `--for` may
-    /// differ.
+    /// Returns the options that were saved in `run`. Fails if `self` sets different options, except
+    /// that `--for` may differ.
     pub(super) fn merge_with_saved(&self, run: &Path) -> Result<Self, CommandError> {
         let earlier = Self::read(run)?;
         let no_args = Self::augment_args(Command::new("explore")).get_matches_from(["explore"]);

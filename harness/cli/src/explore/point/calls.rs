@@ -24,8 +24,8 @@ pub(super) struct Call {
     is_repeated: bool,
 }
 
-/// Returns a process's calls in order: all calls for the target message, and one of each kind of
-/// call that belongs to no message.
+/// Returns a process's calls in order. Includes every call that processes the `target` message.
+/// Calls that belong to no message, such as polls, are included only once each.
 pub(super) fn calls_of(
     role: &RoleName,
     survey: &[SurveyedCall],
@@ -70,9 +70,11 @@ pub(super) fn calls_of(
     calls
 }
 
-/// Returns the indexes of the calls that process the target message: the calls that contain its ID,
-/// and any calls without an ID that the same incarnation makes in between. Timers are excluded,
-/// because they would make the plan differ between runs.
+/// Returns the indexes of the calls that process the `target` message.
+///
+/// These are the calls that contain the message's ID, plus calls without an ID that the same
+/// incarnation makes in between. Periodic background calls are excluded, because they would make
+/// the plan differ between runs.
 fn processing_calls(sites: &[&SurveyedCall], target: &MessageName) -> BTreeSet<usize> {
     let mut spans: BTreeMap<&Incarnation, (usize, usize)> = BTreeMap::new();
     for (index, site) in sites.iter().enumerate() {
@@ -115,7 +117,8 @@ fn shortest_pattern(normalized: &NormalizedCall, sites: &[&SurveyedCall]) -> Str
     names.into_iter().find(is_unique).unwrap_or(full_name)
 }
 
-/// Returns a crash point of the call at `index`, numbered the way the fault injector counts calls.
+/// Returns the crash point before or after the call at `index`. Its `nth` field counts calls in the
+/// same way as the fault injector.
 fn crash_point(
     role: &RoleName,
     side: Side,
@@ -158,7 +161,8 @@ fn crash_point(
     })
 }
 
-/// Returns whether matching calls are also made while no message is being processed.
+/// Returns whether the process also makes calls that match `name` while it is not processing the
+/// message.
 fn is_poll(name: &str, sites: &[&SurveyedCall], handled: &BTreeSet<usize>) -> bool {
     let Ok(wanted) = CallPattern::parse(name) else {
         return false;
@@ -178,8 +182,9 @@ pub(super) fn unmerged(calls: &[Call]) -> Vec<CrashPointGroup> {
         .collect()
 }
 
-/// Returns the crash points for faults that do not stop the process. Polls get the fault on their
-/// second call, because a process may reasonably exit if a call fails during startup.
+/// Returns the crash points for faults that do not stop the process. For a poll, the fault targets
+/// the second call. The first call happens during startup, when a process may reasonably exit on an
+/// error.
 pub(super) fn for_nonfatal_faults(calls: &[Call]) -> Vec<CrashPointGroup> {
     let mut groups = Vec::new();
     for call in calls
@@ -197,13 +202,13 @@ pub(super) fn for_nonfatal_faults(calls: &[Call]) -> Vec<CrashPointGroup> {
     groups
 }
 
-/// Returns the crash points at which the message is in flight: after its receive, up to its delete.
+/// Returns the crash points at which the message has been received but not yet deleted or released.
 pub(super) fn in_flight(calls: &[Call], queue: &QueueCalls) -> Vec<CrashPointGroup> {
     let mut groups = Vec::new();
     let mut is_in_flight = false;
     for call in calls.iter().filter(|call| call.is_processing) {
-        // Skip reads: they may contain no message ID, and both instances make them at the same
-        // time.
+        // Skip reads. A read may contain no message ID, and then the fault could affect either of
+        // the two instances.
         if is_in_flight && call.durable {
             let known = call.before.iter().filter(|one| one.message.is_some());
             groups.extend(known.cloned().map(single_group));
@@ -235,7 +240,7 @@ pub(super) fn merged(calls: &[Call]) -> Vec<CrashPointGroup> {
         group.extend(call.after.clone());
     }
     groups.extend(open.into_values().filter_map(to_group));
-    // Each poll or timer of an idle process is one group.
+    // For a poll or background call, merge the crash points before and after the call.
     for call in calls.iter().filter(|call| !call.is_processing) {
         let both = call.before.iter().chain(&call.after).cloned().collect();
         groups.extend(to_group(both).map(|class| CrashPointGroup {
@@ -246,7 +251,8 @@ pub(super) fn merged(calls: &[Call]) -> Vec<CrashPointGroup> {
     groups
 }
 
-/// Builds a group. The first crash point that belongs to a message is the one that is tested.
+/// Builds a group of equivalent crash points. The test uses the first crash point that belongs to a
+/// message.
 fn to_group(mut group: Vec<CrashPoint>) -> Option<CrashPointGroup> {
     if group.is_empty() {
         return None;

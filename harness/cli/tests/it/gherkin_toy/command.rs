@@ -1,4 +1,4 @@
-//! Runs the CLI in process against the toy project and captures its output.
+//! Runs the CLI inside the test process, using the toy project, and captures its output.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -72,8 +72,8 @@ pub struct CommandOutput {
     pub err: String,
 }
 
-/// A temporary directory with a manifest and features to run commands on. In arguments and output,
-/// `DIR` replaces the directory's path.
+/// A temporary directory with a manifest and feature files. In arguments and output, `DIR` stands
+/// for the directory's path.
 pub struct Sandbox {
     directory: tempfile::TempDir,
     pub ci: Ci,

@@ -22,7 +22,7 @@ use rehearsal_gherkin::{
     StepLibrary, Table, World,
 };
 
-/// A log of lifecycle events, shared by the worlds of one run and optionally mirrored to a file.
+/// A log of lifecycle events that all scenarios of a run share. It can also be written to a file.
 #[derive(Default)]
 pub struct EventLog {
     pub lines: Mutex<Vec<String>>,

@@ -1,4 +1,4 @@
-//! The checkpoint endpoint: holding, releasing, discarding and rejecting stage announcements.
+//! The checkpoint endpoint: holding, releasing, discarding and rejecting requests.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Tests the gate, which the harness closes just before it kills a process. After that, no data
-//! from the process may reach the dependency.
+//! Tests the `Gate`, a switch that blocks a process's traffic. The harness closes the gate just
+//! before it kills the process. After that, no data from the process may reach the dependency.
 
 use std::sync::Arc;
 
@@ -75,7 +75,7 @@ async fn interrupted_write_is_recorded_as_partial() {
     client.send(vec![b'x'; length]).await;
     let peer = fixture.dependency.accept().await;
     fixture.recorder.wait_for("before").await;
-    // The dependency has received the start of the request but does not read it.
+    // The start of the request has reached the dependency, which leaves it unread.
     with_timeout(peer.stream.peek(&mut [0; 1])).await.unwrap();
     fixture.gate.close().await;
     fixture.recorder.wait_for("forwarded Partial").await;

@@ -71,7 +71,7 @@ pub(crate) fn context(upstream: SocketAddr, interceptor: &Arc<Recorder>) -> Prox
     }
 }
 
-/// A listening socket that the test uses to play the dependency.
+/// A listening socket through which the test acts as the dependency.
 pub(crate) struct Dependency {
     listener: TcpListener,
 }

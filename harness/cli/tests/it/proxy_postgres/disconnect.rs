@@ -112,8 +112,8 @@ async fn forwards_fatal_error_before_closing() {
     assert_eq!(raw::sqlstate(&raw.next().await.unwrap()), "57P01");
     assert_eq!(raw.next().await, None);
     drop(raw);
-    // Matches only a prefix: the reason has no ID, and the rest depends on how the server closes
-    // the socket.
+    // The reason has no ID, so match its wording. Match only the start, because the rest depends on
+    // how the server closes the socket.
     assert!(
         fixture
             .recorder
@@ -122,7 +122,7 @@ async fn forwards_fatal_error_before_closing() {
             .starts_with("the dependency")
     );
 
-    // If a call is in progress, the interceptor gets a broken reply.
+    // If a call is in progress, the interceptor is told that the reply was cut short.
     fixture.recorder.clear();
     let mut raw = fixture.raw().await;
     raw.send(&raw::query("SELECT pg_sleep(600)")).await;

@@ -1,4 +1,5 @@
-//! Cases in which the command tag alone does not show which writes were committed.
+//! Cases in which the server's command tag, such as `INSERT 0 1`, does not show which writes were
+//! committed.
 
 use std::sync::Arc;
 
@@ -122,7 +123,7 @@ async fn records_durable_copy_rows() {
     ] {
         fixture.recorder.clear();
         let copy = format!("COPY t FROM STDIN{options}");
-        // The rows are pipelined, so the proxy has to hold them until the server asks for them.
+        // The client sends the rows early, so the proxy must buffer them until the server is ready.
         let pipeline = [raw::query(&copy), raw::frame(b'd', &rows[..5])].concat();
         raw.send(&pipeline).await;
         raw.send(&raw::frame(b'd', &rows[5..])).await;

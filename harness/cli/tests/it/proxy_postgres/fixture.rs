@@ -23,7 +23,7 @@ pub struct Fixture {
     pub database: String,
 }
 
-/// Opens a proxy to `upstream` without declaring a database.
+/// Opens a proxy to the server at `upstream`, without naming a specific database.
 pub async fn open_proxy(
     upstream: SocketAddr,
     recorder: &Arc<PgRecorder>,

@@ -172,8 +172,8 @@ async fn replaced_reply_hides_committed_write() {
     assert_eq!(code(&insert.unwrap_err()), "40001");
     assert_eq!(fixture.recorder.durable(), ["INSERT INTO t VALUES ($1)"]);
     assert_eq!(fixture.rows().await, [1]);
-    // In an open transaction, the server's transaction fails too, which matches what the client
-    // saw.
+    // An error injected inside a transaction also aborts the transaction on the server, so the
+    // client and the server agree on its state.
     let mut raw = fixture.raw().await;
     raw.query("BEGIN").await;
     assert_eq!(

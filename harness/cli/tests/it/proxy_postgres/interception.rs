@@ -1,4 +1,5 @@
-//! Held calls, the gate, and the order of interceptor events.
+//! Tests holding calls, blocking a client's traffic with the `Gate`, and the order of interceptor
+//! events.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

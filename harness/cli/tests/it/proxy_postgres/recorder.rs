@@ -31,7 +31,7 @@ impl PgRecorder {
         self.0.clone()
     }
 
-    /// Applies `decide` to calls with a statement that contains `text`. Other calls are forwarded.
+    /// Applies `decide` to each call whose SQL contains `text`. Other calls are forwarded.
     pub fn before(
         &self,
         text: &'static str,
@@ -136,7 +136,7 @@ impl PgRecorder {
         .await
     }
 
-    /// Waits for a call with a statement that contains `text`.
+    /// Waits for a call whose SQL contains `text`.
     pub async fn wait_for_call(&self, text: &str) {
         self.wait_until(|events| {
             events.iter().find_map(|event| match event {

@@ -49,7 +49,8 @@ pub fn find() -> Option<PathBuf> {
     if let Ok(versions) = fs::read_dir("/usr/lib/postgresql") {
         directories.extend(versions.flatten().map(|version| version.path().join("bin")));
     }
-    // `PATH` may contain a symlink to only some of the binaries, so resolve it.
+    // A directory in `PATH` may have symlinks to only some of the binaries. Follow the symlink to
+    // find the directory that has all of them.
     let resolved = directories
         .iter()
         .filter_map(|directory| directory.join("initdb").canonicalize().ok());

@@ -1,4 +1,4 @@
-//! Tracking of statements and transactions: which SQL a call executes, and when it becomes durable.
+//! Tests how the proxy tracks which SQL statements a call executes, and when they are committed.
 
 use rehearsal_postgres::proxy::{Bind, TransactionStatus};
 use sqlx::{Connection, Executor};
@@ -156,7 +156,7 @@ async fn deferred_constraint_failure_leaves_nothing_durable() {
     let reply = fixture.recorder.replies().pop().unwrap();
     assert_eq!(reply.error.unwrap().code, "23505");
     assert!(fixture.recorder.durable().is_empty());
-    // Outside a transaction block, the constraint fails at the Sync, after the command tag.
+    // Without `BEGIN`, the server sends the command tag first and checks the constraint at Sync.
     sqlx::query("INSERT INTO d VALUES (2), (2)")
         .execute(&mut proxied)
         .await
@@ -305,7 +305,7 @@ async fn skips_messages_between_error_and_sync() {
     raw.send(&[raw::parse("", "no sql"), raw::flush()].concat())
         .await;
     assert_eq!(raw.tags_until(b'E').await, "E");
-    // The server ignores all of this.
+    // After an error, the server ignores every message until the next Sync.
     raw.send(
         &[
             raw::bind("", &[]),
@@ -332,7 +332,7 @@ async fn statement_name_resolves_to_accepted_sql() {
     raw.send(&[raw::parse("s", "select 1"), raw::sync()].concat())
         .await;
     raw.until(b'Z').await;
-    // The server rejects this because the name is taken.
+    // The server rejects this because a prepared statement named `s` already exists.
     raw.send(&[raw::parse("s", "select 2"), raw::sync()].concat())
         .await;
     raw.until(b'Z').await;

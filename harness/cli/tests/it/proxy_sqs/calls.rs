@@ -248,7 +248,7 @@ async fn reports_message_received_by_disconnected_poll() {
     let replies = recorder.replies();
     let reply = replies[0].get::<SqsReply>().unwrap();
     assert_eq!(reply.body["Messages"][0]["ReceiptHandle"], "r-1");
-    // The proxy is drained only after the queue closes its side of the connection.
+    // `drain` completes only after the queue server closes its end of the connection.
     let mut draining = std::pin::pin!(proxy.drain());
     assert!(futures::poll!(&mut draining).is_pending());
     drop(peer);

@@ -18,7 +18,8 @@ fn poll(address: std::net::SocketAddr, url: &str) -> TcpStream {
     stream
 }
 
-/// If the client disconnects before the send, even by microseconds, the message must stay visible.
+/// A message must stay visible if it is sent after the polling client disconnects, even if only
+/// microseconds later.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn send_after_aborted_poll_stays_visible() {
     let server = server().await;
@@ -51,8 +52,8 @@ async fn send_after_aborted_poll_stays_visible() {
     server.stop().await;
 }
 
-/// Races aborted polls against sends. If a reply was already on its way, its message is in flight
-/// and returns after the visibility timeout.
+/// Aborts polls while messages are being sent. If the server has already replied to an aborted
+/// poll, the message becomes visible again after its visibility timeout.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_aborts_lose_no_messages() {
     let server = server().await;

@@ -1,4 +1,5 @@
-//! The journal, which makes acknowledged calls survive a server crash.
+//! Tests the server's journal. Once the server has replied to a call, the change must survive a
+//! crash.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};

@@ -1,4 +1,4 @@
-//! `rehearse serve queue`, both as a function and as a process.
+//! Tests `rehearse serve queue`, both inside the test process and as a separate process.
 
 use std::net::SocketAddr;
 use std::process::Stdio;

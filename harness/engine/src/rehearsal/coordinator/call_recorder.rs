@@ -1,4 +1,4 @@
-//! Records each call and reply in the history before any fault acts on it.
+//! Records each call and reply in the history, before any fault is applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -142,7 +142,8 @@ impl CallRecorder {
         let (ok, wrote) = (reply.is_success(), call.wrote(reply));
         let transaction = {
             let mut state = self.shared.state();
-            // Do this before recording the reply, or the caller would briefly appear idle.
+            // Mark the caller as working before recording the reply, or it would briefly appear
+            // idle.
             state.activity.record_work(call);
             let before = state
                 .journal

@@ -1,7 +1,7 @@
 //! Kills one child of a process, as the kernel does when memory runs out.
 //!
-//! The victim is the child that owns the held call's connection. The proxies stop forwarding its
-//! traffic before it is killed, and the call is dropped only after the child has exited. The other
+//! The killed child is the one that made the call. First, the proxies stop forwarding that child's
+//! traffic. Then the child is killed, and its call is dropped after it has exited. The other
 //! children keep running.
 
 use std::sync::Arc;
@@ -92,10 +92,11 @@ impl ChildKiller {
         Ok(evidence)
     }
 
-    /// Returns the child's own deliveries to their queue once its connections have closed. The
-    /// parent keeps its deliveries.
+    /// Waits for the killed child's connections to close, then returns its in-flight messages to
+    /// their queue. The parent keeps its own messages.
     async fn clean_up_child(self, call: Call, owner: Incarnation, connections: Vec<ConnectionId>) {
-        // A child killed during a receive may have passed its earlier messages to other children.
+        // A child that receives messages may hand them to other children. If it was killed during a
+        // receive, requeue only the messages from that receive.
         let is_receive = self.shared.state().activity.is_receive(&call);
         self.outages.wait_until_all_usable().await;
         let closed = self.shared.wait_until(|| {

@@ -1,14 +1,15 @@
 //! Applies the faults that a call has triggered.
 //!
-//! All faults that trigger at one point act in a fixed order, regardless of the order of arming:
+//! If several faults trigger at the same point, they always act in this order:
 //!
 //! ```text
 //! redelivery ─▶ pause ─▶ signals (SIGKILL last) ─▶ delay ─▶ hold ─▶ disposition of the call
 //! ```
 //!
-//! A call has only one *disposition*: it is dropped, answered by the harness, duplicated or
-//! modified. The fault that was armed first decides it. A later fault is unconfirmed unless it asks
-//! for the same disposition. A fault is also unconfirmed if the call ends before its turn.
+//! The *disposition* is what finally happens to the call: it is dropped, answered by the harness,
+//! duplicated or modified. A call can have only one disposition, so the fault that was added first
+//! wins. Later faults are confirmed only if they ask for the same disposition. A fault also stays
+//! unconfirmed if the call ends before the fault can act.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -133,7 +134,7 @@ impl FaultEffects {
         self.shared.history().wake_watchers();
     }
 
-    /// Delays a call by the longest of the delays, because each delay is a minimum.
+    /// Delays a call. Each delay is a minimum, so waiting for the longest one satisfies them all.
     async fn delay(
         &self,
         call: &Call,
@@ -223,7 +224,7 @@ impl FaultEffects {
             .as_ref()
             .map(|disposition| &disposition.injection.decision);
         let injected = match (effect, decision) {
-            // The harness makes this call itself, whatever happens to the original call.
+            // The harness sends the repeated request itself, whatever happens to the original call.
             (Effect::Replay(delay), _)
                 if call.request.inner().repeater() == Some(Repeater::Engine) =>
             {

@@ -1,6 +1,7 @@
 //! Records the outcome of each fault.
 //!
-//! A fault is *confirmed* when its effect is observed, at most once per trigger.
+//! A fault is *confirmed* when the harness sees it take effect. Each time a fault triggers, it can
+//! be confirmed at most once.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -127,7 +128,7 @@ impl FaultLog {
         self.record_outcome_for_all(faults.unwrap_or_default(), &result);
     }
 
-    /// Returns the stages of the required faults that were never triggered.
+    /// Returns the stages at which a non-optional fault is still waiting to trigger.
     pub(crate) fn awaited_stages(&self) -> Vec<StageName> {
         let state = self.shared.state();
         let stages =
@@ -148,7 +149,7 @@ impl FaultLog {
         missing.peek().is_some() && missing.all(|(armed, _)| armed.fault.optional)
     }
 
-    /// Returns whether a required fault has not been triggered yet.
+    /// Returns whether a non-optional fault has not been triggered yet.
     pub(crate) fn has_untriggered_fault(&self) -> bool {
         self.shared.state().untriggered_faults().next().is_some()
     }

@@ -1,11 +1,11 @@
 //! Arms, activates and ends faults.
 //!
-//! A fault is activated by its trigger. It is ended by its `until` condition, by a step, or by the
-//! end of the rehearsal.
+//! *Arming* a fault registers it. The fault becomes active when its trigger fires. It ends when its
+//! `until` condition is met, when a step ends it, or when the rehearsal ends.
 //!
-//! If a fault is armed during startup, its timer starts when the system is ready or when the fault
-//! first acts. The timer cannot always wait for readiness, because the fault itself may keep the
-//! system from becoming ready.
+//! Time-based triggers normally start counting once the system is ready. However, a fault can
+//! prevent the system from becoming ready. Its timer therefore also starts as soon as the fault
+//! affects a call.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -75,8 +75,8 @@ impl FaultSchedule {
         fault
     }
 
-    /// Returns the side of a call that a fault acts on. A checkpoint has no call, so it has no
-    /// side.
+    /// Returns whether a fault acts before or after a call. Returns `None` if the fault acts
+    /// whenever its stage is reached, as it does at a checkpoint.
     fn side_of(&self, fault: &Fault) -> Option<Side> {
         let stage = match &fault.scope.point {
             _ if fault.effect == Effect::KeepPolling => return None,
@@ -95,7 +95,7 @@ impl FaultSchedule {
         }
     }
 
-    /// Arms a fault. It is active on return unless it waits for a trigger.
+    /// Arms a fault, and activates it immediately unless it has a trigger.
     pub(crate) async fn inject(&self, fault: Fault) -> FaultId {
         let is_immediate = fault.trigger.is_none();
         let id = self.arm(fault);
@@ -108,7 +108,8 @@ impl FaultSchedule {
         id
     }
 
-    /// Activates a fault and returns it, unless it is already active or has ended.
+    /// Activates a fault and returns it. Returns `None` if the fault is already active or has
+    /// ended.
     fn activate(&self, id: FaultId) -> Option<Fault> {
         let mut state = self.shared.state();
         let armed = state.faults.get(id);
@@ -129,8 +130,8 @@ impl FaultSchedule {
         }
     }
 
-    /// Ends a fault without waiting for its dependency. Returns the fault unless it had already
-    /// ended.
+    /// Ends a fault and returns it, without waiting for the dependency to recover. Returns `None`
+    /// if the fault had already ended.
     pub(super) fn deactivate(&self, id: FaultId) -> Option<Fault> {
         let mut state = self.shared.state();
         let armed = state.faults.get(id);
@@ -186,7 +187,7 @@ impl FaultSchedule {
         self.deactivate_all(|fault| !fault.is_continuous());
     }
 
-    /// Ends the outages of one dependency, or of all if `None`. Returns the number of outages.
+    /// Ends the outages of `dependency`, or all outages if it is `None`. Returns how many ended.
     pub(crate) async fn end_outages(&self, dependency: Option<&DependencyName>) -> usize {
         let ids = self.unfinished(|fault| {
             let target = fault.outage().map(|calls| &calls.dependency);
@@ -206,8 +207,9 @@ impl FaultSchedule {
         }
     }
 
-    /// Starts or ends the faults that wait for a stage hit, before the call continues. `late` means
-    /// that the hit was recorded earlier and has only now been correlated.
+    /// Starts or ends the faults that are waiting for `stage` to be reached. This happens before
+    /// the call continues, unless `late` is true. In that case the stage was reached earlier, and
+    /// its message has only now been identified.
     pub(super) async fn advance_by_stage(
         &self,
         stage: &StageName,
@@ -240,7 +242,7 @@ impl FaultSchedule {
         }
     }
 
-    /// Returns the observed value of a total, or `None` if this stage does not change it.
+    /// Returns the observed value of `total`, or `None` if `stage` does not add to that total.
     fn observed_total(&self, total: &str, label: Option<&str>, stage: &StageName) -> Option<i64> {
         let manifest = &**self.shared.manifest();
         let observed = manifest.totals.get(total)?.observed.as_ref();

@@ -1,6 +1,6 @@
 //! Simulates a consumer that keeps polling after it was asked to stop or pause.
 //!
-//! The proxy repeats the consumer's last receive.
+//! The proxy does this by repeating the consumer's last receive call.
 
 use std::sync::Arc;
 use std::time::Duration;

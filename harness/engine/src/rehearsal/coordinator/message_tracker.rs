@@ -238,7 +238,7 @@ impl MessageTracker {
         self.shared.history().wake_watchers();
     }
 
-    /// Returns the content of the first delivery of a message.
+    /// Returns the body and attributes that `message` had when it was first delivered.
     pub(crate) fn delivered_message(&self, message: &MessageName) -> Option<DeliveredMessage> {
         self.shared
             .state()
@@ -247,7 +247,7 @@ impl MessageTracker {
             .cloned()
     }
 
-    /// Returns the body of the first delivery of a message.
+    /// Returns the body that `message` had when it was first delivered.
     pub(crate) fn delivered_body(&self, message: &MessageName) -> Option<String> {
         Some(
             self.shared
@@ -259,7 +259,7 @@ impl MessageTracker {
         )
     }
 
-    /// Learns the job ID from the reply to a submission, before the client gets it.
+    /// Reads the job ID from the reply to a submission, before the reply reaches the client.
     pub(super) fn learn_job_id(&self, call: &Call, reply: &Reply) {
         if call.caller != Caller::Client {
             return;
@@ -292,7 +292,7 @@ impl MessageTracker {
         }
     }
 
-    /// Learns and records an ID of a message.
+    /// Records that `id` identifies `message`.
     pub(super) fn learn_alias(&self, id: &str, message: &MessageName) {
         let mut state = self.shared.state();
         if state.correlator.learn(id, message) {
@@ -304,7 +304,8 @@ impl MessageTracker {
         }
     }
 
-    /// Resolves the deferred records whose IDs became known. Call this after learning an ID.
+    /// Assigns messages to the events that were waiting for a newly learned ID. Call this after
+    /// learning an ID.
     pub(super) fn resolve(&self, state: &mut State) {
         let late = state.resolve();
         if let (false, Ok(runtime)) = (late.is_empty(), tokio::runtime::Handle::try_current()) {
@@ -326,7 +327,7 @@ impl MessageTracker {
             .requested_job(self.shared.manifest(), &call.dependency)
     }
 
-    /// Waits until a job can be correlated or no submission is outstanding.
+    /// Waits until the message of `job` is known, or until every submission has a reply.
     pub(super) async fn wait_for_job(&self, job: &str) {
         let none_outstanding = || !self.shared.state().journal.is_submitting();
         self.shared
@@ -336,12 +337,13 @@ impl MessageTracker {
             .await;
     }
 
-    /// Returns the only message that a job can belong to.
+    /// Returns the message that `job` belongs to, if there is only one possibility.
     pub(crate) fn infer_job_message(&self, job: &str) -> Option<MessageName> {
         self.shared.state().correlator.infer_job_message(job)
     }
 
-    /// Defers a record until its IDs are known, and returns the record's number.
+    /// Postpones correlating an event until one of its IDs is known. Returns the number of the
+    /// deferred record.
     pub(super) fn defer(
         &self,
         open: PendingCorrelation,
@@ -363,7 +365,8 @@ impl MessageTracker {
             .report_uncorrelated_traffic(self.shared.queues());
     }
 
-    /// Records an ambiguous observation for each fault decision that depends on an unresolved ID.
+    /// Records an ambiguous observation for each fault that needed a job ID that never became
+    /// known.
     pub(crate) fn report_unresolved_faults(&self) {
         self.shared.state().correlator.report_unresolved_faults();
     }

@@ -1,7 +1,7 @@
 //! Decides what happens to each call. The proxies consult the coordinator through [`Interceptor`].
 //!
-//! The coordinator only dispatches. Each task belongs to a component in its own file, and the
-//! components share their state through [`shared`]. A call goes through them in this order:
+//! The coordinator itself only passes each call to its components. Each component has its own file,
+//! and they share their state through [`shared`]. A call goes through the components in this order:
 //!
 //! ```text
 //! proxy ─▶ call_recorder ─▶ triggers ─▶ stage_recorder ─▶ fault_effects ─▶ outage_filter ─▶ proxy
@@ -162,7 +162,8 @@ impl Coordinator {
         }))
     }
 
-    /// Sets the injector. The caller must keep it alive for as long as faults should act.
+    /// Sets the [`Injector`], which sends signals and requeues messages. Faults act only while the
+    /// caller keeps the injector alive.
     pub(crate) fn set_injector(&self, injector: &Arc<dyn Injector>) {
         self.0.shared.set_injector(injector);
     }
@@ -239,8 +240,8 @@ impl Coordinator {
         &self.0.pending_work
     }
 
-    /// Decides what happens to a request. The faults that it triggers act first. If they let it
-    /// through, the active outages apply.
+    /// Decides what happens to a request. The faults that the request triggers act first. If they
+    /// let the request through, the active outages are applied next.
     async fn decide_before(&self, call: &Call, messages: &BTreeSet<MessageName>) -> RequestAction {
         if self.0.shared.is_exiting(&call.caller) {
             let description = "dropped because the caller is exiting";
@@ -307,7 +308,7 @@ impl Coordinator {
         }
         let matched = self.0.triggers.match_call(call, Some(reply));
         if !deliverable || self.0.shared.is_exiting(&call.caller) {
-            // The caller is gone, but the call took effect, so its stage hits still count.
+            // The caller is gone, but the call took effect, so it still reached its stages.
             self.0.stages.record_hits(call, matched.hits).await;
             return ReplyAction::Disconnect(CloseMode::Close);
         }
@@ -342,7 +343,7 @@ impl Coordinator {
             },
         }
         if !matches!(decision, ReplyAction::Deliver) {
-            // The deliveries in a lost reply have no owner.
+            // The consumer never sees the messages in a lost reply, so return them to the queue.
             self.0
                 .redelivery
                 .requeue(self.0.redelivery.orphan_lost_deliveries(call, reply));
@@ -350,8 +351,8 @@ impl Coordinator {
         decision
     }
 
-    /// Records the stage hits of a call and applies the faults that it triggers. The call counts as
-    /// held until this returns or the caller exits.
+    /// Records the stages that a call reached and applies the faults that it triggers. The call is
+    /// marked as held until this function returns or the caller exits.
     async fn hold(&self, call: &Call, side: Side, matched: Matched) -> Option<Disposition> {
         if matched.hits.is_empty() && matched.targets.is_empty() {
             return None;
@@ -548,8 +549,9 @@ impl Interceptor for Coordinator {
     }
 }
 
-/// A weak handle to the coordinator, set once the coordinator exists. Stub services report to the
-/// coordinator but start before it, and they must not keep it alive.
+/// A weak handle to the coordinator that is filled in later. Stub services need this handle because
+/// they start before the coordinator exists. It is weak so that they do not keep the coordinator
+/// alive.
 #[derive(Clone, Default)]
 pub(crate) struct CoordinatorSlot(Arc<OnceLock<Weak<CoordinatorInner>>>);
 

@@ -51,8 +51,8 @@ impl OutageFilter {
         (!is_allowed).then_some(outage)
     }
 
-    /// Applies the active outages to a request. If one outage holds the request, the others are
-    /// checked again when it ends.
+    /// Applies the active outages to a request. If one outage holds the request, the other outages
+    /// are checked again after that outage ends.
     pub(super) async fn filter_request(
         &self,
         call: &Call,
@@ -104,7 +104,7 @@ impl OutageFilter {
         RequestAction::Forward
     }
 
-    /// Applies the outage that matched a call to its reply.
+    /// Applies an outage to a reply, if the outage matched the request.
     pub(super) async fn filter_reply(&self, call: &Call) -> ReplyAction {
         let Some((id, effect)) = self.shared.state().interventions.take_reply_outage(call.id)
         else {
@@ -157,7 +157,8 @@ impl OutageFilter {
         self.shared.wait_until(|| has_ended().then_some(())).await;
     }
 
-    /// Records what an outage did to a call, and ends the outage if it has reached its call limit.
+    /// Records what an outage did to a call. Ends the outage if it was limited to a number of calls
+    /// and this was the last one.
     fn record_affected_call(
         &self,
         id: FaultId,

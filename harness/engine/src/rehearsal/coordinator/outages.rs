@@ -31,8 +31,8 @@ impl Outages {
         self.shared.state().connections.add_server(name, server);
     }
 
-    /// Registers the proxy listener between a process and a dependency, and applies the active
-    /// outages to it.
+    /// Registers the listener of the proxy between a process and a dependency. Any active outage is
+    /// applied to the listener immediately.
     pub(crate) async fn attach(
         &self,
         incarnation: &Incarnation,
@@ -107,7 +107,7 @@ impl Outages {
         }
     }
 
-    /// Probes again each outage that refuses connections and has not been confirmed yet.
+    /// Retries [`Self::probe_refusal`] for each unconfirmed outage that refuses connections.
     async fn probe_refusals(&self) {
         let unconfirmed: Vec<(FaultId, CallFilter)> = {
             let state = self.shared.state();
@@ -125,8 +125,9 @@ impl Outages {
         }
     }
 
-    /// Confirms an outage by connecting to each listener, because a proxy never sees a connection
-    /// that the kernel refuses.
+    /// Confirms that an outage refuses connections by trying to connect to each listener. The proxy
+    /// cannot confirm this itself, because the kernel refuses a connection before the proxy sees
+    /// it.
     async fn probe_refusal(&self, id: FaultId, calls: &CallFilter) {
         let listeners = self.shared.state().connections.listeners_for(calls);
         for (address, _) in listeners {
@@ -183,7 +184,7 @@ impl Outages {
         active.map(|(armed, _)| armed.fault.to_string()).collect()
     }
 
-    /// Returns whether there is an active outage that only a step can end.
+    /// Returns whether any active outage will last until a scenario step ends it.
     pub(crate) fn has_indefinite_outage(&self) -> bool {
         !self
             .shared

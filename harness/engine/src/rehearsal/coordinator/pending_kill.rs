@@ -1,9 +1,9 @@
 //! Sends signals to the process that made a call, and guarantees that a triggered kill completes.
 //!
-//! All proxies of a process share a *gate*, and they forward nothing once it is closed. The gate
-//! closes under the same lock that records the trigger of a kill, so no byte from the process gets
-//! through after the trigger. A process with a closed gate cannot continue, so [`PendingKill`]
-//! sends the signal even if its task is canceled.
+//! All proxies of a process share a *gate*. Once the gate is closed, they forward nothing. When a
+//! kill triggers, the harness closes the gate and records the trigger under one lock, so no more
+//! bytes from the process get through. The process would then hang forever unless it is killed.
+//! [`PendingKill`] therefore sends the signal even if its task is canceled.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -119,8 +119,8 @@ impl Signals {
         }
     }
 
-    /// Closes the gate of a process that a fault will kill. Call this while holding the lock,
-    /// before recording the trigger.
+    /// Closes the gate of a process that a fault will kill. Call this while holding the state lock,
+    /// and before recording the trigger.
     pub(super) fn prepare_kill(
         &self,
         state: &mut State,

@@ -1,7 +1,10 @@
 //! Finds the work that keeps the system from being idle, based on the observed calls.
 //!
-//! Queue lengths and backlogs are not included, because `IdleWaiter` queries them. See
-//! [`activity`](crate::rehearsal::tracking::activity) for the meaning of *effect*.
+//! Queue lengths are not included, because `IdleWaiter` queries them.
+//!
+//! An *effect* is anything that changes the state of a message: a queue operation, a write or
+//! reaching a stage. A *timer* is a periodic task under `background` in the manifest, and a *tick*
+//! is one run of that task.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -83,7 +86,7 @@ impl PendingWorkTracker {
         reasons
     }
 
-    /// Returns the invisible deliveries that a reason refers to.
+    /// Returns the deliveries that `reason` refers to and that the queue is hiding from consumers.
     pub(crate) fn invisible_deliveries(&self, reason: &Reason) -> Vec<Delivery> {
         let state = self.shared.state();
         match reason {
@@ -130,7 +133,7 @@ impl PendingWorkTracker {
                 if is_pushed && latest.is_some() {
                     continue;
                 }
-                // An undeclared consumer is not required to poll repeatedly.
+                // If the manifest does not declare this consumer, it may have polled only once.
                 if !is_declared && Self::has_been_idle(state, incarnation, CONSUMER_IDLE_AFTER) {
                     continue;
                 }
@@ -152,8 +155,9 @@ impl PendingWorkTracker {
         known.is_some_and(|known| known.protocol.receive_mode() == Some(ReceiveMode::Claimed))
     }
 
-    /// Returns each queue with a long poll that began before its consumer's last effect, along with
-    /// that effect's sequence number. The consumer does not poll again until that poll times out.
+    /// Finds the long polls that began before their consumer's last effect. The consumer will not
+    /// poll again until such a poll times out. Returns the dependency, the queue and the sequence
+    /// number of the effect for each poll.
     pub(crate) fn stale_polls(&self) -> BTreeSet<(DependencyName, String, u64)> {
         let state = self.shared.state();
         let mut polls = BTreeSet::new();
@@ -202,8 +206,8 @@ impl PendingWorkTracker {
         }
     }
 
-    /// Returns whether a process has no open transaction and has done nothing but poll for
-    /// `duration`.
+    /// Returns whether a process has only polled for the last `duration` and has no open
+    /// transaction.
     pub(crate) fn is_idle_for(&self, incarnation: &Incarnation, duration: Duration) -> bool {
         Self::has_been_idle(&self.shared.state(), incarnation, duration)
     }
@@ -214,7 +218,8 @@ impl PendingWorkTracker {
         !Self::has_open_work(state, &caller) && last.is_none_or(|last| last.elapsed() >= duration)
     }
 
-    /// Returns whether a caller has an open transaction, or an open call other than a receive.
+    /// Returns whether a caller has an open transaction or is waiting for a reply. Receive calls
+    /// are ignored.
     fn has_open_work(state: &State, caller: &Caller) -> bool {
         let is_work = |(call, owner): (CallId, &Caller)| {
             owner == caller && !state.activity.is_latest_receive(call)
@@ -229,8 +234,8 @@ impl PendingWorkTracker {
                 .open_calls(|open| open.has_transaction(caller) || open.all().any(is_work))
     }
 
-    /// Returns whether a timer has completed a tick call since the last effect and has no open
-    /// work.
+    /// Returns whether a timer has ticked since the last effect, and its process has no unfinished
+    /// call or transaction.
     pub(crate) fn has_ticked(&self, timer: usize, incarnation: &Incarnation) -> bool {
         let state = self.shared.state();
         let caller = Caller::Process(incarnation.clone());
@@ -249,7 +254,7 @@ impl PendingWorkTracker {
         state.interventions.holds_role(role) || stopped.any(|owner| owner.role == *role)
     }
 
-    /// Returns whether a role is connected to a dependency with an outage that only a step can end.
+    /// Returns whether a role uses a dependency that is down until a scenario step ends the outage.
     pub(crate) fn is_blocked_by_outage(&self, role: &RoleName) -> bool {
         let state = self.shared.state();
         let down = state.faults.indefinite_outages(Some(role));
@@ -291,13 +296,14 @@ impl PendingWorkTracker {
         })
     }
 
-    /// Returns the queues that need a consumer and have neither a declared nor an observed one.
+    /// Returns the queues that need a consumer but have none, either in the manifest or in the
+    /// traffic.
     pub(crate) fn without_consumer(&self) -> Vec<QueueRef> {
         self.shared.state().consumers.without_consumer()
     }
 
-    /// Records an ambiguous observation wherever the traffic contradicts the manifest. Returns
-    /// warnings about the facts that were inferred because the manifest omits them.
+    /// Records an ambiguous observation wherever the traffic contradicts the manifest. Returns a
+    /// warning for each setting that the harness had to infer from the traffic.
     pub(crate) fn check_consumers(&self) -> Vec<String> {
         let state = self.shared.state();
         let (mut inferred, ambiguities) = state.consumers.compare_with_manifest();

@@ -1,4 +1,4 @@
-//! Records the sends, deliveries, deletions and visibility changes that queue replies confirm.
+//! Records the sends, deliveries, deletions and visibility changes that a queue has confirmed.
 
 use std::sync::Arc;
 
@@ -26,8 +26,8 @@ impl QueueRecorder {
         Self { shared, messages }
     }
 
-    /// Records the effect of a queue call and learns its IDs. Returns the delivery if no live
-    /// process received it.
+    /// Records what a queue call did and learns the IDs in it. If the call delivered a message that
+    /// no live process received, returns that delivery.
     pub(super) fn apply_queue_effect(
         &self,
         call: &Call,
@@ -223,7 +223,8 @@ struct QueueMessage {
     item: serde_json::Value,
 }
 
-/// The IDs that may correlate an entry later, if its message is not known yet.
+/// The IDs that may later identify the message of a history entry. `None` if the message is already
+/// known.
 type PendingIds = Option<(Vec<IdCandidate>, RecordKind)>;
 
 fn deleted_event(
@@ -273,7 +274,7 @@ fn visibility_event(
     (event, pending)
 }
 
-/// Returns the IDs to wait for if a queue message has not been correlated yet.
+/// Returns the IDs that may later identify a queue message, if it is still uncorrelated.
 fn pending_ids(known: Option<&KnownDelivery>) -> PendingIds {
     let known = known.filter(|known| known.message.is_none())?;
     Some((

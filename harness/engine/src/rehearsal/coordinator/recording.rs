@@ -60,7 +60,8 @@ impl Recording {
     }
 }
 
-/// The maximum number of calls to store. This limits memory use if the system's timers never stop.
+/// The maximum number of calls to store. This limits memory use if the system keeps making
+/// background calls.
 const MAX_CALLS: usize = 20_000;
 
 /// A call with its reply.

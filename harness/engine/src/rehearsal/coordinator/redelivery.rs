@@ -21,7 +21,7 @@ impl Redelivery {
         Self { shared }
     }
 
-    /// Returns the unsettled deliveries of a message.
+    /// Returns the deliveries of `message` that have not been deleted or released.
     pub(crate) fn in_flight(&self, message: &MessageName) -> Vec<Delivery> {
         self.shared
             .state()
@@ -29,7 +29,7 @@ impl Redelivery {
             .deliveries(|all| all.unsettled_by_message(message))
     }
 
-    /// Makes deliveries visible and returns once they are.
+    /// Ends the visibility timeouts of `deliveries` and waits until they are visible.
     pub(crate) async fn expire_now(&self, deliveries: Vec<Delivery>) -> Result<(), ExpireError> {
         if deliveries.is_empty() {
             return Err(ExpireError::NotInFlight);
@@ -66,7 +66,7 @@ impl Redelivery {
         }
     }
 
-    /// Marks the deliveries in a lost reply as having no owner, and returns them.
+    /// Returns the deliveries in a lost reply, and records that no process owns them.
     pub(super) fn orphan_lost_deliveries(&self, call: &Call, reply: &Reply) -> Vec<Delivery> {
         let state = self.shared.state();
         let is_alive = call
@@ -74,7 +74,8 @@ impl Redelivery {
             .incarnation()
             .is_some_and(|caller| state.lifecycles.contains(caller));
         if !is_alive {
-            // The deliveries of an exited process are released when it is drained.
+            // If the process has exited, its deliveries are released once its connections have
+            // closed.
             return Vec::new();
         }
         let mut orphans = Vec::new();
@@ -118,7 +119,7 @@ pub enum ExpireError {
 }
 
 impl ExpireError {
-    /// Describes the error for a message or queue message.
+    /// Describes the error. `subject` names the message or queue message.
     pub fn describe(&self, subject: &impl std::fmt::Display) -> String {
         match self {
             Self::NotInFlight => format!("{subject} is not in flight"),

@@ -1,7 +1,8 @@
 //! The state that the coordinator's components share, and the one lock that guards it.
 //!
-//! There is one lock because some decisions span several components. For example, a kill counts the
-//! hit, closes the process's gate and records the trigger, and no other call may run in between.
+//! There is one lock because some decisions span several components. For example, a kill updates
+//! the fault's counter, blocks the process's traffic and records the trigger. No other call may run
+//! between these steps.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
@@ -44,7 +45,8 @@ pub(crate) trait Injector: Send + Sync {
     /// Makes deliveries that have no owner visible immediately.
     fn expire(&self, orphans: Vec<Delivery>) -> BoxFuture<'static, ()>;
 
-    /// Takes deliveries from their owners, even in real-time mode. Returns the number made visible.
+    /// Takes deliveries away from their consumers, even with `--real-time`. Returns how many became
+    /// visible.
     fn force_visible(&self, deliveries: Vec<Delivery>) -> BoxFuture<'static, usize>;
 
     /// Repeats a request to a dependency after a delay, bypassing the proxies.
@@ -71,7 +73,7 @@ impl State {
         self.activity.forget(incarnation);
     }
 
-    /// Resolves the deferred records whose IDs became known.
+    /// Assigns messages to the events that were waiting for a newly learned ID.
     pub(super) fn resolve(&mut self) -> Vec<LateHit> {
         self.correlator.resolve(
             &mut self.terminal_stages,
@@ -85,13 +87,13 @@ impl State {
         self.connections.set_refusals(&self.faults)
     }
 
-    /// Returns the faults that trigger on each hit, with their progress.
+    /// Returns all faults except outages and partitions, with their progress.
     pub(super) fn per_hit_faults(&self) -> impl Iterator<Item = (&ArmedFault, FaultCounts)> {
         let faults = self.faults.per_hit();
         faults.map(|armed| (armed, self.journal.fault_progress(armed.id)))
     }
 
-    /// Returns the required faults that were never triggered.
+    /// Returns the non-optional faults that were never triggered.
     pub(super) fn untriggered_faults(&self) -> impl Iterator<Item = &ArmedFault> {
         self.per_hit_faults()
             .filter(|(armed, progress)| progress.triggered == 0 && !armed.fault.optional)

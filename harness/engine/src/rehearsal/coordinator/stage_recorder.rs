@@ -1,4 +1,4 @@
-//! Records stage hits, each with the message that it belongs to.
+//! Records that a message has reached a stage. Each such event is called a *stage hit*.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,7 +39,8 @@ impl StageRecorder {
         }
     }
 
-    /// Returns the stage hit for a checkpoint request, or an error if it names no valid stage.
+    /// Returns the stage hit that a checkpoint request reports. Fails if the request names no valid
+    /// stage.
     pub(super) fn checkpoint(&self, call: &Call) -> Result<Vec<StageHit>, String> {
         let (Some(announcement), Some(incarnation)) =
             (announcement(call), call.caller.incarnation())
@@ -227,13 +228,13 @@ impl StageRecorder {
     }
 }
 
-/// The correlation of one stage hit.
+/// The message that a stage hit belongs to, as far as it is known.
 #[derive(Debug)]
 pub(super) struct HitAttribution {
     pub(super) message: Option<MessageName>,
     /// The message that the hit probably belongs to, while its job ID is still unknown.
     pub(super) presumed: Option<MessageName>,
-    /// The number of the deferred record.
+    /// The number of the deferred record, if the hit is still waiting for an ID.
     pub(super) deferred: Option<u64>,
 }
 

@@ -1,5 +1,7 @@
-//! Collects every call in normalized form, for `rehearse explore` and for faults that target a
-//! call.
+//! Collects every call in normalized form. The resulting list is called the *survey*.
+//!
+//! `rehearse explore` uses the survey to find crash points. It also explains why a fault never
+//! matched a call.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -126,8 +128,8 @@ impl Survey {
         call.caller.incarnation().cloned()
     }
 
-    /// Records each call fault that never triggered as unconfirmed. The reason lists the most
-    /// similar calls.
+    /// Finds the faults whose call never happened and records them as unconfirmed. The reason lists
+    /// the most similar calls.
     pub(crate) fn report_untriggered_faults(&self) {
         let entries = self.entries().clone().unwrap_or_default();
         let untriggered: Vec<_> = {
@@ -190,12 +192,12 @@ pub struct SurveyedCall {
     pub normalized: NormalizedCall,
     /// The messages that the request identifies.
     pub before: Vec<MessageName>,
-    /// The messages that the call identifies once its reply is known. `None` if it had no effect.
+    /// The messages that the request and reply identify together. `None` if the call had no effect.
     pub after: Option<Vec<MessageName>>,
     /// Whether the call made a durable change.
     pub durable: bool,
-    /// Whether the messages were identified by an ID in the call, rather than by the caller's
-    /// in-flight delivery.
+    /// Whether an ID in the call identified the messages. If false, they were inferred from the
+    /// message that the caller had in flight.
     pub has_id: bool,
 }
 
@@ -220,7 +222,7 @@ struct StoredCall {
     durable: bool,
 }
 
-/// The evidence for correlating a call.
+/// The data that is needed to correlate a call.
 #[derive(Clone, Debug)]
 struct CorrelationInput {
     subjects: Vec<Subject>,
@@ -233,7 +235,7 @@ pub(super) fn is_checkpoint(dependency: &DependencyName) -> bool {
     dependency.as_str() == checkpoint::DEPENDENCY
 }
 
-/// Returns the announcement in a call to the checkpoint URL.
+/// Returns the parsed checkpoint request, if the call is one.
 pub(super) fn announcement(call: &Call) -> Option<Announcement> {
     is_checkpoint(&call.dependency).then(|| call.request.inner().announcement())?
 }

@@ -1,5 +1,8 @@
-//! Matches a call against the stages and the armed faults, once before it is forwarded and once
-//! with its reply.
+//! Finds the stages that a call reaches and the faults that it triggers.
+//!
+//! Each call is matched twice: before it is forwarded, and after its reply arrives. [`Side`] says
+//! which of the two is meant. A *hit* occurs when a call reaches a point that a fault can target. A
+//! [`Subject`] is one row or batch entry of a call.
 
 use std::fmt;
 use std::sync::Arc;
@@ -78,7 +81,7 @@ impl Triggers {
         Matched { hits, targets }
     }
 
-    /// Returns the normalized call and its subjects if a fault targets such calls at this side.
+    /// Returns the normalized call and its subjects, if any fault targets the call at `side`.
     fn targeted_call(&self, call: &Call, side: Side, reply: Option<&Reply>) -> Option<Target> {
         let normalized = call.normalize(self.shared.manifest(), self.shared.queues());
         let is_targeted = self.shared.state().faults.waiting_for_hits().any(|armed| {
@@ -130,8 +133,8 @@ impl Triggers {
                 for subject in &subjects {
                     let is_unrelated = self.shared.state().correlator.is_unrelated(subject);
                     triggered.extend(if is_unrelated {
-                        // The call belongs to no message, so only faults for any message can
-                        // trigger.
+                        // The call belongs to no message, so it cannot trigger a fault that targets
+                        // specific messages.
                         self.trigger(call, hit_point, side, None).0
                     } else {
                         let correlation = self.shared.state().correlator.correlate(call, subject);
@@ -175,9 +178,8 @@ impl Triggers {
         each.collect()
     }
 
-    /// Triggers the faults for one hit, even if its message is only provisional. Pass `None` as
-    /// `side` to select the faults that act when a stage is reached, on whichever side it is bound
-    /// to.
+    /// Triggers the faults for one hit, even if the hit's message is only a guess. If `side` is
+    /// `None`, selects the faults that act whenever their stage is reached.
     pub(super) fn trigger_for(
         &self,
         call: &Call,
@@ -196,8 +198,8 @@ impl Triggers {
         let message = attribution
             .message
             .or_else(|| self.shared.state().correlator.resolved(deferred));
-        // An API that crashes during a request never returns the job ID, so a presumption about its
-        // own submission cannot be confirmed later. Treat it as certain.
+        // If the API crashes during a submission, it never returns the job ID. The presumed message
+        // could then never be confirmed, so treat it as certain.
         let caller = call.caller.incarnation().map(|caller| &caller.role);
         let is_api = caller.is_some() && caller == self.shared.manifest().messages.submit.role();
         let is_submitted = |it: &MessageName| {
@@ -230,8 +232,8 @@ impl Triggers {
         triggered
     }
 
-    /// Returns the faults that a hit triggers, and those that stay undecided because the hit's
-    /// message is unknown.
+    /// Returns two lists: the faults that a hit triggers, and the faults that cannot be decided
+    /// because the hit's message is unknown.
     pub(super) fn trigger(
         &self,
         call: &Call,
@@ -285,23 +287,23 @@ impl Triggers {
     }
 }
 
-/// The result of matching one side of a call.
+/// The stages and fault targets that a request or reply matched.
 #[derive(Default)]
 pub(super) struct Matched {
-    /// The hits of the stages that are bound to this side of the call.
+    /// The stages that the request or reply reached.
     pub(super) hits: Vec<StageHit>,
     pub(super) targets: Vec<Target>,
 }
 
 /// A property of a call that an armed fault waits for.
 pub(super) enum Target {
-    /// The call is bound to this stage, at either side.
+    /// The call defines this stage, which may lie before or after the call.
     Stage(StageHit),
     Call(NormalizedCall, Vec<Subject>),
     Submission,
 }
 
-/// The targets of the armed faults at one side of a caller's calls.
+/// The points that active faults are waiting for, for one caller and one [`Side`].
 #[derive(Default)]
 struct Awaited {
     stages: Vec<StageName>,
@@ -376,7 +378,7 @@ impl fmt::Display for HitPoint<'_> {
     }
 }
 
-/// Returns whether a fault waits for the message of a hit, or `None` if that is unknown.
+/// Returns whether `fault` targets `message`, or `None` if that cannot be determined yet.
 fn is_targeted(
     state: &mut State,
     fault: FaultId,
@@ -399,8 +401,8 @@ fn is_targeted(
     }
 }
 
-/// Returns the caller's deliveries of a message. If it has none, returns all unsettled deliveries
-/// of that message.
+/// Returns the caller's in-flight deliveries of `message`. If the caller has none, returns those of
+/// all processes.
 fn in_flight(state: &State, call: &Call, message: Option<&MessageName>) -> Vec<Delivery> {
     let Some(message) = message else {
         return Vec::new();

@@ -44,7 +44,7 @@ impl Aliases {
             .collect()
     }
 
-    /// Returns the messages that any of these whole values identify.
+    /// Returns the messages whose IDs are exactly equal to any of `values`.
     pub(super) fn messages_of_values<'a>(
         &self,
         values: impl IntoIterator<Item = &'a String>,
@@ -56,14 +56,15 @@ impl Aliases {
             .collect()
     }
 
-    /// Returns whether a candidate is a whole value that is a known ID.
+    /// Returns whether `candidate` is exactly a known ID.
     pub(super) fn knows(&self, candidate: &IdCandidate) -> bool {
         candidate
             .as_exact()
             .is_some_and(|id| self.known.contains_key(id))
     }
 
-    /// Returns the messages of a subject's own IDs, or else of its inherited IDs.
+    /// Returns the messages that one row or batch entry identifies. Falls back to the IDs in the
+    /// rest of its transaction.
     pub(super) fn messages_of_subject(&self, subject: &Subject) -> BTreeSet<MessageName> {
         let own = self.messages(&subject.ids);
         if own.is_empty() {
@@ -74,11 +75,11 @@ impl Aliases {
     }
 }
 
-/// The length from which an ID is assumed not to occur in other text by chance.
+/// An ID with at least this many characters is assumed not to occur in other text by chance.
 const MIN_UNIQUE_LEN: usize = 16;
 
-/// Returns the messages that a candidate identifies, either as a whole value or by the IDs in its
-/// text.
+/// Returns the messages that `candidate` identifies. The candidate can be an ID, or a text that
+/// contains IDs.
 pub(crate) fn identified_messages<'k>(
     known: &'k BTreeMap<String, MessageName>,
     candidate: &IdCandidate,

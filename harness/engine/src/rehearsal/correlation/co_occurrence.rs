@@ -1,7 +1,7 @@
-//! Infers the message of an ID from the values that appeared with it.
+//! Guesses which message an unknown ID belongs to, based on the values that appeared next to it.
 //!
-//! Before the API returns a job ID, the ID often appears next to the name or key of its message, for
-//! example in the row that stores the job.
+//! The system often uses a job ID before the API has returned it. For example, it may insert a row
+//! that contains both the job ID and the message's key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +9,8 @@ use rehearsal_core::ids::MessageName;
 
 use super::aliases::Aliases;
 
-/// Maps each value to the message that it appeared with. `None` means that it appeared with several
-/// messages and identifies none.
+/// Maps each value to the message that it appeared with. A value maps to `None` if it appeared with
+/// several messages.
 #[derive(Debug, Default)]
 pub(crate) struct CoOccurrences(BTreeMap<String, Option<MessageName>>);
 
@@ -30,7 +30,7 @@ impl CoOccurrences {
         }
     }
 
-    /// Returns the one message in `among` that these IDs appeared with.
+    /// Returns the message in `candidates` that `ids` appeared with, if there is exactly one.
     pub(super) fn presume<'a>(
         &self,
         ids: impl IntoIterator<Item = &'a String>,

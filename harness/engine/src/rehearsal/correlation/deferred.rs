@@ -1,9 +1,11 @@
-//! Records whose message is not known yet.
+//! Holds events whose message is not known yet.
 //!
 //! The client learns a job ID from the reply to its submission. By then the job may have been sent,
-//! received and started. Such events are recorded immediately without a message, and are resolved
-//! when the ID becomes known. If a fault acted on a presumed message, the presumption is checked at
-//! that point. A presumption that is wrong or never confirmed is an ambiguous observation.
+//! received and started. Such events enter the history immediately, without a message. A *deferred
+//! record* fills in the message once the ID is known.
+//!
+//! In the meantime, a fault may act on a guess, called the *presumed* message. If the guess turns
+//! out to be wrong or is never confirmed, the harness records an ambiguous observation.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
@@ -39,7 +41,7 @@ impl Deferrals {
         self.due.pop()
     }
 
-    /// Removes a record, to be passed to `put_back` or `forget`.
+    /// Removes and returns a record. Pass the record to `put_back` or `forget` afterward.
     pub(crate) fn take(&mut self, number: u64) -> Option<DeferredRecord> {
         self.all.remove(&number)
     }
@@ -101,8 +103,8 @@ impl Deferrals {
         self.next
     }
 
-    /// Removes a finished record from the indexes, so that new IDs are not searched for in its
-    /// texts.
+    /// Removes a finished record from the indexes, so that its texts are no longer searched for new
+    /// IDs.
     pub(crate) fn forget(&mut self, number: u64, deferred: &DeferredRecord) {
         let is_last = |waiting: &mut Vec<u64>| {
             waiting.retain(|one| *one != number);
@@ -140,7 +142,7 @@ pub(crate) struct DeferredRecord {
     pub(crate) ids: Vec<IdCandidate>,
     /// Fallback IDs, used if none of `ids` is known.
     pub(crate) fallback_ids: Vec<IdCandidate>,
-    /// The provisional message of the first entry.
+    /// The message that the first entry is assumed to belong to.
     pub(crate) guessed: Option<MessageName>,
     /// The messages that `ids` have identified so far.
     pub(crate) messages: BTreeSet<MessageName>,
@@ -157,7 +159,7 @@ pub(crate) enum RecordKind {
         /// Whether the reply omits the number of rows that the statement wrote.
         rows_unknown: bool,
         job: Option<String>,
-        /// The message that was reported to the fault triggers.
+        /// The message that faults were told had reached the stage.
         reported: Option<MessageName>,
     },
     QueueMessage {
@@ -168,7 +170,7 @@ pub(crate) enum RecordKind {
     Entry,
 }
 
-/// A fault that acted on a provisionally correlated hit.
+/// A fault that acted on a call before the call's message was certain.
 #[derive(Clone, Debug)]
 pub(crate) struct ProvisionalInjection {
     pub(crate) fault: String,
@@ -179,7 +181,7 @@ pub(crate) struct ProvisionalInjection {
 }
 
 impl ProvisionalInjection {
-    /// Describes the wrong assumption if the hit turned out to belong to another message.
+    /// Returns an explanation if the call turned out to belong to a different message.
     pub(super) fn describe_if_wrong(&self, messages: &BTreeSet<MessageName>) -> Option<String> {
         if messages.is_empty() || messages.contains(&self.assumed_message) {
             return None;
@@ -195,7 +197,7 @@ impl ProvisionalInjection {
         ))
     }
 
-    /// Describes the assumption if the message was only presumed.
+    /// Returns an explanation if the message was only a guess.
     pub(super) fn describe_if_presumed(&self) -> Option<String> {
         self.presumed.then(|| {
             format!(
@@ -207,7 +209,7 @@ impl ProvisionalInjection {
     }
 }
 
-/// A fault that could not act because the message of a hit was unknown.
+/// A fault that could not act because the call's message was unknown.
 #[derive(Clone, Debug)]
 pub(crate) struct UndecidedFault {
     pub(crate) fault: FaultId,

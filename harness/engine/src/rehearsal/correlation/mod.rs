@@ -1,5 +1,7 @@
-//! Decides which message a call, a stage hit or a queue message belongs to. A call is correlated
-//! one [`Subject`] at a time, such as one row or one batch entry.
+//! Decides which message a call or a queue message belongs to.
+//!
+//! Each row or batch entry of a call is correlated separately, and is called a [`Subject`]. A *hit*
+//! is the event that a subject reaches a stage.
 //!
 //! # Order of precedence
 //!
@@ -10,23 +12,26 @@
 //! 2. **Inherited IDs.** An ID elsewhere in the same transaction is known.
 //! 3. **Sole delivery.** The calling process holds exactly one delivery, and its message is known.
 //!
-//! A job ID is *outstanding* while its client has not received it. If one is outstanding and the
-//! call has unknown IDs, the next rules give a *presumed* message. A presumed message can trigger a
-//! fault, but is not recorded as the message of the call:
+//! A job ID is *outstanding* until the client receives it. While any job ID is outstanding, an
+//! unknown ID in a call may be that job ID. The next rules then guess the message. This *presumed*
+//! message can trigger a fault, but it is not written to the history:
 //!
-//! 4. **Co-occurrence.** An unknown ID appeared earlier next to exactly one of the messages whose job
-//!    ID is outstanding. Own IDs are tried before inherited IDs and the ID of the held delivery.
+//! 4. **Co-occurrence.** An unknown ID appeared earlier next to exactly one message, and that
+//!    message's job ID is outstanding. The call's own IDs are tried first.
 //! 5. **Co-occurrence of the delivery.** The process holds one uncorrelated delivery, and rule 4
-//!    applies to the IDs that it was sent with.
-//! 6. **Elimination.** Exactly one job ID is outstanding, and the process holds either nothing or one
-//!    uncorrelated delivery.
+//!    applies to the IDs in that delivery.
+//! 6. **Elimination.** Exactly one job ID is outstanding, so it is the only candidate. The process
+//!    must hold either no delivery or one uncorrelated delivery.
 //!
-//! The results of rules 2 to 6 are provisional while a job ID is outstanding. The record is
-//! [deferred], and is corrected when one of its own IDs becomes known. A call belongs to no message
-//! if a proxy reported all its IDs as unrelated. The same is true for a hit of a global stage.
+//! The results of rules 2 to 6 are provisional while a job ID is outstanding. The harness keeps a
+//! [deferred] record, and corrects the result when one of the call's own IDs becomes known.
 //!
-//! A queue message is correlated by rule 1, or else by co-occurrence with a submission that got no
-//! reply. If neither applies, it is reported as [unattributed] when the rehearsal ends.
+//! A call belongs to no message if a proxy reported all its IDs as unrelated. A stage that is
+//! marked `global` never has a message either.
+//!
+//! A queue message is correlated by rule 1. Otherwise, it may match a submission that got no reply,
+//! by co-occurrence. If both fail, the queue message is reported as [unattributed] when the
+//! rehearsal ends.
 //!
 //! # Short IDs
 //!
@@ -102,12 +107,12 @@ pub(crate) struct PendingCorrelation {
     pub(crate) max_extra: usize,
 }
 
-/// Returns the candidates that are whole values.
+/// Returns the candidates that must match an ID exactly.
 fn exact(candidates: &[IdCandidate]) -> impl Iterator<Item = &String> {
     candidates.iter().filter_map(IdCandidate::as_exact)
 }
 
-/// Tracks the IDs of each message and correlates traffic with them.
+/// Tracks the IDs of each message and uses them to correlate traffic.
 pub(crate) struct Correlator {
     manifest: Arc<Manifest>,
     journal: Journal,
@@ -154,7 +159,7 @@ impl Correlator {
         self.aliases.messages(ids)
     }
 
-    /// Returns the messages that any of these whole values identify.
+    /// Returns the messages whose IDs are exactly equal to any of `values`.
     pub(crate) fn messages_of_values<'a>(
         &self,
         values: impl IntoIterator<Item = &'a String>,
@@ -193,7 +198,7 @@ impl Correlator {
         self.pending_puts.retain(|(_, pending)| pending != message);
     }
 
-    /// Stores the content of a message unless it was delivered before.
+    /// Stores the content of a message on its first delivery.
     pub(crate) fn record_first_delivery(
         &mut self,
         message: &MessageName,
@@ -230,7 +235,8 @@ impl Correlator {
         }
     }
 
-    /// Records an ambiguous observation for each fault decision that depends on an unresolved ID.
+    /// Records an ambiguous observation for each fault that needed a job ID that never became
+    /// known.
     pub(crate) fn report_unresolved_faults(&self) {
         for deferred in self.deferred.pending() {
             let presumptions = deferred
@@ -247,7 +253,7 @@ impl Correlator {
         }
     }
 
-    /// Correlates a part of a call, in the order of precedence at the top of this file.
+    /// Correlates one subject of a call, using the rules in the module docs.
     pub(crate) fn correlate(&self, call: &Call, subject: &Subject) -> Correlation {
         let own = self.aliases.messages(&subject.ids);
         let mut messages = self.aliases.messages_of_subject(subject);
@@ -292,7 +298,8 @@ impl Correlator {
                 .saturating_sub(messages.len().max(1)),
             Effect::Applied | Effect::Unreported(_) => usize::MAX,
         };
-        // A guess already has its own entry, so it needs no extra one.
+        // If the message is a guess, its history entry can be reassigned later. One fewer extra
+        // entry is then needed.
         let max_extra = others
             .min(ids.len())
             .saturating_sub(usize::from(guessed))
@@ -330,8 +337,8 @@ impl Correlator {
         self.correlate(call, subject)
     }
 
-    /// Returns the parts of a call that reach a stage. A part that is unrelated to all messages
-    /// reaches only global stages.
+    /// Returns the subjects that count as reaching the stage. A subject that belongs to no message
+    /// can reach only global stages.
     pub(crate) fn subjects<'p>(&self, hit: &'p StageHit) -> Vec<&'p Subject> {
         let stage = self.manifest.stages.get(&hit.stage);
         let is_global = stage.is_some_and(Stage::is_global);
@@ -342,8 +349,8 @@ impl Correlator {
             .collect()
     }
 
-    /// Returns whether a part of a call has an unrelated ID, and no ID that could identify a
-    /// message.
+    /// Returns whether a subject belongs to no message. At least one of its IDs must be marked as
+    /// unrelated, and none may identify a message.
     pub(crate) fn is_unrelated(&self, subject: &Subject) -> bool {
         let ids = || exact(&subject.ids).chain(exact(&subject.inherited));
         !self.unrelated.is_empty()
@@ -352,7 +359,7 @@ impl Correlator {
             && ids().all(|id| self.deferred.ids_of_queue_message(id).is_empty())
     }
 
-    /// Returns the only message that a job can belong to.
+    /// Returns the message that `job` belongs to, if there is only one possibility.
     pub(crate) fn infer_job_message(&self, job: &str) -> Option<MessageName> {
         if let Some(message) = self.aliases.get(job) {
             return Some(message.clone());
@@ -376,7 +383,8 @@ impl Correlator {
         }
     }
 
-    /// Assigns these IDs to a message whose submission got no reply, if they co-occurred with it.
+    /// Looks for a submission that got no reply and that appeared next to `ids`. If there is one,
+    /// assigns `ids` to its message.
     fn adopt(&mut self, ids: &[IdCandidate]) -> Option<MessageName> {
         let co_occurrences = &self.co_occurrences;
         let message = self
@@ -396,7 +404,7 @@ impl Correlator {
         Some(message)
     }
 
-    /// Applies [`Self::adopt`] to every uncorrelated queue message.
+    /// Applies [`Self::correlate_unanswered`] to every uncorrelated queue message.
     pub(crate) fn adopt_queue_messages(&mut self) {
         let records = self.deferred.pending();
         let ids: Vec<Vec<IdCandidate>> = records
@@ -408,7 +416,7 @@ impl Correlator {
         }
     }
 
-    /// Correlates a queue message. If that fails, stores it as unattributed traffic.
+    /// Correlates a queue message. If that fails, stores the queue message for the final report.
     pub(crate) fn correlate_queue_message(
         &mut self,
         call: &Call,
@@ -455,7 +463,7 @@ impl Correlator {
         );
     }
 
-    /// Records a write to a stub service whose job belongs to no message.
+    /// Records a write to a stub service that could not be correlated with a message.
     pub(crate) fn record_uncorrelated_write(
         &mut self,
         dependency: &DependencyName,
@@ -487,7 +495,8 @@ impl Correlator {
         );
     }
 
-    /// Keeps a record open until its IDs are known, and returns the record's number.
+    /// Creates a deferred record that waits for its IDs to become known. Returns the record's
+    /// number.
     pub(crate) fn defer(
         &mut self,
         pending: PendingCorrelation,
@@ -527,7 +536,7 @@ impl Correlator {
         number
     }
 
-    /// Keeps a history entry without a message open until one of these IDs is known.
+    /// Creates a deferred record that assigns a message to `entry` once one of `ids` is known.
     pub(crate) fn defer_entry(&mut self, entry: u64, ids: &[IdCandidate], kind: RecordKind) {
         self.deferred.add(DeferredRecord {
             entries: VecDeque::from([entry]),
@@ -547,7 +556,7 @@ impl Correlator {
         messages.first().cloned()
     }
 
-    /// Records faults that acted on a deferred record.
+    /// Stores the faults that acted before the message of record `number` was certain.
     pub(crate) fn record_injections(&mut self, number: u64, injections: Vec<ProvisionalInjection>) {
         let messages = self.deferred.resolution(number).cloned();
         match (messages, self.deferred.get_mut(number)) {
@@ -564,7 +573,7 @@ impl Correlator {
         }
     }
 
-    /// Records faults that could not act on a deferred record.
+    /// Stores the faults that could not act because the message of record `number` was unknown.
     pub(crate) fn record_undecided(
         &mut self,
         faults: &mut Faults,
@@ -775,7 +784,7 @@ impl Correlator {
         let message_id = match deliveries.as_slice() {
             [] => None,
             [only] if only.message.is_none() => Some(&only.message_id),
-            // The call may belong to any of the held messages.
+            // The call could belong to any message that the process holds, so do not guess.
             _ => return None,
         };
         let sent_with = message_id.map(|message_id| self.deferred.ids_of_queue_message(message_id));
@@ -787,8 +796,8 @@ impl Correlator {
         })
     }
 
-    /// Returns the message that the harness is putting on a queue with this body. Its first
-    /// delivery can come before its `MessageId` is known.
+    /// Returns the message that the harness is currently enqueuing with this body. The body is
+    /// needed because the queue can deliver the message before the harness learns its `MessageId`.
     pub(crate) fn take_pending_put(&mut self, body: &str) -> Option<MessageName> {
         let position = self
             .pending_puts

@@ -1,4 +1,4 @@
-//! Finds the known IDs in a piece of content, in a time that barely depends on the number of IDs.
+//! Finds the known IDs in a piece of content. The search stays fast even with many IDs.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -7,7 +7,7 @@ use rehearsal_core::ids::MessageName;
 
 use super::search::KnownIds;
 
-/// The cost of one prefix lookup, measured in bytes of substring search for one ID.
+/// The relative cost of one prefix lookup. A substring search costs 1 per byte and per ID.
 const LOOKUP_COST: usize = 1_000;
 
 /// Returns the known IDs that occur anywhere in `content`.
@@ -30,8 +30,9 @@ pub(crate) fn occurrences<'k>(
 
 /// Returns the known IDs that are prefixes of `text`.
 ///
-/// A prefix sorts at or before the text, and is also a prefix of every key between the two. The
-/// search can therefore shorten the text to its common prefix with the preceding key.
+/// The search finds the last key that sorts at or before `text`. Every known prefix of `text` must
+/// also be a prefix of that key. The search therefore shortens `text` to the part that it shares
+/// with the key, and repeats.
 fn prefixes<'k>(known: &'k KnownIds, mut text: &str) -> Vec<(&'k String, &'k MessageName)> {
     let mut found = Vec::new();
     while !text.is_empty() {

@@ -54,7 +54,7 @@ pub fn find(known: &KnownIds, root: &Root, content: &[u8]) -> Vec<IdMatch> {
     search.matches
 }
 
-/// Returns one match per selector, ordered by the number of messages that the selector identifies.
+/// Returns one match per selector, starting with the selector that identifies the most messages.
 /// Inexact matches are returned only if no match is exact.
 pub fn rank(matches: Vec<IdMatch>) -> Vec<IdMatch> {
     let exact = matches.iter().any(|found| found.exact);
@@ -144,7 +144,8 @@ impl Search<'_> {
         });
     }
 
-    /// Runs `f`, first adding the `$` path that a body pipeline must start with.
+    /// Runs `f`. A pipeline for a body must start with the path `$`, so this adds `$` if it is
+    /// missing.
     fn with_root(
         &mut self,
         pipeline: &mut Vec<PipelineStep>,
@@ -252,7 +253,8 @@ impl Search<'_> {
     }
 }
 
-/// Decodes base64 if the result looks like real data. Ordinary words are valid base64 too.
+/// Decodes base64, but only if the result looks like real data. The check is needed because
+/// ordinary words are valid base64 too.
 pub(super) fn decode_likely_base64(text: &str) -> Option<Vec<u8>> {
     if text.len() < 8 {
         return None;

@@ -1,7 +1,7 @@
 //! Traffic that could not be correlated with any message.
 //!
-//! Samples are kept until the rehearsal ends. Any traffic that is still uncorrelated then is
-//! reported once per queue or route, along with the manifest change that would fix it.
+//! Samples are kept until the rehearsal ends. Traffic that is still uncorrelated at that point is
+//! reported once per queue or route. Each report suggests a change to the manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use super::search;
 use super::search::{IdMatch, KnownIds, Root};
 use crate::rehearsal::tracking::QueueNames;
 
-/// The number of samples that are kept for each kind.
+/// The number of samples that are kept for each queue, route or service.
 const MAX_SAMPLES: usize = 8;
 
 /// The kind of uncorrelated traffic.
@@ -49,7 +49,7 @@ struct Sample {
 /// All traffic of one kind on one dependency.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Group {
-    /// The candidate IDs of each item, which may still correlate it later.
+    /// The candidate IDs of each call or queue message. They may identify a message later.
     all: Vec<Vec<IdCandidate>>,
     callers: BTreeSet<String>,
     samples: Vec<Sample>,
@@ -127,7 +127,8 @@ impl Unattributed {
                 matches: search::rank(matches),
             });
         }
-        // A delivered queue message was also sent. Report it only once.
+        // An unknown queue message shows up both as a send and as a delivery. Report only the
+        // delivery.
         let delivered: BTreeSet<(DependencyName, String)> = summaries
             .iter()
             .filter_map(|summary| match &summary.kind {
@@ -167,8 +168,8 @@ pub(crate) struct TrafficSummary {
 
 impl TrafficSummary {
     /// Returns whether the traffic is an ambiguous observation, which makes the verdict an error.
-    /// Deliveries and writes without a job ID always are. Other traffic is ambiguous only if a
-    /// known ID was found in an unexpected place.
+    /// Uncorrelated deliveries are always ambiguous, and so are writes that have no job ID. Other
+    /// traffic is ambiguous only if it contains a known ID that the selectors missed.
     pub(super) fn is_ambiguous(&self) -> bool {
         match self.kind {
             TrafficKind::Delivered { .. } => true,

@@ -1,5 +1,4 @@
-//! The resources that all rehearsals of a run share: the run's record, the built system and the
-//! servers.
+//! The resources that all rehearsals of a run share, such as the built system and the servers.
 //!
 //! Because the servers keep running, a rehearsal gets its own database and queues in milliseconds.
 
@@ -44,13 +43,13 @@ pub struct EnvironmentOptions {
     pub run: RunId,
     /// The directory for reports and logs.
     pub directory: PathBuf,
-    /// The directory in which all of the user's runs keep their records.
+    /// The directory in which every run records what it started, so that leftovers can be removed.
     pub state_root: PathBuf,
     /// The harness's environment variables. Processes inherit only those on the allowlist.
     pub env: Variables,
     /// The path of the harness's executable, which also runs the embedded queue server.
     pub program: PathBuf,
-    /// The command that starts the executable as the run's watchdog.
+    /// The command that starts the watchdog, which cleans up if the harness is killed.
     pub watchdog: WatchdogCommand,
     /// Overrides the manifest's driver.
     pub driver: Option<DriverKind>,
@@ -70,7 +69,7 @@ pub struct Environment {
     submitted: AtomicBool,
     /// The stages that any rehearsal has reached.
     reached: Mutex<BTreeSet<StageName>>,
-    /// Warnings about facts that were inferred from traffic because the manifest omits them.
+    /// Warnings about settings that the manifest omits and that the harness inferred from traffic.
     inferred: Mutex<BTreeSet<String>>,
 }
 
@@ -161,8 +160,8 @@ impl Environment {
 
     /// Validates the manifest's queries against the prepared databases.
     ///
-    /// A process may create its tables at startup. A missing object is therefore an error only if
-    /// `strict` is set and the manifest has `prepare` commands.
+    /// A process may create its tables at startup, so a missing table or column is normally
+    /// allowed. It is an error only if `strict` is set and the manifest has `prepare` commands.
     ///
     /// # Errors
     /// Returns the queries that the databases reject.
@@ -181,8 +180,8 @@ impl Environment {
         Err(EnvironmentError::Queries(Box::new(error)))
     }
 
-    /// Runs the `prepare` commands against the template databases. `replacement` is used instead of
-    /// the shared template of its dependency.
+    /// Runs the `prepare` commands against the template databases. If `replacement` is set, it
+    /// takes the place of the shared template for the same dependency.
     async fn prepare(
         &self,
         replacement: Option<&dyn DatabaseTemplate>,
@@ -323,13 +322,13 @@ impl Environment {
         history.tally(|tally| reached.extend(tally.stages().cloned()));
     }
 
-    /// Records a fact that was inferred from traffic because the manifest omits it.
+    /// Records a warning about a setting that the harness inferred from traffic.
     pub(super) fn record_inferred(&self, warning: &str) {
         let mut inferred = self.inferred.lock().unwrap_or_else(PoisonError::into_inner);
         inferred.insert(warning.to_owned());
     }
 
-    /// Returns the warnings about inferred facts.
+    /// Returns the warnings about inferred settings.
     pub fn inferred(&self) -> Vec<String> {
         let inferred = self.inferred.lock().unwrap_or_else(PoisonError::into_inner);
         inferred.iter().cloned().collect()

@@ -28,7 +28,8 @@ impl Injector for Processes {
                 return Err(format!("{incarnation} had already exited"));
             };
             if signal == Signal::SIGKILL {
-                // Close the gate first, so that no traffic gets through before the signal arrives.
+                // Block the process's traffic first, so that none gets through before the signal
+                // arrives.
                 processes
                     .0
                     .coordinator

@@ -1,9 +1,12 @@
-//! The most recent activity of each process, used to decide whether it is ready or idle. An
-//! *effect* is an event that changes the state of a message: a queue operation, a stage hit or a
-//! durable write. A *tick* is one run of a background timer.
+//! Tracks the most recent activity of each process, to decide whether it is ready or idle.
 //!
-//! Nothing in an SQL statement marks it as a poll of a table queue. A statement counts as a poll if
-//! it has claimed rows before, or if its caller repeats it with no effect in between.
+//! An *effect* is anything that changes the state of a message: a queue operation, a write or
+//! reaching a stage. A *timer* is a periodic task under `background` in the manifest, and a *tick*
+//! is one run of that task.
+//!
+//! If a table serves as a queue, a poll looks like any other SQL statement. A statement counts as a
+//! poll if it has claimed rows before. It also counts if the caller repeats it with no effect in
+//! between.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -21,9 +24,11 @@ use super::QueueNames;
 pub(crate) struct Activity {
     manifest: Arc<Manifest>,
     queues: Arc<QueueNames>,
-    /// The latest receive of each consumer on each queue, by the queue's name on its server.
+    /// The latest receive call for each consumer and queue. The key uses the queue's name on its
+    /// server.
     receives: BTreeMap<(Incarnation, DependencyName, String), Receive>,
-    /// The sequence number of the latest call with each SQL text, for consumers of table queues.
+    /// The sequence number at which each process last ran each SQL statement. This is tracked only
+    /// for processes that use a table as a queue.
     last_statements: HashMap<(Incarnation, DependencyName, SqlDigest), u64>,
     claim_statements: ClaimStatements,
     /// Processes that have made the call that shows they are ready.
@@ -270,7 +275,8 @@ impl Activity {
             .polled_queues(&self.manifest, &call.dependency)
     }
 
-    /// Returns a consumer's latest receive on a queue of the manifest.
+    /// Returns the last receive call that `process` made on `queue`. The queue is named as in the
+    /// manifest.
     pub(crate) fn latest_receive(
         &self,
         process: &Incarnation,
@@ -303,8 +309,8 @@ pub(crate) struct Receive {
     pub(crate) is_empty: bool,
 }
 
-/// The maximum number of statements to remember. A limit is needed because every statement with
-/// inline values has a different text.
+/// The maximum number of statements to remember. Without a limit, statements with inline values
+/// would fill the memory, because each has a different text.
 const MAX_TEXTS: usize = 4_096;
 
 /// The digest of the SQL of a call.
@@ -314,13 +320,13 @@ type SqlDigest = [u8; 32];
 #[derive(Debug, Default)]
 struct ClaimStatements {
     texts: HashSet<(DependencyName, SqlDigest)>,
-    /// Whether each recent call has SQL text. This is cached because a call is reported once per
-    /// row.
+    /// Whether each recent call has SQL text. This is cached because `record` runs once for every
+    /// row that a call claims.
     has_text: HashMap<CallId, bool>,
 }
 
 impl ClaimStatements {
-    /// Stores the text of a call. Returns whether it has one.
+    /// Stores the SQL text of a call. Returns false if the call has no SQL text.
     pub(crate) fn record(&mut self, call: &Call) -> bool {
         if self.has_text.len() >= MAX_TEXTS {
             self.has_text.clear();

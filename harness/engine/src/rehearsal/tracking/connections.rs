@@ -20,7 +20,7 @@ pub(crate) struct Connections {
     last_connection: u64,
     /// The local ports of the proxies' own connections to each dependency.
     proxy_ports: BTreeMap<DependencyName, BTreeSet<u16>>,
-    /// The addresses and the gate of each open connection.
+    /// The addresses of each open connection, and the [`Gate`] that can block its traffic.
     sockets: BTreeMap<ConnectionId, (Endpoints, Arc<Gate>)>,
     /// Open connections that have carried a call.
     used: BTreeSet<ConnectionId>,
@@ -62,7 +62,7 @@ impl Connections {
         self.used.insert(connection)
     }
 
-    /// Returns the open connections of a child process, and their gates.
+    /// Returns the open connections of a child process, and the gates that can block them.
     pub(crate) fn child_connections(
         &self,
         child: &Descendant,
@@ -111,7 +111,8 @@ impl Connections {
         self.listeners.retain(|(process, _), _| process != from);
     }
 
-    /// Sets whether each listener must refuse connections, and returns the listeners with that flag.
+    /// Tells each listener whether to refuse connections. Returns each listener with its new
+    /// setting.
     pub(crate) fn set_refusals(&self, faults: &Faults) -> Vec<(ListenerControl, bool)> {
         let listeners = self.listeners.iter().map(|((from, to), (_, listener))| {
             let refuses = faults.refuses(from, to);
@@ -121,7 +122,7 @@ impl Connections {
         listeners.collect()
     }
 
-    /// Returns the listeners that carry the calls in the scope of an outage.
+    /// Returns the listeners that handle the calls that match `calls`.
     pub(crate) fn listeners_for(&self, calls: &CallFilter) -> Vec<(SocketAddr, ListenerControl)> {
         let listeners = self.listeners.iter();
         listeners

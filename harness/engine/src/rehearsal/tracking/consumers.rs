@@ -44,8 +44,8 @@ impl Consumers {
         }
     }
 
-    /// Returns the queues that a role consumes, and for each whether the manifest declares it.
-    /// Queues that a `background` timer polls are excluded.
+    /// Returns the queues that a role consumes. The flag is true if the manifest declares that.
+    /// Queues that only a `background` task polls are excluded.
     pub(crate) fn consumed(&self, role: &RoleName) -> Vec<(QueueRef, bool)> {
         let process = self.manifest.processes.get(role);
         let declared = process.map(|process| process.consumes.as_slice());
@@ -73,7 +73,8 @@ impl Consumers {
         })
     }
 
-    /// Returns the queues that need a consumer and have neither a declared nor an observed one.
+    /// Returns the queues that need a consumer but have none, either in the manifest or in the
+    /// traffic.
     pub(crate) fn without_consumer(&self) -> Vec<QueueRef> {
         let manifest = &self.manifest;
         let roles: BTreeSet<&RoleName> = manifest.processes.keys().collect();
@@ -98,8 +99,9 @@ impl Consumers {
             .collect()
     }
 
-    /// Returns warnings about facts that were inferred because the manifest omits them, and
-    /// descriptions of the traffic that contradicts the manifest.
+    /// Compares the traffic with the manifest and returns two lists. The first has warnings about
+    /// settings that had to be inferred. The second describes traffic that contradicts the
+    /// manifest.
     pub(crate) fn compare_with_manifest(&self) -> (Vec<String>, Vec<String>) {
         let mut inferred = Vec::new();
         let mut ambiguities = Vec::new();
@@ -116,7 +118,8 @@ impl Consumers {
             if observed_queues.is_empty() {
                 continue;
             }
-            // Consumers are tracked here only for polled and pushed queues.
+            // Polls are recorded only for some protocols. For the others, assume that the queue was
+            // polled.
             let is_polled = |(dependency, queue): &QueueRef| {
                 let poller = (role.clone(), dependency.clone(), queue.clone());
                 let declared = self.manifest.dependencies.get(dependency);

@@ -11,7 +11,8 @@ use crate::fault::Effect;
 /// The per-call state of the faults that are in progress.
 #[derive(Default)]
 pub(crate) struct Interventions {
-    /// Calls that are forwarded twice, with the faults responsible and the number of replies.
+    /// Calls that are forwarded twice, with the faults that caused this and the number of replies
+    /// so far.
     duplicated: BTreeMap<CallId, (Vec<FaultId>, u32)>,
     /// Calls that the proxy modifies, with the faults responsible.
     altered: BTreeMap<CallId, Vec<FaultId>>,
@@ -34,8 +35,9 @@ impl Interventions {
         self.duplicated.entry(call).or_default().0.push(fault);
     }
 
-    /// Counts a reply to a duplicated call. Returns the faults responsible once both copies have a
-    /// reply or one of them is `broken`.
+    /// Counts a reply to a duplicated call. `broken` means that the connection failed instead.
+    /// Returns the faults that duplicated the call, once both replies have arrived or one has
+    /// failed.
     pub(crate) fn count_reply(&mut self, call: CallId, broken: bool) -> Option<Vec<FaultId>> {
         let (_, replies) = self.duplicated.get_mut(&call)?;
         *replies += 1;

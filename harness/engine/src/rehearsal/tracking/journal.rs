@@ -1,4 +1,4 @@
-//! The history of a rehearsal, and queries on the model that is derived from it.
+//! Gives access to the history and to the *model*, which is the current state computed from it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -64,7 +64,7 @@ impl Journal {
             .read(|model| model.is_left_suspended(incarnation))
     }
 
-    /// Returns the deliveries that a process has not settled.
+    /// Returns the deliveries that a process has not yet deleted or released.
     pub(crate) fn in_flight(&self, owner: Option<&Incarnation>) -> Vec<Delivery> {
         let deliveries_of =
             |owner| self.deliveries(|all| all.unsettled_by_owner(owner).cloned().collect());
@@ -77,7 +77,7 @@ impl Journal {
         self.deliveries(|all| all.sole_delivery(incarnation)?.message.clone())
     }
 
-    /// Returns the messages whose job ID is still outstanding.
+    /// Returns the messages whose job ID the client has not received yet.
     pub(crate) fn outstanding_messages(&self) -> Arc<BTreeSet<MessageName>> {
         self.model.read(Model::awaiting_id)
     }
@@ -90,8 +90,8 @@ impl Journal {
         caller.incarnation().map(deliveries_of).unwrap_or_default()
     }
 
-    /// Returns the messages that a caller has in flight, and those that its uncorrelated deliveries
-    /// may belong to.
+    /// Returns the messages that a caller may have in flight. If one of its deliveries is
+    /// uncorrelated, this includes every message whose job ID is still unknown.
     pub(crate) fn possibly_in_flight(&self, caller: &Caller) -> BTreeSet<MessageName> {
         let deliveries = self.in_flight(caller.incarnation());
         let mut messages: BTreeSet<_> = deliveries

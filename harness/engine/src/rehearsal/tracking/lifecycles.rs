@@ -14,7 +14,7 @@ pub(crate) enum Lifecycle {
     Exiting,
 }
 
-/// The live processes, each with the gate that controls all its connections.
+/// The live processes. Each has a [`Gate`], which can block all its connections.
 #[derive(Default)]
 pub(crate) struct Lifecycles(BTreeMap<Incarnation, (Lifecycle, Arc<Gate>)>);
 

@@ -15,5 +15,6 @@ use std::collections::BTreeMap;
 
 use rehearsal_core::ids::DependencyName;
 
-/// The name of each queue on its server, by dependency and name in the manifest.
+/// The name that each queue has on its server. The key is the dependency and the queue's name in
+/// the manifest.
 pub(crate) type QueueNames = BTreeMap<(DependencyName, String), String>;

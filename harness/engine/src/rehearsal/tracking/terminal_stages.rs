@@ -1,7 +1,8 @@
-//! Decides which hits of a terminal stage really finish a message.
+//! Decides whether a write that matches a terminal stage really finishes a message.
 //!
-//! A database reports the number of written rows for some statements and nothing for others. A hit
-//! that cannot be confirmed is recorded as an ambiguous observation.
+//! A matching statement may write nothing, for example because of a conflict. The database reports
+//! a row count for some statements but not for others. If the harness cannot tell what was written,
+//! it records an ambiguous observation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,9 +21,11 @@ pub(crate) struct TerminalStages {
     manifest: Arc<Manifest>,
     journal: Journal,
     finished: BTreeSet<(StageName, MessageName)>,
-    /// The latest idempotent terminal write of each message, per subscriber.
+    /// The last write that finished each message, if that write was idempotent. Each subscriber has
+    /// its own entry.
     last_writes: BTreeMap<(MessageName, Option<usize>), (StageName, Arc<str>)>,
-    /// Warnings about terminal stages that only a row count confirms.
+    /// Warnings about terminal stages for which the number of written rows is known, but not their
+    /// messages.
     uncertain: BTreeSet<String>,
 }
 
@@ -52,8 +55,8 @@ impl TerminalStages {
         self.uncertain.iter()
     }
 
-    /// Returns the messages for which a hit counts. Records an ambiguous observation if a terminal
-    /// write cannot be confirmed.
+    /// Returns the `candidates` that really reached `stage`. Records an ambiguous observation if a
+    /// terminal write cannot be confirmed.
     pub(crate) fn confirmed_messages(
         &mut self,
         stage: &StageName,
@@ -102,7 +105,8 @@ impl TerminalStages {
         candidates
     }
 
-    /// Returns whether a terminal write repeats the value of the message's previous one.
+    /// Returns whether this write stores the same terminal state for `message` as the previous
+    /// write.
     pub(crate) fn is_repeat(
         &mut self,
         stage: &StageName,
@@ -122,8 +126,9 @@ impl TerminalStages {
         })
     }
 
-    /// Removes the candidates that probably hit a conflict. If a statement lists more messages than
-    /// its row count, those that had already finished are assumed to be the unwritten ones.
+    /// Removes the candidates whose rows were probably not written because of a conflict. This
+    /// applies if a statement lists more messages than the number of rows that it wrote. The
+    /// messages that had already finished are then assumed to be the conflicts.
     fn exclude_conflicts(
         &self,
         stage: &StageName,
@@ -154,7 +159,7 @@ impl TerminalStages {
         }
     }
 
-    /// Returns the messages that have not reached a stage that matches `predicate`.
+    /// Returns the candidates that have not yet reached any stage for which `predicate` is true.
     fn not_yet_at(
         &self,
         candidates: &[Option<MessageName>],
@@ -175,8 +180,9 @@ impl TerminalStages {
             .collect()
     }
 
-    /// Records an ambiguous observation if a `DO` block may have reached a terminal stage
-    /// unobserved. The reported total would include that write and cause a false failure.
+    /// Records an ambiguous observation if a `DO` block contains the statement of a terminal stage.
+    /// The harness cannot see whether that statement ran. The database would count the write while
+    /// the harness would not, which would cause a false failure.
     pub(crate) fn check_do_blocks(&self, call: &Call, reply: &Reply) {
         for stage in stage::stages_in_do_blocks(&self.manifest, call, reply) {
             if self.manifest.is_terminal(&stage) && self.manifest.is_verified(&stage) {
@@ -189,9 +195,9 @@ impl TerminalStages {
         }
     }
 
-    /// Records an ambiguous observation for a terminal write that the traffic alone cannot confirm,
-    /// unless the manifest has an `observation` or a `reported` query for it. This covers rows that
-    /// are deleted later, conditional inserts, and tables in an unknown schema.
+    /// Records an ambiguous observation if the traffic alone cannot confirm a terminal write. This
+    /// happens with conditional inserts, tables in an unknown schema, and rows that are deleted
+    /// later. An `observation` or a `reported` query in the manifest removes the ambiguity.
     pub(crate) fn check_unverified_writes(
         &mut self,
         reply: &Reply,
@@ -267,8 +273,8 @@ impl TerminalStages {
     }
 }
 
-/// Returns whether an insert of this stage is conditional. The values of such an insert do not show
-/// which rows it wrote.
+/// Returns whether `statement` is a conditional insert that matches `stage`. The bind values of
+/// such an insert do not show which rows it wrote.
 fn is_conditional_insert(stage: &Stage, statement: &dyn DurableStatement) -> bool {
     let Some(text) = text_of(stage) else {
         return false;

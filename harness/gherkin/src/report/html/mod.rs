@@ -18,8 +18,8 @@ const STYLE: &str = include_str!("page.css");
 const TIMELINE: &str = include_str!("timeline.js");
 const SCRIPT: &str = include_str!("page.js");
 
-/// The size budget for all timelines. Timelines of passed scenarios are dropped first, starting
-/// with the largest.
+/// The size limit for all timelines together. If it is exceeded, the largest timelines of passed
+/// scenarios are dropped first.
 const MAX_TIMELINE_BYTES: usize = 4_000_000;
 
 /// The HTML report.
@@ -119,8 +119,8 @@ impl Html {
     }
 }
 
-/// Fills the template's placeholders, which must be listed in template order. Inserted text is not
-/// searched for placeholders.
+/// Fills the template's placeholders. `values` must be in the order in which the placeholders
+/// appear. Inserted text is not searched for placeholders.
 fn fill_template(values: &[(&str, &str)]) -> String {
     let size = values.iter().map(|(_, value)| value.len()).sum::<usize>();
     let mut page = String::with_capacity(PAGE.len() + size);

@@ -23,7 +23,7 @@ const MAX_NAME_WIDTH: usize = 36;
 pub(super) struct Live {
     bars: MultiProgress,
     overall: ProgressBar,
-    /// The `and N more` line, present only while some running scenarios are hidden.
+    /// The `and N more` line, shown only if some running scenarios do not fit in the display.
     overflow: Option<ProgressBar>,
     running: BTreeMap<ScenarioId, StatusLine>,
     painter: Painter,

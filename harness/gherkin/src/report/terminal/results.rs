@@ -74,7 +74,8 @@ pub fn format_scenario(
     lines.join("\n    ")
 }
 
-/// Shortens harness errors that an earlier scenario already reported, and refers to that scenario.
+/// Shortens each harness error that an earlier scenario already reported, and adds that scenario's
+/// location.
 pub(super) fn deduplicate_errors(
     scenario: &ScenarioInfo,
     outcome: &ScenarioOutcome,
@@ -85,7 +86,8 @@ pub(super) fn deduplicate_errors(
         if evidence.verdict != Exit::HarnessError || evidence.message.len() < MIN_DEDUPLICATED_LEN {
             continue;
         }
-        // Log paths contain the scenario's directory, so ignore it when comparing.
+        // Ignore the scenario's directory name, which appears in log paths and would make equal
+        // errors differ.
         let key = evidence.message.replace(&scenario.slug(), "");
         match reported.get(&key) {
             Some(first) => {
@@ -170,7 +172,7 @@ pub(super) fn format_run(result: &RunResult, painter: Painter) -> String {
         "{}{explanation}",
         painter.dim(&format!("{}  {directory}", format_seconds(result.duration)))
     ));
-    // CI parses this line to count tests, so it must be separate and uncolored.
+    // CI parses this line to count tests, so it must be on its own and have no color codes.
     let passed = result.count(Exit::Passed);
     let failed = result.scenarios.len() - result.skipped() - passed;
     let skipped = match result.skipped() {

@@ -1,6 +1,6 @@
 //! The `indicatif` draw target.
 //!
-//! Lines are limited in width and are not padded with spaces, so that they rarely wrap when the
+//! Lines are kept short and are not padded with spaces. This makes them unlikely to wrap when the
 //! terminal is resized.
 
 use std::fmt;
@@ -84,7 +84,8 @@ impl<W: Write + Send> TermLike for Screen<W> {
         u16::try_from((self.columns() - 1).min(MAX_WIDTH)).unwrap_or(u16::MAX)
     }
 
-    /// Moves to the first line of the frame, including any lines added by wrapping after a resize.
+    /// Moves to the top of the live display. If a resize made some lines wrap, moves up by those
+    /// extra rows too.
     fn move_cursor_up(&self, n: usize) -> io::Result<()> {
         let columns = self.columns();
         let wrapped = self.with_frame(|frame| {

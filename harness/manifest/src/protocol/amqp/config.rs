@@ -39,11 +39,10 @@ impl Config for AmqpConfig {
 pub struct AmqpQueue {
     /// The queue's name on the broker.
     pub name: String,
-    /// The manifest name of its dead-letter queue.
+    /// The name of this queue's dead-letter queue, as written in the manifest.
     pub dead_letter: Option<String>,
     /// Whether the queue is marked `consumed: false`.
     pub unconsumed: bool,
-    /// Whether the harness declares the queue on the broker, rather than leaving that to the
-    /// system.
+    /// Whether the harness declares the queue on the broker. If not, the system must declare it.
     pub declare: bool,
 }

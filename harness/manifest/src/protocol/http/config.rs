@@ -26,7 +26,7 @@ pub struct Route {
     pub store: bool,
     /// The selector for the job ID or IDs in a request.
     pub job: Option<Selector>,
-    /// The selector for the ID of a group of jobs. Each group may be written once.
+    /// The selector for the ID of a group of jobs. Only one write is allowed per group.
     pub group: Option<Selector>,
     /// The header that carries the idempotency key. An empty name disables deduplication.
     pub key_header: Option<Template>,
@@ -36,7 +36,7 @@ pub struct Route {
 
 impl Route {
     /// Returns whether a request with this method is an external write. By default, requests to a
-    /// `store` route are not.
+    /// `store` route do not count as external writes.
     pub fn is_write(&self, method: &str) -> bool {
         self.write
             .unwrap_or_else(|| is_write_by_default(method, self.store))

@@ -51,14 +51,14 @@ pub struct TableQueue {
     pub due: Option<String>,
     /// An expression whose value changes each time a row is claimed.
     pub claim: Option<String>,
-    /// Substrings of the names of functions that operate on the queue's rows.
+    /// The SQL functions that operate on the queue's rows. Each entry matches any function whose
+    /// name contains it.
     pub calls: Vec<String>,
     /// The statement that enqueues a message. It takes the body as `$1` and returns the ID.
     pub insert: Option<String>,
-    /// The statement that releases a row after its worker has exited. It takes the ID as text in
-    /// `$1`.
+    /// The statement that releases a row after its worker has exited. `$1` is the row ID as text.
     pub expire: Option<String>,
-    /// The manifest name of its dead-letter queue.
+    /// The name of this queue's dead-letter queue, as written in the manifest.
     pub dead_letter: Option<String>,
     /// Whether the queue is marked `consumed: false`.
     pub unconsumed: bool,

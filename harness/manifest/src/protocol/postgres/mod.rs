@@ -86,8 +86,8 @@ impl Protocol for Postgres {
         true
     }
 
-    /// Only mutates inserts and commits. A correct system can tolerate losing a read or a lease
-    /// update.
+    /// Mutates only inserts and commits. A correct system can tolerate a lost read or lease update,
+    /// so no scenario could catch those mutations.
     fn mutations(&self, request: &Signature) -> &'static [ProtocolMutation] {
         match request {
             Signature::Statements(statements) if has_insert(statements) => {

@@ -14,7 +14,8 @@ pub fn are_commands(written: &str) -> bool {
         match words.as_slice() {
             // `GET /parcels` is an HTTP request.
             [_, key, ..] if key.starts_with('/') || *key == "*" => false,
-            // These words also start SQL statements, which usually have more than two words.
+            // These words can also start an SQL statement. Assume Redis only if there are exactly
+            // two words, because SQL statements are usually longer.
             ["SET" | "COPY" | "MOVE" | "SELECT" | "EXISTS", rest @ ..] => {
                 is_known(words[0]) && rest.len() == 1 && words[0] != "SELECT"
             }

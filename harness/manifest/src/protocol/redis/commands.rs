@@ -236,7 +236,7 @@ pub const RECEIVES: &[&str] = &[
     "XAUTOCLAIM",
 ];
 
-/// Additional command names, used to recognize a call pattern in a step as a Redis command.
+/// More command names. They are only needed to tell whether a call pattern is a Redis command.
 const NAMES: &[&str] = &[
     "APPEND",
     "BITFIELD",

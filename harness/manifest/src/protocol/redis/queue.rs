@@ -8,7 +8,7 @@ pub struct RedisQueue {
     pub kind: KeyKind,
     /// The lists, sorted sets or hashes that hold elements while they are in flight.
     pub processing: Vec<KeyPattern>,
-    /// The manifest name of its dead-letter queue.
+    /// The name of this queue's dead-letter queue, as written in the manifest.
     pub dead_letter: Option<String>,
     /// Whether the queue is marked `consumed: false`.
     pub unconsumed: bool,
@@ -28,8 +28,8 @@ pub enum KeyKind {
     /// A sorted set, ordered by due time or priority.
     Sorted {
         key: String,
-        /// The Redis key that a worker sets to claim a member. The member stays in the set until it
-        /// is finished.
+        /// The Redis key that a worker sets to claim a job. The job stays in the sorted set until
+        /// the worker has finished it.
         claim: Option<KeyPattern>,
     },
 }

@@ -66,13 +66,13 @@ pub const FIFO_QUEUE: &str = "FifoQueue";
 pub const FIFO_SUFFIX: &str = ".fifo";
 
 impl Queue {
-    /// Returns whether this is a FIFO queue, given its manifest name.
+    /// Returns whether this is a FIFO queue. `name` is the queue's name in the manifest.
     pub fn is_fifo(&self, name: &str) -> bool {
         let attribute = self.attributes.get(FIFO_QUEUE);
         name.ends_with(FIFO_SUFFIX) || attribute == Some(&Template::literal("true"))
     }
 
-    /// Returns the queue's name on the server, given its manifest name.
+    /// Returns the queue's name on the server. `name` is its name in the manifest.
     pub fn name(&self, name: &str) -> String {
         let needs_suffix = self.is_fifo(name) && !name.ends_with(FIFO_SUFFIX);
         format!("{name}{}", if needs_suffix { FIFO_SUFFIX } else { "" })

@@ -10,7 +10,7 @@ use crate::reader::table::Table;
 use crate::reader::value::number;
 use crate::yaml::node::{Node, Value};
 
-/// Describes, for error messages, the only kind of dependency that accepts `management_port`.
+/// The only kind of dependency that accepts `management_port`, as described in error messages.
 pub(super) const EXTERNAL_BROKER: &str = "an external AMQP broker";
 
 pub(super) fn read_amqp<'n>(
@@ -57,11 +57,11 @@ keys! {
         default: Described("its name in the manifest"),
         example: "default.DQ",
     }
-    /// The manifest name of this queue's dead-letter queue.
+    /// The name of this queue's dead-letter queue, as written in the manifest.
     DEAD_LETTER("dead_letter") { shape: Text, default: Described("none"), example: "failed" }
-    /// Set this to `false` if no process receives from the queue. Otherwise, messages in a queue
-    /// without a consumer keep the system from becoming idle, and the verdict is `error`.
-    /// Dead-letter queues are exempt.
+    /// Set this to `false` if no process receives from the queue. Without it, messages in that
+    /// queue keep the system from becoming idle, and the verdict is `error`. Dead-letter queues do
+    /// not need this setting.
     CONSUMED("consumed") { shape: Flag, default: Literal("true"), example: "false" }
     /// Makes rehearse declare the queue before your system starts. The queue is durable and routes
     /// dead letters to `dead_letter`.

@@ -62,20 +62,20 @@ keys! {
         example: "false",
     }
     /// Makes the stub act as a key-value store for all routes with this path. PUT and POST store a
-    /// value, GET returns it, and GET after DELETE returns 404. The key is the path, plus the job
-    /// ID if the path has no wildcard. The store starts with an entry for each declared message,
-    /// holding its content or the text of `reply`. A path with `{job}` starts empty if it has a PUT
-    /// or POST route.
+    /// value, GET returns it, and GET after DELETE returns 404. The key is the request path. If the
+    /// path has no wildcard, the key also includes the job ID. Initially, the store has one entry
+    /// per message, which holds the message's content or the text of `reply`. The store starts
+    /// empty instead if the path contains `{job}` and has a PUT or POST route.
     STORE("store") { shape: Flag, default: Literal("false"), example: "true" }
-    /// Selects the job ID in the request. If it selects a list, the request counts as one write for
-    /// each job in it. See `selector`.
+    /// Selects the job ID in the request. If the selector finds several IDs, the request counts as
+    /// one write for each job. See `selector`.
     JOB("job") {
         shape: Any,
         default: Described("the `{job}` or `{message}` segment of `on`, if any"),
         example: "{ body: $.order }",
     }
-    /// Selects the ID of a group of jobs, for example in a callback for a finished batch. Each
-    /// group may be written only once. See `selector`.
+    /// Selects the ID of a group of jobs, for example in a callback for a finished batch. Only one
+    /// write is allowed per group. See `selector`.
     GROUP("group") { shape: Any, default: Described("none"), example: "{ body: $.batch }" }
     /// Declares that the service deduplicates writes by an idempotency key. See `idempotency`.
     IDEMPOTENCY("idempotency") {

@@ -84,7 +84,7 @@ pub(crate) fn read_container_keys<'n>(
     protocol: &'static dyn Protocol,
 ) -> Option<Provide> {
     let image = match table.get(DependencyKeys::IMAGE) {
-        // The harness cannot build an image for this protocol.
+        // The harness cannot build an image for this protocol, so `image` is required.
         None if !protocol.grammar().has_image => {
             table.require(cx, DependencyKeys::IMAGE).map(|_| None)
         }
@@ -138,8 +138,8 @@ keys! {
         example: "embedded",
     }
     /// With `provide: process`: the listening process that implements the service. Other processes
-    /// reach it at `${<dependency>.url}`, which stays the same across restarts. Connections are
-    /// refused while it is down.
+    /// reach the service at `${<dependency>.url}`, which stays the same across restarts.
+    /// Connections are refused while the process is down.
     PROCESS("process") {
         shape: Text,
         default: Described("required for `process`"),
@@ -165,8 +165,8 @@ keys! {
         default: Described("`5432` (PostgreSQL), `9324` (SQS), `6379` (Redis), `5672` (AMQP); required for HTTP"),
         example: "4566",
     }
-    /// The port of an external RabbitMQ server's management API, on the same host as `url`. It uses
-    /// HTTPS if `url` starts with `amqps://`.
+    /// The management API port of an external RabbitMQ server. The API must be on the same host as
+    /// `url`. It is accessed over HTTPS if `url` starts with `amqps://`.
     MANAGEMENT_PORT("management_port") {
         shape: Integer,
         default: Described("`15672`; `15671` with `amqps://`"),
@@ -179,8 +179,8 @@ keys! {
         default: Described("none"),
         example: "{ SERVICES: sqs }",
     }
-    /// Allows `url` to point to another machine. Use this with care, because rehearse kills
-    /// processes and purges queues.
+    /// Allows `url` to point to another machine. Use this with care, because rehearse injects
+    /// faults and purges queues.
     ALLOW_EXTERNAL("allow_external") { shape: Flag, default: Literal("false"), example: "true" }
     /// Makes the proxies accept TLS connections from your processes. Each run creates a certificate
     /// authority and configures the processes to trust it. HTTP and Redis URLs then start with
@@ -214,9 +214,9 @@ keys! {
         example: "{ orders: {} }",
     }
     /// For HTTP: the expected requests and their replies. If a request matches no route, a stub
-    /// returns 404 and the verdict is `error`. For a real service, an unmatched request causes
-    /// `error` only if it succeeds and is not GET, HEAD or OPTIONS. With `provide: process` and no
-    /// routes, requests are not checked. See `route`.
+    /// returns 404 and the verdict is `error`. A real service is treated more leniently: an
+    /// unmatched request causes `error` only if it is a successful write. GET, HEAD and OPTIONS are
+    /// not writes. With `provide: process` and no routes, requests are not checked. See `route`.
     ROUTES("routes") {
         shape: List(&Table(RouteKeys::ALL)),
         default: Described("required for `stub`"),
@@ -319,8 +319,8 @@ fn read_config<'n>(
     })
 }
 
-/// Reads a mapping of queues. `read_queue` gets a queue's name, key path and node, and the names of
-/// all queues.
+/// Reads a mapping of queues by calling `read_queue` for each entry. The callback receives the
+/// queue's name, key path and node, followed by the names of all queues.
 fn read_queues<'n, T>(
     cx: &mut Context<'n>,
     node: &'n Node,

@@ -1,4 +1,5 @@
-//! Reads queues that are stored in PostgreSQL tables, and the profiles for queue libraries.
+//! Reads queues that are stored in PostgreSQL tables. A *profile* supplies the settings for a
+//! particular queue library.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -95,14 +96,15 @@ keys! {
     }
     /// An SQL condition for waiting rows that can be claimed now.
     DUE("due") { shape: Text, default: Described("always"), example: "run_at <= now()" }
-    /// An SQL expression whose value changes each time a row is claimed. It detects when another
-    /// worker takes over a row.
+    /// An SQL expression whose value changes each time a row is claimed. rehearse uses it to detect
+    /// that another worker has taken over a row.
     CLAIM("claim") {
         shape: Text,
         default: Described("inferred from the rows that queries return"),
         example: "locked_at",
     }
-    /// Substrings of the names of SQL functions that take row IDs as arguments.
+    /// The SQL functions that take row IDs as arguments. Each entry matches any function whose name
+    /// contains it.
     CALLS("calls") {
         shape: AnyOf(&[Text, List(&Text)]),
         default: Described("none"),
@@ -115,18 +117,18 @@ keys! {
         default: Described("none"),
         example: "insert into jobs (body) values ($1::jsonb) returning id",
     }
-    /// The statement that makes a row available again immediately after its worker has exited. It
-    /// gets the row ID as text in `$1`.
+    /// A statement that makes a row available again. rehearse runs it as soon as the row's worker
+    /// has exited. `$1` is the row ID as text.
     EXPIRE("expire") {
         shape: Text,
         default: Described("wait for the system's own timeout"),
         example: "update jobs set status = 'new' where id = $1::bigint",
     }
-    /// The manifest name of this queue's dead-letter queue.
+    /// The name of this queue's dead-letter queue, as written in the manifest.
     DEAD_LETTER("dead_letter") { shape: Text, default: Described("none"), example: "failed" }
-    /// Set this to `false` if no process receives from the queue. Otherwise, messages in a queue
-    /// without a consumer keep the system from becoming idle, and the verdict is `error`.
-    /// Dead-letter queues are exempt.
+    /// Set this to `false` if no process receives from the queue. Without it, messages in that
+    /// queue keep the system from becoming idle, and the verdict is `error`. Dead-letter queues do
+    /// not need this setting.
     CONSUMED("consumed") { shape: Flag, default: Literal("true"), example: "false" }
 }
 

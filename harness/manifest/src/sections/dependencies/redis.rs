@@ -44,9 +44,9 @@ keys! {
     SORTED_SET("sorted_set") { shape: Text, default: Unset, example: "arq:queue" }
     /// With `stream`: the name of the consumer group.
     GROUP("group") { shape: Text, default: Described("required for `stream`"), example: "workers" }
-    /// One or more Redis keys that hold elements while they are being processed. Each can be a
-    /// list, set, sorted set or hash, and `*` matches any text. An element is finished when it is
-    /// removed from there.
+    /// One or more Redis keys that hold elements while they are being processed. Each key can be a
+    /// list, set, sorted set or hash, and `*` matches any text. An element counts as finished when
+    /// it is removed from these keys.
     PROCESSING("processing") {
         shape: AnyOf(&[Text, List(&Text)]),
         default: Described("none; an element is finished when it is popped"),
@@ -59,11 +59,11 @@ keys! {
         default: Described("none; a member is received when it is popped"),
         example: "arq:in-progress:{job}",
     }
-    /// The manifest name of this queue's dead-letter queue.
+    /// The name of this queue's dead-letter queue, as written in the manifest.
     DEAD_LETTER("dead_letter") { shape: Text, default: Described("none"), example: "failed" }
-    /// Set this to `false` if no process receives from the queue. Otherwise, messages in a queue
-    /// without a consumer keep the system from becoming idle, and the verdict is `error`.
-    /// Dead-letter queues are exempt.
+    /// Set this to `false` if no process receives from the queue. Without it, messages in that
+    /// queue keep the system from becoming idle, and the verdict is `error`. Dead-letter queues do
+    /// not need this setting.
     CONSUMED("consumed") { shape: Flag, default: Literal("true"), example: "false" }
 }
 

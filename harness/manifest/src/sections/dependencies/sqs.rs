@@ -88,8 +88,8 @@ keys! {
     QueueKeys: "SQS queue", "Queues in SQS";
 
     /// SQS queue attributes, with their AWS names and units. Values can refer to settings. For a
-    /// FIFO queue, set `FifoQueue: true` or end the name with `.fifo`. Its name on the server ends
-    /// with `.fifo` in both cases.
+    /// FIFO queue, set `FifoQueue: true` or end the name with `.fifo`. Either way, the queue's name
+    /// on the server ends with `.fifo`.
     ATTRIBUTES("attributes") {
         shape: Map(&Scalar),
         default: Described("the AWS defaults"),
@@ -97,8 +97,8 @@ keys! {
     }
     /// The redrive policy for messages that are received too many times. See `dead_letter`.
     DEAD_LETTER("dead_letter") { shape: Table(DeadLetterKeys::ALL), default: Described("none") }
-    /// Set this to `false` if no process receives from the queue. Otherwise, messages in a queue
-    /// without a consumer keep the system from becoming idle, and the verdict is `error`.
+    /// Set this to `false` if no process receives from the queue. Without it, messages in that
+    /// queue keep the system from becoming idle, and the verdict is `error`.
     CONSUMED("consumed") { shape: Flag, default: Literal("true"), example: "false" }
 }
 
@@ -243,15 +243,16 @@ keys! {
         default: Required,
         example: r#""${setting.max receives}""#,
     }
-    /// The number of failed attempts after which your system gives up on a message. You get a
-    /// warning if `max_receives` is too low to allow these attempts plus one receive for giving up.
+    /// The number of failed attempts after which your system gives up on a message. Your system
+    /// needs one receive per attempt, plus one more to give up. You get a warning if `max_receives`
+    /// is lower than that.
     ATTEMPTS("attempts") {
         shape: Scalar,
         default: Described("not checked"),
         example: r#""${setting.attempt limit}""#,
     }
-    /// The number of receives to allow for in addition to `attempts`. Receives caused by a
-    /// scenario's faults are added automatically.
+    /// The number of extra receives to expect on top of `attempts`. Receives caused by a scenario's
+    /// faults are added automatically.
     EXTRA_RECEIVES("extra_receives") {
         shape: Scalar,
         default: Literal("0"),

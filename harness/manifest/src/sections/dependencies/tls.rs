@@ -126,7 +126,8 @@ fn aws_region(host: &str) -> Option<&str> {
         .iter()
         .find_map(|domain| host.strip_suffix(domain))?;
     match prefix.split('.').collect::<Vec<_>>()[..] {
-        // `sqs.s3.…` is an S3 bucket named `sqs`, which anyone could own.
+        // Reject `sqs.s3.…`, which is the address of an S3 bucket named `sqs` and could belong to
+        // anyone.
         ["sqs" | "sqs-fips", region] | [_, "sqs", region, "vpce"] if !region.starts_with("s3") => {
             Some(region)
         }

@@ -1,4 +1,5 @@
-//! Works out how one row changed between two scans.
+//! Determines how one row changed between two scans of a queue table. Each change is reported as a
+//! *queue effect*: sent, delivered, released or deleted.
 
 use rehearsal_core::ids::{Caller, ConnectionId};
 use rehearsal_manifest::protocol::postgres::TableQueue;
@@ -34,7 +35,7 @@ pub(super) fn is_changed(
     }
 }
 
-/// Returns whether the row is unchanged, so that `is_changed` is false for every actor.
+/// Returns whether the row is unchanged. If it is, [`is_changed`] returns `false` for every actor.
 pub(super) fn is_unchanged(
     queue: &TableQueue,
     tracked: Option<&TrackedRow>,
@@ -51,7 +52,8 @@ pub(super) fn is_unchanged(
     }
 }
 
-/// Returns whether the row's own columns are consistent with a new claim.
+/// Returns whether the row's columns changed in a way that could mean that a worker claimed it
+/// again.
 fn may_be_reclaimed(queue: &TableQueue, tracked: &TrackedRow, current: &Row) -> bool {
     if queue.claim.is_some() {
         // Clearing the claim column is not a claim.
@@ -60,9 +62,11 @@ fn may_be_reclaimed(queue: &TableQueue, tracked: &TrackedRow, current: &Row) -> 
     tracked.last_scan.version != current.version
 }
 
-/// Returns whether an in-flight row was claimed again. If the queue has a `claim` expression, its
-/// value must have changed. Otherwise, a write must have returned the row although its SQL did not
-/// contain the row's ID.
+/// Returns whether an in-flight row was claimed again.
+///
+/// If the queue has a `claim` expression, a new value of that expression means a new claim.
+/// Otherwise, a new claim is a write that returns the row without having its ID in the SQL. This
+/// excludes heartbeats, which update a row by its ID.
 fn is_claimed_again(
     queue: &TableQueue,
     tracked: &TrackedRow,
@@ -76,8 +80,10 @@ fn is_claimed_again(
                 && !actor.evidence.names_row(queue, &tracked.row_id)))
 }
 
-/// Applies a change to the tracked rows and returns its effects. If a new row was already claimed
-/// by another call, it is tracked as waiting until that call is processed.
+/// Applies a change to the tracked rows and returns its effects.
+///
+/// A row may be inserted and claimed between two scans. If `may_claim` is false, `actor` only
+/// inserted it. The row then counts as waiting until the claiming call is processed.
 pub(super) fn apply(
     (name, queue): (&str, &TableQueue),
     rows: &mut TrackedRows,

@@ -1,4 +1,5 @@
-//! Collects evidence from SQL traffic about which transaction changed a row.
+//! Summarizes the statements and results of a transaction. The summary serves as evidence for
+//! deciding which transaction changed a queue row.
 
 use std::collections::HashSet;
 
@@ -22,7 +23,7 @@ impl ReturnedValues {
     }
 }
 
-/// Returns a value and, if it is a composite such as `(1,a)`, its fields.
+/// Returns `value` itself. If it is a composite such as `(1,a)`, also returns its fields.
 fn fields(value: &str) -> impl Iterator<Item = &str> {
     let inner = value
         .strip_prefix('(')
@@ -49,15 +50,16 @@ struct QueueEvidence {
     has_non_insert: bool,
     /// The values in those statements.
     values: HashSet<String>,
-    /// Whether any reply had a column with the name of the queue's ID column.
+    /// Whether any reply had a column with the same name as the queue's ID column.
     has_id_column: bool,
-    /// Possible row IDs from the replies: the values of the ID column if there was one, or else of
-    /// all columns.
+    /// Possible row IDs from the replies. If a reply had the ID column, these are the values of
+    /// that column. Otherwise they are the values of all columns.
     ids: HashSet<String>,
 }
 
 impl QueueEvidence {
-    /// Returns whether `queue` is indistinguishable from this queue in SQL traffic.
+    /// Returns whether `queue` has the same table, ID column and functions as this queue. SQL
+    /// traffic cannot tell such queues apart.
     fn matches(&self, queue: &TableQueue) -> bool {
         let other = &self.queue;
         other.table == queue.table && other.id == queue.id && other.calls == queue.calls
@@ -113,13 +115,13 @@ impl Evidence {
         self.queues.iter().find(|it| it.matches(queue))
     }
 
-    /// Returns whether a reply returned this row.
+    /// Returns whether any reply contained the ID `row`.
     pub(super) fn returned_row(&self, queue: &TableQueue, row: &str) -> bool {
         self.for_queue(queue).is_some_and(|it| it.ids.contains(row))
     }
 
-    /// Returns the possible row IDs in the replies, if any statement mentions the queue. With
-    /// `id_column_only`, only values from the ID column count.
+    /// Returns the possible row IDs in the replies. The result is empty if no statement mentions
+    /// the queue. If `id_column_only` is set, only values from the ID column count.
     pub(super) fn returned_ids(
         &self,
         queue: &TableQueue,
@@ -145,7 +147,7 @@ impl Evidence {
             .is_some_and(|it| it.is_mentioned && !it.has_non_insert)
     }
 
-    /// Returns whether a statement that mentions the queue contains this row's ID.
+    /// Returns whether any statement contains the ID `row` and mentions the queue.
     pub(super) fn names_row(&self, queue: &TableQueue, row: &str) -> bool {
         self.for_queue(queue)
             .is_some_and(|it| it.values.contains(row))

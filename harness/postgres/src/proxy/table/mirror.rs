@@ -1,4 +1,7 @@
-//! A local copy of one queue's rows, as of the last scan.
+//! A local copy of one queue's rows, as of the last time that the harness scanned the table.
+//!
+//! A row's *tracked state* is the state that was last reported for it. A row is *dirty* while it
+//! may differ from that state.
 //!
 //! Rows are hashed into buckets by ID. A scan sends the server a digest of each bucket, and gets
 //! back only the rows of the buckets that changed.
@@ -21,7 +24,7 @@ pub(super) struct ScannedBucket {
 
 #[derive(Debug)]
 struct Bucket {
-    /// Empty if the next scan must read the bucket even if it is unchanged.
+    /// The digest of the bucket's rows. An empty digest forces the next scan to read the bucket.
     digest: Vec<u8>,
     ids: Vec<String>,
 }
@@ -47,12 +50,14 @@ impl Mirror {
         self.dirty.iter()
     }
 
-    /// Marks a row whose tracked state changed, even if the row itself did not.
+    /// Marks a row as dirty. Call this when the tracked state changes but the row in the table does
+    /// not.
     pub(super) fn mark_dirty(&mut self, id: String) {
         self.dirty.insert(id);
     }
 
-    /// Returns the IDs of the rows that a server process holds, in order.
+    /// Returns the IDs of the rows that the server process `holder` has locked or changed, in
+    /// order.
     pub(super) fn held_by(&self, holder: i32) -> impl Iterator<Item = &String> {
         let holds = move |row: &Row| row.holder == Some(holder);
         self.held
@@ -69,8 +74,9 @@ impl Mirror {
         }
     }
 
-    /// Prepares for a scan by clearing the dirty mark of rows that match their tracked state. The
-    /// others are read again, because `ALTER TABLE` can change their content without a write.
+    /// Prepares for a scan. Rows that match their tracked state are marked as clean. The remaining
+    /// dirty rows are read again, because `ALTER TABLE` can change a row's content without changing
+    /// its fingerprint.
     pub(super) fn prepare_scan(&mut self, queue: &TableQueue, rows: &TrackedRows) {
         let mut dirty = std::mem::take(&mut self.dirty);
         dirty.retain(|id| {
@@ -78,8 +84,8 @@ impl Mirror {
             if change::is_unchanged(queue, tracked, current) {
                 return false;
             }
-            // A locked row needs no forced read, because the scan returns it once its transaction
-            // ends.
+            // A locked row needs no forced read. Its fingerprint changes when the lock is released,
+            // so a scan will return it then.
             let is_taken = tracked
                 .is_some_and(|tracked| matches!(tracked.state, RowState::Locked(..)))
                 && current.is_some_and(|current| current.holder.is_some());

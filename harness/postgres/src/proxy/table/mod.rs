@@ -1,13 +1,13 @@
 //! Tracks tables that serve as queues.
 //!
-//! **The table shows what changed, and the SQL traffic shows which call changed it.** After each
-//! call that may have written, the harness scans the waiting and in-flight rows on its own
-//! connection and compares them with the previous scan. It does this after the transaction has
-//! ended and before the reply is delivered. Changes made by functions and triggers are therefore
-//! seen too, and the manifest does not need to describe any statements.
+//! After each call that may have written, the harness *scans* the table: it reads the waiting and
+//! in-flight rows on its own connection. The scan runs before the call's reply is delivered.
+//! Comparing two scans shows what changed, including changes made by functions and triggers. The
+//! manifest therefore does not need to describe any statements.
 //!
-//! A change is attributed to the call whose values or reply contain the row's ID. Failing that, it
-//! is attributed to the calls that were in flight.
+//! The SQL traffic shows which call made a change. The harness looks for a call that has the row's
+//! ID in its values or its reply. If there is no such call, it attributes the change to one of the
+//! calls that were running at the time.
 //!
 //! ```text
 //! waiting ──claimed──▶ in flight ──deleted, or in another state──▶ done
@@ -16,9 +16,9 @@
 //! ```
 //!
 //! Other connections cannot see uncommitted changes. However, each row records which transaction
-//! has locked or changed it, and the server maps that to a connection. If a transaction holds a
-//! waiting row and has received it in a reply, the row counts as in flight until the transaction
-//! ends.
+//! has locked or changed it, and the server knows which connection runs that transaction. A waiting
+//! row counts as in flight if a transaction has both locked it and read it. It stays in flight
+//! until the transaction ends.
 
 mod change;
 mod evidence;
@@ -49,15 +49,16 @@ pub(crate) fn is_mentioned_in(queue: &TableQueue, statement: &Statement) -> bool
     text.contains(&table) || names.any(|name| text.contains(&name))
 }
 
-/// Returns the query that scans a queue. It selects the queue's unfinished rows, plus any rows in
-/// the same table that belong to none of the queues in `all`.
+/// Returns the query that scans a queue. It selects the queue's unfinished rows. It also selects
+/// unfinished rows in the same table that belong to none of the queues in `all`.
 ///
-/// Only buckets that differ from `$1` (bucket numbers) and `$2` (their digests) are returned. Each
-/// of them also gets a result row with a null `mark`, because it may now be empty.
+/// `$1` and `$2` are the bucket numbers and digests from the previous scan. The query returns only
+/// the buckets whose digest has changed. Each changed bucket gets an extra result row with a null
+/// `mark`, so that an empty bucket also appears in the result.
 ///
 /// A row's `mark` is a fingerprint of all selected columns except the row's content. The queue's
-/// conditions can depend on the time or on other tables, so they are evaluated for every row,
-/// including rows that were not written.
+/// conditions are evaluated for every row, even if the row was not written. This is necessary
+/// because they can depend on the time or on other tables.
 pub(crate) fn scan_sql<'q>(
     queue: &TableQueue,
     all: impl Iterator<Item = &'q TableQueue>,

@@ -1,5 +1,8 @@
-//! Detects rows that were inserted and deleted between two scans. No scan sees such a row, but its
-//! ID appears in the replies of two concurrent calls.
+//! Detects rows that were inserted and deleted between two scans of a queue table.
+//!
+//! No scan sees such a row. However, its ID appears in the replies of two concurrent calls: the
+//! producer's insert and the consumer's delete. Each appearance is a *mention*, and the two
+//! mentions form a *pair*.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -11,7 +14,7 @@ use rehearsal_proxy::intercept::Call;
 use super::state::{Row, RowState, TrackedRows};
 use super::watcher::CallEffects;
 
-/// A reply that contains the ID of a row that no scan has seen.
+/// A reply that contains an unknown row ID. No scan has seen the row.
 #[derive(Debug)]
 pub(super) struct Mention {
     pub(super) queue: String,
@@ -37,7 +40,8 @@ pub(super) struct ShortLivedRows {
 }
 
 impl ShortLivedRows {
-    /// Records a mention. If it completes a pair, returns the effects on the row.
+    /// Records a mention. If it completes a pair, returns the events to report: the row was sent,
+    /// delivered and deleted.
     pub(super) fn record(&mut self, second: Mention, rows: &mut TrackedRows) -> CallEffects {
         let indexes = self.indexes.entry(second.key()).or_default();
         let found = indexes.iter().copied().find(|at| {
@@ -60,7 +64,8 @@ impl ShortLivedRows {
             queue, row, call, ..
         } = second;
         if first.by_consumer {
-            // The consumer's reply was already delivered, so its stage hits were missed.
+            // The consumer has already received its reply, so it is too late to record the stages
+            // that its call reached.
             let command = format!("a pop that finished before the insert of row {row}");
             return vec![(
                 first.call,
@@ -75,7 +80,8 @@ impl ShortLivedRows {
         vec![(first.call, vec![sent]), (call, vec![delivered, deleted])]
     }
 
-    /// Drops the mentions that can no longer be paired with a call in flight.
+    /// Drops the mentions that can no longer be paired, because all of their concurrent calls have
+    /// finished.
     pub(super) fn prune(&mut self, in_flight: &HashSet<CallId>) {
         let before = self.mentions.len();
         self.mentions

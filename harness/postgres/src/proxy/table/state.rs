@@ -1,4 +1,4 @@
-//! The tracked state of one queue's rows.
+//! The state of one queue's rows, as last reported to the interceptor.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use rehearsal_proxy::intercept::Call;
 
 use super::message_id;
 
-/// A row as a scan found it.
+/// A row as it was read from the queue table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Row {
     pub(super) in_flight: bool,
@@ -18,7 +18,8 @@ pub(super) struct Row {
     /// The ID of the transaction that last wrote the row.
     pub(super) version: String,
     pub(super) text: String,
-    /// The PID of the server process whose open transaction has locked or changed the row.
+    /// The PID of the server process that holds the row. A process holds a row if its open
+    /// transaction has locked or changed it.
     pub(super) holder: Option<i32>,
 }
 
@@ -53,7 +54,8 @@ impl TrackedRow {
         }
     }
 
-    /// Returns the receipt of the latest delivery, or an empty string if there was none.
+    /// Returns the receipt handle of the latest delivery, or an empty string if the row was never
+    /// delivered.
     pub(super) fn receipt(&self) -> String {
         match self.deliveries {
             0 => String::new(),

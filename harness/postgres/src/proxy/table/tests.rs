@@ -1,4 +1,4 @@
-//! Tests for deriving queue effects from row changes.
+//! Tests that row changes are reported as the correct queue events.
 
 use super::change::{Actor, apply, is_changed};
 use super::evidence::{Evidence, ReturnedValues, may_write};
@@ -46,7 +46,7 @@ fn evidence_from(sql: &str, returned: &[(&str, &str)]) -> Evidence {
     evidence
 }
 
-/// Applies successive states of row 17 and describes the resulting effects.
+/// Takes row 17 through each of `states` and describes the resulting queue events.
 fn effects_of(queue: &TableQueue, states: &[(Option<Row>, Evidence)]) -> Vec<String> {
     let mut rows = TrackedRows::default();
     let caller = caller();

@@ -1,4 +1,7 @@
-//! Scans queue tables after each call and attributes row changes to calls.
+//! Scans queue tables after each call and determines which call changed each row.
+//!
+//! Changes are reported as *queue effects*: a row was sent, delivered, released or deleted. The
+//! [`Evidence`] for a call summarizes the statements and results of its transaction.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -34,11 +37,12 @@ pub(crate) struct TableWatcher {
     /// The roles that consume each queue, according to the manifest.
     consumers: HashMap<String, BTreeSet<RoleName>>,
     pool: Option<PgPool>,
-    /// The calls that were forwarded but not yet followed by a scan.
+    /// The calls that were forwarded, and for which the tables have not been scanned yet.
     in_flight: Mutex<HashSet<CallId>>,
     /// The PID of the server process for each connection.
     backend_pids: Mutex<HashMap<ConnectionId, i32>>,
-    /// The rows that match no queue's `where` and have not been reported yet.
+    /// The IDs of rows that belong to no queue, because no `where` condition matches them. They are
+    /// removed once reported.
     unrelated_rows: Mutex<Vec<String>>,
     state: tokio::sync::Mutex<WatcherState>,
 }
@@ -48,7 +52,7 @@ struct WatcherState {
     /// The tracked rows and the latest scan of each queue.
     queues: HashMap<String, (TrackedRows, Mirror)>,
     open: HashMap<ConnectionId, Evidence>,
-    /// The calls after which a scan failed.
+    /// The calls whose changes are still unknown, because the scan after the call failed.
     unscanned: Vec<(Arc<Call>, Evidence)>,
     /// The changes that have not been attributed to a call yet.
     unattributed: BTreeMap<(String, String), UnattributedChange>,
@@ -61,12 +65,12 @@ impl WatcherState {
     }
 }
 
-/// A change that one of several calls made.
+/// A change that could have been made by any of several calls.
 #[derive(Debug, Default)]
 struct UnattributedChange {
-    /// The calls that were in flight when the change was first seen, and still are.
+    /// The calls that may have made the change and have not finished yet.
     suspects: HashSet<CallId>,
-    /// The callers whose calls have finished and may also have made the change.
+    /// The callers of the finished calls that may have made the change.
     others: Vec<Caller>,
 }
 
@@ -120,15 +124,15 @@ impl TableWatcher {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reports the rows that belong to no queue. The lock is held throughout, so that other replies
-    /// wait until these rows are reported.
+    /// Reports the rows that belong to no queue. The lock is held throughout, so that another
+    /// connection cannot deliver its reply before these rows are reported.
     pub(crate) fn report_unrelated_rows(&self, interceptor: &dyn Interceptor) {
         for row in self.unrelated_rows().drain(..) {
             interceptor.on_unrelated_id(row);
         }
     }
 
-    /// Records the server process of a connection.
+    /// Records which server process serves `connection`.
     pub(crate) fn set_backend_pid(&self, connection: ConnectionId, pid: i32) {
         if self.has_queues() {
             self.backend_pids().insert(connection, pid);
@@ -147,8 +151,8 @@ impl TableWatcher {
         self.in_flight().remove(&call);
     }
 
-    /// Scans the tables after a reply. Returns the effects of this call and of any others that can
-    /// now be attributed.
+    /// Scans the tables after a reply and returns the effects of `call`. The result may also
+    /// include effects of earlier calls that could not be attributed before.
     pub(crate) async fn on_reply(&self, call: &Arc<Call>, summary: ReplySummary) -> CallEffects {
         let Some(request) = pg_request(call).filter(|_| self.has_queues()) else {
             return Vec::new();
@@ -176,8 +180,8 @@ impl TableWatcher {
         changes
     }
 
-    /// Handles a closed connection. Rows that its last transaction held are released, unless its
-    /// final call took effect.
+    /// Handles a closed connection. If the `last` call was still running, its changes are applied
+    /// first. Any rows that the connection still had locked are then released.
     pub(crate) async fn on_close(
         &self,
         connection: ConnectionId,
@@ -280,7 +284,7 @@ impl TableWatcher {
                 };
                 let mut possible: Vec<Candidate<'_>> =
                     candidates.iter().copied().filter(could_change).collect();
-                // No call that could have made this change has finished yet.
+                // None of the finished calls could have made this change, so wait for a later call.
                 if possible.is_empty() {
                     continue;
                 }
@@ -316,7 +320,8 @@ impl TableWatcher {
                     &actor(culprit.0, culprit.1),
                     may_claim,
                 );
-                // The change cannot be attributed, and the candidates have different callers.
+                // Calls from different callers could have made this change, so report it as
+                // ambiguous.
                 if others.iter().any(|other| *other != culprit.0.caller) {
                     effects.push(QueueEffect::Unobservable {
                         queue: name.clone(),
@@ -341,7 +346,8 @@ impl TableWatcher {
         in_flight: &Arc<HashSet<CallId>>,
     ) -> CallEffects {
         let mut changes = Vec::new();
-        // With a `where` filter, it is unknown whether such a row belonged to the queue.
+        // Skip queues with a `where` filter. The row no longer exists, so the filter cannot be
+        // evaluated for it.
         for (name, queue) in self.queues.iter().filter(|(_, it)| it.filter.is_none()) {
             let by_consumer = self.may_claim((name, queue), actor);
             for row in actor.1.returned_ids(queue, by_consumer) {
@@ -380,7 +386,7 @@ impl TableWatcher {
         consumes && !evidence.only_inserts(queue)
     }
 
-    /// Scans all queues and updates their mirrors.
+    /// Scans all queues and updates the local copies of their rows.
     async fn scan(&self, state: &mut WatcherState) -> Result<(), String> {
         for (name, queue) in &self.queues {
             let pool = self.pool.as_ref().ok_or("no connection")?;
@@ -456,8 +462,8 @@ impl TableWatcher {
     /// Returns the numbers of visible, in-flight and delayed rows in a queue.
     ///
     /// # Errors
-    /// Fails if the table cannot be read, or if a scan failed earlier and left a change
-    /// unattributed.
+    /// Fails if the table cannot be read. Also fails if an earlier scan failed, and the call that
+    /// changed a row is therefore unknown.
     pub(crate) async fn counts(&self, queue: &str) -> Result<(i64, i64, i64), sqlx::Error> {
         self.rescan().await?;
         let (Some(pool), Some(queue)) = (&self.pool, self.queues.get(queue)) else {
@@ -468,7 +474,8 @@ impl TableWatcher {
             .await
     }
 
-    /// Repeats the scan if one has failed. Fails if a row changed in the meantime.
+    /// Scans the tables again if an earlier scan failed. Returns an error if a row changed in the
+    /// meantime, because that change can no longer be attributed to a call.
     async fn rescan(&self) -> Result<(), sqlx::Error> {
         let mut state = self.state.lock().await;
         if state.unscanned.is_empty() {
@@ -488,8 +495,8 @@ impl TableWatcher {
         });
         if let Some((name, _)) = unknown {
             return Err(sqlx::Error::Protocol(format!(
-                "cannot determine which call changed queue `{name}`, because its table could \
-                 not be read after {} calls",
+                "cannot determine which call changed queue `{name}`: reading its table failed \
+                 {} times",
                 unscanned.len()
             )));
         }
@@ -566,8 +573,10 @@ impl TableWatcher {
     }
 }
 
-/// Returns the index of the candidate that most likely made a change. That is a call that mentions
-/// the row or, if the row is no longer in flight, a call from the caller that had claimed it.
+/// Returns the index of the call that most likely changed a row.
+///
+/// The best match is a call that mentions the row's ID. If there is no such call and the row is no
+/// longer in flight, a call from the row's last owner is chosen.
 fn find_by_evidence(
     possible: &[Candidate<'_>],
     queue: &TableQueue,
@@ -606,7 +615,7 @@ fn may_affect_tables(request: &PgRequest) -> bool {
     request.commits || request.statements.iter().any(may_write)
 }
 
-/// Moves `Sent` effects to the front, so that a row that moves between queues enters the new queue
+/// Moves `Sent` effects to the front. When a row moves between queues, it then enters the new queue
 /// before it leaves the old one.
 fn sends_first(mut changes: CallEffects) -> CallEffects {
     changes.sort_by_key(|(_, effects)| !matches!(effects.first(), Some(QueueEffect::Sent(_))));

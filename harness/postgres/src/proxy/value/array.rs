@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use super::{fixed, from_binary, oid};
 
-/// Larger arrays stay opaque.
+/// The maximum number of elements to decode. Larger arrays are kept as raw bytes.
 const MAX_ELEMENTS: usize = 100_000;
 
 /// Formats a binary array, if its element type is known.

@@ -40,14 +40,14 @@ pub(in crate::proxy) mod oid {
     pub(super) const TEXTS: [u32; 8] = [CHAR, NAME, TEXT, JSON, XML, UNKNOWN, BPCHAR, VARCHAR];
     /// The first OID of user-defined types.
     pub(in crate::proxy) const FIRST_USER_DEFINED: u32 = 16_384;
-    /// The array types of the types above.
+    /// The OIDs of arrays whose elements have one of the types above.
     pub(in crate::proxy) const ARRAYS: [u32; 22] = [
         143, 199, 1000, 1001, 1002, 1003, 1005, 1007, 1009, 1014, 1015, 1016, 1021, 1022, 1028,
         1115, 1182, 1183, 1185, 1231, 2951, 3807,
     ];
 }
 
-/// Decodes a value of type `oid`, where 0 means that the type is unknown.
+/// Decodes a value of type `oid`. An `oid` of 0 means that the type is unknown.
 pub(super) fn decode(oid: u32, value: Value<'_>) -> Bind {
     let Some(bytes) = value.bytes else {
         return Bind::Null;
@@ -118,7 +118,7 @@ fn fixed<const N: usize>(bytes: &[u8]) -> Option<[u8; N]> {
     bytes.try_into().ok()
 }
 
-/// Decodes an enum label, which is sent as text in both formats.
+/// Decodes an enum label. Its binary format is the same as its text format.
 fn label(bytes: &[u8]) -> Option<String> {
     utf8(bytes).filter(|label| !label.contains(char::is_control))
 }

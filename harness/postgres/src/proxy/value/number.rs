@@ -24,8 +24,8 @@ pub(super) fn float8(value: f64) -> String {
     )
 }
 
-/// Formats a float with the shortest digits that round-trip. Like the server, it uses scientific
-/// notation for exponents below -4 or at least `max_exponent`.
+/// Formats a float with the fewest digits that preserve its value. Like the server, it uses
+/// scientific notation if the exponent is outside `-4..max_exponent`.
 fn shortest(nan: bool, infinite: bool, negative: bool, scientific: &str, largest: i32) -> String {
     if nan {
         return "NaN".to_owned();

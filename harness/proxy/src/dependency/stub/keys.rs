@@ -7,13 +7,15 @@ use std::sync::{Mutex, PoisonError};
 use super::routes::{RouteOutcome, text_response};
 use crate::http::HttpRequest;
 
-/// The first request and its outcome for each idempotency key of one stub.
+/// The idempotency keys that a stub has seen. Each key maps to the first request that used it, and
+/// to that request's outcome.
 #[derive(Default)]
 pub(super) struct IdempotencyKeys(Mutex<HashMap<String, (HttpRequest, RouteOutcome)>>);
 
 impl IdempotencyKeys {
-    /// Returns the outcome of a write with this key. The first request is performed, an identical
-    /// one gets the same response again, and a different one is rejected.
+    /// Returns the outcome of a write that uses `key`. The first request with this key is
+    /// performed. A later identical request gets the same response, and a different request is
+    /// rejected.
     pub(super) fn deduplicate(
         &self,
         key: &str,

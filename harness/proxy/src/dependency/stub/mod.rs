@@ -1,8 +1,8 @@
 //! Stubs of external HTTP services.
 //!
-//! A stub serves the routes that the manifest declares for its dependency. It counts the writes
-//! that it performs independently of the proxies. A request counts as performed once it has been
-//! read completely, before any of the response is sent.
+//! A stub serves the routes that the manifest declares for its dependency. It keeps its own count
+//! of writes, which does not depend on the proxies. A write counts as performed as soon as the stub
+//! has read the whole request, even if no response is sent.
 
 mod contents;
 mod keys;
@@ -98,13 +98,13 @@ impl Stub {
         self.service.log.writes()
     }
 
-    /// Returns the number of writes for a job ID or message name, as it appeared in the requests.
+    /// Returns the number of writes whose request contained this job ID or message name.
     pub fn writes_for(&self, job_or_message: &str) -> u64 {
         self.service.log.writes_for(job_or_message)
     }
 
-    /// Removes the idempotency keys of the writes whose job ID or message name matches `predicate`.
-    /// Returns how many were removed.
+    /// Forgets the idempotency keys of some writes. `predicate` selects the writes by job ID or
+    /// message name. Returns the number of keys removed.
     pub fn forget_keys(&self, predicate: impl Fn(&str) -> bool) -> usize {
         self.service.routes.forget_keys(predicate)
     }

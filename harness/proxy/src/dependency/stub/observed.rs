@@ -1,4 +1,5 @@
-//! Infers the writes of a service that is not a stub, by matching proxied requests to its routes.
+//! Counts the writes to a real HTTP service by matching proxied requests against its routes in the
+//! manifest.
 
 use std::sync::Arc;
 
@@ -33,8 +34,10 @@ impl ObservedService {
 
     /// Returns the outcome of a request that got `status`.
     ///
-    /// Returns `None` for an error status. A request that matches no route is also ignored if it is
-    /// read-only, or if the service is part of the system under test and declares no routes.
+    /// Returns `None` in these cases:
+    /// - `status` is an error.
+    /// - The request is read-only and matches no route.
+    /// - The service is part of the system under test and declares no routes.
     fn observe(&self, request: &HttpRequest, status: u16) -> Option<HandledRequest> {
         if status >= 400 {
             return None;

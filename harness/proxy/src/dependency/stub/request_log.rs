@@ -9,22 +9,22 @@ use crate::http::HttpRequest;
 /// A complete request to a service, and its outcome.
 #[derive(Clone, Debug)]
 pub struct HandledRequest {
-    /// The position among this stub's requests, starting at 1.
+    /// The request's sequence number within this stub, starting at 1.
     pub sequence: u64,
     pub request: HttpRequest,
     /// The matching route, such as `POST /parcels`.
     pub route: Option<String>,
-    /// The job ID, if the route has a selector for it and the request contains it.
+    /// The job ID that the route's selector found in the request.
     pub job: Option<String>,
     /// Any further job IDs in the request.
     pub other_jobs: Vec<String>,
-    /// The job group, if the route has a selector for it.
+    /// The job group that the route's selector found in the request.
     pub group: Option<String>,
     /// The message name, if the path contains it.
     pub message: Option<String>,
     /// Whether a write was performed. Only these requests count as external writes.
     pub is_write: bool,
-    /// Whether the write was skipped because an earlier one had the same idempotency key.
+    /// Whether the write was skipped because an earlier write had the same idempotency key.
     pub is_deduplicated: bool,
     /// The response status.
     pub status: u16,
@@ -63,8 +63,8 @@ impl HandledRequest {
         }
     }
 
-    /// Returns whether the request has no path parameter, query, body or header that could identify
-    /// a job.
+    /// Returns whether the request carries nothing that could identify a job. That is, it has no
+    /// path parameter, query, body or custom header.
     pub fn is_bare(&self) -> bool {
         let request = &self.request;
         let method_and_path = format!("{} {}", request.method, request.path);

@@ -76,7 +76,7 @@ impl StubRoute {
         })
     }
 
-    /// Returns the next configured reply. The last one repeats forever.
+    /// Returns the next configured reply. Once all replies are used, the last reply repeats.
     fn next_reply(&self) -> &RouteReply {
         let number = self.request_count.fetch_add(1, Ordering::Relaxed);
         let last = self.route.replies.len() - 1;
@@ -95,7 +95,8 @@ pub(super) struct RouteOutcome {
     pub(super) group: Option<String>,
     pub(super) message: Option<String>,
     pub(super) is_write: bool,
-    /// Whether the request got the response of an earlier write with the same idempotency key.
+    /// Whether the request repeated an earlier write's idempotency key and got that write's
+    /// response.
     pub(super) is_deduplicated: bool,
     /// Whether no route matched.
     pub(super) is_unmatched: bool,
@@ -243,7 +244,8 @@ impl Routes {
         outcome(route.is_write(&request.method) && !is_error, response)
     }
 
-    /// Handles a request to a route with `store`, which saves, deletes or returns content.
+    /// Handles a request to a route that has `store` set. The method determines whether content is
+    /// saved, deleted or returned.
     fn handle_stored(
         &self,
         route: &Route,
@@ -252,7 +254,8 @@ impl Routes {
         (message, job): (Option<&str>, Option<&str>),
     ) -> Option<ResponseMessage> {
         let key = store::key(&route.path, &request.path, job);
-        // If the system under test stores content under this job ID, there is no initial content.
+        // If the system under test can write to this path, a job has no content until the system
+        // stores some.
         let is_written_by_system = message.is_none()
             && self.routes.iter().any(|StubRoute { route: other, .. }| {
                 matches!(other.method.as_str(), "PUT" | "POST" | "PATCH" | "*")

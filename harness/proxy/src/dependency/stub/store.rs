@@ -1,6 +1,7 @@
-//! A stub's key-value store, which `PUT`, `POST` and `DELETE` requests modify. It initially holds
-//! the content of each declared message, except on routes where the system under test stores
-//! content by job ID.
+//! A stub's key-value store, which `PUT`, `POST` and `DELETE` requests modify.
+//!
+//! The store initially holds the content of each declared message. Routes on which the system under
+//! test stores content by job ID start out empty.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -14,7 +15,8 @@ use super::contents::StubContent;
 pub(super) struct Store(Mutex<BTreeMap<String, Option<StubContent>>>);
 
 impl Store {
-    /// Returns the content for a key, or `initial` if the key was never written or deleted.
+    /// Returns the content stored under `key`. Returns `initial` if no request has written or
+    /// deleted the key.
     pub(super) fn get(&self, key: &str, initial: Option<StubContent>) -> Option<StubContent> {
         match self.entries().get(key) {
             Some(content) => content.clone(),
@@ -36,8 +38,8 @@ impl Store {
     }
 }
 
-/// Returns the store key for a request. This is its path, followed by the job ID if the pattern has
-/// no parameters. `POST /blobs` and `GET /blobs/{job}` therefore use the same key.
+/// Returns the store key for a request, which is normally its path. If `pattern` has no parameters,
+/// the job ID is appended. `POST /blobs` and `GET /blobs/{job}` therefore use the same key.
 pub(super) fn key(pattern: &str, path: &str, job: Option<&str>) -> String {
     let has_parameters = pattern
         .split('/')
@@ -49,8 +51,9 @@ pub(super) fn key(pattern: &str, path: &str, job: Option<&str>) -> String {
     }
 }
 
-/// Returns whether two path patterns can refer to the same keys. They can if one matches the other,
-/// or if one is the other plus a parameter segment.
+/// Returns whether two path patterns can refer to the same keys. This is true if `one` matches
+/// `other`. It is also true if they differ only by a final parameter, as `/blobs` and
+/// `/blobs/{job}` do.
 pub(super) fn share_keys(one: &str, other: &str) -> bool {
     let is_parent = |one: &str, other: &str| match other.rsplit_once('/') {
         Some((parent, last)) => parent == one && (last == "*" || last.starts_with('{')),

@@ -66,7 +66,8 @@ fn values() -> impl Strategy<Value = RespValue> {
 }
 
 proptest! {
-    // Values are expensive to generate, so each is split in ten ways for 100,000 inputs in total.
+    // Values are expensive to generate, so split each case in ten ways. That gives 100,000 inputs
+    // in total.
     #![proptest_config(ProptestConfig::with_cases(10_000))]
 
     #[test]

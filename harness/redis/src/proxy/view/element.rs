@@ -1,4 +1,5 @@
-//! A tracked queue element and its location.
+//! A queue element that the proxy tracks, and its current location. An element's *owner* is the
+//! caller that received it last.
 
 use std::collections::BTreeSet;
 
@@ -17,26 +18,29 @@ pub(super) struct TrackedElement {
     pub(super) fields: Vec<(Bytes, Bytes)>,
     pub(super) entry: Option<Bytes>,
     pub(super) location: Location,
-    /// The call that is pushing the element, and the element's previous location.
+    /// Set while a push of this element awaits its reply. Holds the pushing call and the element's
+    /// previous location.
     pub(super) pushing: Option<(CallId, Option<Location>)>,
     /// The number of deliveries so far.
     pub(super) deliveries: u32,
-    /// The caller that received the element last, or `None` once that caller is gone.
+    /// The caller that received the element last, or `None` if that caller has died or released it.
     pub(super) owner: Option<Caller>,
 }
 
 /// The location of an element.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Location {
-    /// In its queue, or being pushed there.
+    /// The element is in its queue, or is being pushed there.
     Waiting,
-    /// Popped by this call on this connection, and not stored in any key.
+    /// The element was popped and is not stored in any key. Holds the call that popped it and that
+    /// call's connection.
     Popped(CallId, ConnectionId),
-    /// Stored in processing keys, as pairs of Redis key and member name.
+    /// The element is stored in keys that the manifest lists under `processing`. Each pair holds a
+    /// Redis key and a member name.
     Processing(BTreeSet<(Bytes, Bytes)>),
-    /// Still in its sorted set, and claimed with this key.
+    /// The element is still in its sorted set. A worker has claimed it by setting this key.
     Claimed(Bytes),
-    /// Read by this consumer of this group, and not yet acknowledged.
+    /// A consumer has read the stream entry but has not acknowledged it yet.
     Read {
         stream: Bytes,
         group: Bytes,
@@ -44,14 +48,15 @@ pub(super) enum Location {
     },
 }
 
-/// The action to take for an element whose owner is gone.
+/// The action to take for an element whose owner has died.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum OrphanAction {
     /// Do nothing, because the system can recover the element itself.
     Stays,
     /// The element is lost. The call with this ID popped it.
     Lost(CallId),
-    /// Run this command to make the element visible, as a timeout eventually would.
+    /// Run this command to make the element available to other workers now, instead of after a
+    /// timeout.
     RunCommand(Vec<Bytes>),
 }
 

@@ -1,7 +1,9 @@
 //! Tracks each queue element, based on the traffic of all proxies in a rehearsal.
 //!
-//! Redis has no receipts. The view infers whether an element is waiting, in flight, returned or
-//! finished from the keys that contain it.
+//! Redis does not report deliveries. This module infers an element's state from the keys that
+//! contain it, and reports each change as a *queue effect*. A *processing key* is a key in which
+//! workers store the elements that they are working on. An element's *owner* is the caller that
+//! received it last.
 //!
 //! ```text
 //! pushed ──▶ waiting ──popped, read, claimed──▶ in flight / processing ──removed──▶ done
@@ -9,9 +11,10 @@
 //!               └──────────── pushed back ◀────────────┘
 //! ```
 //!
-//! Pushes and moves are recorded before they are forwarded, because the reply to a later call can
-//! overtake their reply. For example, a blocked pop in another process returns as soon as the
-//! element arrives, possibly before the proxy sees the reply to the push.
+//! Pushes and moves are recorded before they are forwarded, because replies on different
+//! connections can arrive out of order. For example, a blocked pop returns as soon as another
+//! process pushes an element. The proxy may see the reply to the pop first, and the push is then
+//! called *overtaken*.
 
 mod element;
 mod removed;
@@ -86,7 +89,7 @@ impl QueueView {
         }
     }
 
-    /// Rolls back a call that never reached the dependency or had no effect.
+    /// Undoes [`Self::on_send`] for a call that never reached the server or had no effect.
     pub(super) fn on_unsent(&self, call: CallId) {
         self.state().undo(call);
     }
@@ -127,7 +130,8 @@ impl QueueView {
         entry_id(&queue.name(), entry)
     }
 
-    /// Returns the queue name and message ID of the same stream entry in each other consumer group.
+    /// Returns the copies of a stream entry in the stream's other consumer groups. Each copy is a
+    /// queue name and a message ID.
     pub(crate) fn sibling_messages(
         &self,
         queue: &RedisQueue,
@@ -145,8 +149,8 @@ impl QueueView {
             .collect()
     }
 
-    /// Returns the number of waiting elements. A popped element counts until the pop's reply is
-    /// seen.
+    /// Returns the number of waiting elements. A popped element counts as waiting until the proxy
+    /// sees the reply to the pop.
     pub(crate) fn waiting(&self, queue: &RedisQueue) -> i64 {
         let count = self
             .state()
@@ -156,13 +160,14 @@ impl QueueView {
         i64::try_from(count).unwrap_or(i64::MAX)
     }
 
-    /// Decides what to do with an element whose owner is gone.
+    /// Decides what to do with an element whose owner has died.
     pub(crate) fn handle_orphan(&self, receipt: &str) -> OrphanAction {
         self.state().orphan(receipt)
     }
 
-    /// Finishes the elements that a caller popped but never stored in a processing key. They count
-    /// as finished once the caller receives again on the same connection.
+    /// Finishes the elements that `caller` popped but never stored in a processing key. If the
+    /// caller polls the same queue again on the same connection, it is assumed to be done with
+    /// them.
     fn finish_popped(
         &self,
         state: &mut ViewState,
@@ -194,7 +199,7 @@ impl QueueView {
         self.queues_at(key).next()
     }
 
-    /// Returns the queues at a key. A stream has one queue per consumer group.
+    /// Returns the queues that are stored in `key`. A stream has one queue per consumer group.
     fn queues_at(&self, key: &[u8]) -> impl Iterator<Item = &RedisQueue> {
         let all = self.queues.values();
         all.filter(move |queue| queue.key().as_bytes() == key)
@@ -248,7 +253,8 @@ impl QueueView {
             .collect()
     }
 
-    /// Returns the effects of a move that was already inferred from another call's reply.
+    /// Returns the effects of an overtaken move, which were already inferred from another call's
+    /// reply.
     fn take_overtaken(
         state: &mut ViewState,
         call: CallId,
@@ -266,8 +272,11 @@ impl QueueView {
         })
     }
 
-    /// Handles an element that another call took from a processing key before the reply to the move
-    /// that put it there. Infers that move's delivery, and leaves the element waiting.
+    /// Handles replies that arrive out of order. One call moved an element into the processing key
+    /// `key`. A second call took it out again, and its reply arrived first.
+    ///
+    /// Records that the first call delivered the element, and leaves the element in the waiting
+    /// state.
     fn infer_delivery(&self, state: &mut ViewState, key: &Bytes, text: &Bytes) -> Option<u64> {
         let (at, number, queue) =
             state
@@ -318,7 +327,7 @@ impl QueueView {
         }
     }
 
-    /// Returns the glob patterns of the keys to snapshot around a script.
+    /// Returns glob patterns for the keys to include in the snapshots before and after a script.
     pub(super) fn globs(&self) -> Vec<String> {
         let mut globs = Vec::new();
         for queue in self.queues.values() {
@@ -338,10 +347,11 @@ impl QueueView {
         Arc::clone(&self.scripts).lock_owned().await
     }
 
-    /// Takes the script lock before a reply is applied, unless there are no queues.
+    /// Waits for any running script before a reply is applied. Returns `None` if there are no
+    /// queues to track.
     ///
-    /// A script's pushes are only known from its reply, and the reply to a pop of those elements
-    /// may arrive first.
+    /// The elements that a script pushes are only known once its reply arrives. Without this lock,
+    /// the reply to a pop of those elements could be applied first.
     pub(super) async fn lock_scripts_for_reply(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         if self.queues.is_empty() {
             return None;
@@ -386,8 +396,8 @@ impl QueueView {
         effects
     }
 
-    /// Attaches bodies to the elements that a script pushed. An element may be just an ID, in which
-    /// case its body is the script argument that contains that ID.
+    /// Attaches bodies to the elements that a script pushed. Some libraries push only a job ID. The
+    /// script argument that contains that ID is then used as the body.
     fn attach_bodies(&self, call: CallId, script: &Command) {
         let values = LazyCell::new(|| TextIndex::from_texts(script.values()));
         let elements = &mut self.state().elements;
@@ -405,7 +415,7 @@ impl QueueView {
         }
     }
 
-    /// Returns `true` if this caller owns the member of a processing key.
+    /// Returns `true` if `caller` owns the element that is stored as `member` in a processing key.
     fn is_owned_by(&self, caller: &Caller, member: &Member) -> bool {
         let state = self.state();
         let number = state.processing(&member.key, &member.name);
@@ -414,8 +424,9 @@ impl QueueView {
 
     /// Translates the difference between two snapshots into plain commands.
     ///
-    /// Returns `None` if the script removed an element and also stored an unrelated value in a
-    /// processing key, because that value may or may not represent the element.
+    /// Returns `None` if the result is ambiguous. That happens if the script removed an element and
+    /// stored a value that does not match it in a processing key. The value may or may not
+    /// represent that element.
     fn diff_to_commands(
         &self,
         caller: &Caller,
@@ -449,10 +460,12 @@ impl QueueView {
             let is_move = queued.contains(&name[..]);
             let from = self.queue_at(key).filter(|queue| is_popped(queue));
             match (from, stored_as(name)) {
-                // Together with its push, this removal is a move to a queue.
+                // The script also added this element to a queue, so the removal is one half of a
+                // move.
                 _ if is_move => steps.push(removing(member)),
                 (Some(from), Some(to)) => {
-                    // The element may have passed through another queue on the way.
+                    // If the processing key belongs to another queue, the script must have moved
+                    // the element to that queue first.
                     let source_queues = self.queues_processing_at(&to.key);
                     let last = if source_queues.contains(&from) {
                         from
@@ -492,8 +505,8 @@ impl QueueView {
         Some(steps)
     }
 
-    /// Applies the commands of a call. Additions come before removals, because a transaction is
-    /// atomic and an element must not appear to vanish in between.
+    /// Applies the commands of a call. All additions are applied before any removals. Otherwise an
+    /// element that a transaction moves between keys would appear to be finished.
     fn apply(
         &self,
         state: &mut ViewState,
@@ -533,8 +546,8 @@ impl QueueView {
         effects
     }
 
-    /// Returns an ambiguous observation if a command changes a queue in a way that cannot be
-    /// tracked.
+    /// Returns [`QueueEffect::Unobservable`] if the command changes a queue in a way that the proxy
+    /// cannot track.
     fn untracked_effect(&self, command: &Command) -> Option<QueueEffect> {
         let name = command.name.as_str();
         if command.is_read()
@@ -627,7 +640,8 @@ impl QueueView {
         }
     }
 
-    /// Tracks a claim on a member of a sorted set.
+    /// Tracks claims. A worker claims a member of a sorted set by setting a key that contains the
+    /// member's ID.
     fn track_claims(
         &self,
         state: &mut ViewState,
@@ -761,7 +775,7 @@ impl QueueView {
         let Some(number) = waiting.into_iter().chain(claimed).min() else {
             return;
         };
-        // In a sorted set without claims, removing a member is how a worker receives it.
+        // If the sorted set has no claim keys, a worker receives a member by removing it.
         if matches!(&queue.kind, KeyKind::Sorted { claim: None, .. }) {
             effects.extend(state.pop(queue, handle, origin, None));
             return;
@@ -936,11 +950,12 @@ struct ViewState {
     /// All unfinished elements.
     elements: ElementTable,
     last_id: u64,
-    /// The IDs of finished stream entries. The reply to their `XADD` may still arrive.
+    /// The IDs of finished stream entries. They are kept because the reply to an entry's `XADD` can
+    /// arrive after the entry is finished.
     finished: HashSet<String>,
     /// Moves that are waiting for their replies.
     pending_moves: Vec<PendingMove>,
-    /// The effects of pending moves, as inferred from other calls.
+    /// The effects of overtaken moves, as inferred from the replies to other calls.
     overtaken: Vec<OvertakenMove>,
     /// The scores of sorted set members, by key.
     scores: HashMap<Bytes, Scores>,
@@ -964,9 +979,11 @@ impl ViewState {
 
     /// Records a push before it is forwarded.
     ///
-    /// The push requeues an existing element if the caller has that element in flight, if its owner
-    /// is gone, or if the same call removes it from another key. Otherwise it creates a new
-    /// element.
+    /// The push normally creates a new element. It requeues an existing element with the same text
+    /// in these cases:
+    /// - The caller has the element in flight.
+    /// - The element's owner has died.
+    /// - The same call removes the element from another key.
     fn push(
         &mut self,
         queue: &RedisQueue,
@@ -999,7 +1016,7 @@ impl ViewState {
         self.elements.add(element);
     }
 
-    /// Rolls back the pushes and moves of a call that were not confirmed.
+    /// Undoes any pushes and moves by `call` that its reply did not confirm.
     fn undo(&mut self, call: CallId) {
         self.clear_moves(call);
         for number in self.elements.matching(&IndexKey::PushedBy(call)).clone() {
@@ -1079,14 +1096,16 @@ impl ViewState {
         }
     }
 
-    /// Forgets the moves of a call that has completed or never will.
+    /// Forgets the moves by `call`. Use this once the call has completed or was abandoned.
     fn clear_moves(&mut self, call: CallId) {
         self.pending_moves.retain(|pending| pending.call != call);
         self.overtaken.retain(|overtaken| overtaken.call != call);
     }
 
-    /// Handles an element that another call took from a queue before the reply to the move that put
-    /// it there. Infers the effect of that move, and returns the element.
+    /// Handles replies that arrive out of order. One call moved an element into `queue`. A second
+    /// call popped it, and its reply arrived first.
+    ///
+    /// Records the effect of the move and returns the element.
     fn infer_move(&mut self, queue: &RedisQueue, text: &Bytes) -> Option<u64> {
         let (at, number) = self
             .pending_moves
@@ -1125,7 +1144,8 @@ impl ViewState {
         self.overtaken.push(OvertakenMove { call, text, effect });
     }
 
-    /// Removes the members in the range of a `ZREMRANGEBYSCORE`, and returns each with its key.
+    /// Applies a `ZREMRANGEBYSCORE` to the recorded scores. Returns the key and name of each
+    /// removed member.
     fn remove_score_range(&mut self, command: &Command) -> Vec<(Bytes, Bytes)> {
         let [key, min, max] = command.arguments.as_slice() else {
             return Vec::new();
@@ -1154,7 +1174,8 @@ impl ViewState {
         members.map(|(_, member)| (key.clone(), member)).collect()
     }
 
-    /// Records the reply to an `XADD`. The group may have finished the entry already.
+    /// Records the reply to an `XADD`. A consumer may have finished the entry before this reply
+    /// arrived.
     fn on_entry_added(
         &mut self,
         queue: &RedisQueue,
@@ -1169,8 +1190,8 @@ impl ViewState {
         item
     }
 
-    /// Adds an entry to all groups once any group has seen it, which can happen before the reply to
-    /// its `XADD`.
+    /// Adds a stream entry to every consumer group if any group already knows it. A group can read
+    /// an entry before the proxy sees the reply to its `XADD`.
     fn add_to_all_groups(&mut self, groups: &[&RedisQueue], entry: &Bytes) {
         let (known, unknown): (Vec<&RedisQueue>, Vec<_>) = groups.iter().partition(|group| {
             let id = entry_id(&group.name(), entry);
@@ -1183,7 +1204,8 @@ impl ViewState {
         }
     }
 
-    /// Finishes stream entries. `XACK` only affects entries that were read, and `XDEL` affects any.
+    /// Finishes stream entries. `XACK` affects only entries that were read. `XDEL` also affects
+    /// unread entries.
     fn settle_entries(
         &mut self,
         queues: &[&RedisQueue],
@@ -1235,7 +1257,8 @@ impl ViewState {
             })
     }
 
-    /// Returns the earliest waiting element with this text, and creates one if there is none.
+    /// Returns the earliest waiting element with this text. Creates a new element if none is
+    /// waiting.
     fn waiting(&mut self, queue: &RedisQueue, text: &Bytes) -> u64 {
         let found = self
             .elements
@@ -1285,14 +1308,15 @@ impl ViewState {
         vec![QueueEffect::Sent(self.elements[number].item())]
     }
 
-    /// Returns the element that a processing key holds under this name.
+    /// Returns the element that is stored in the processing key `key` under this member name.
     fn processing(&self, key: &Bytes, handle: &Bytes) -> Option<u64> {
         self.elements
             .first([IndexKey::ProcessingWithName(key.clone(), handle.clone())])
     }
 
-    /// Removes one member name of an element from a processing key, or all of its names if none is
-    /// given. The element is finished once no key contains it.
+    /// Removes an element from the processing key `key`. An element can be stored under several
+    /// member names. If no name is given, all of them are removed. The element is finished once no
+    /// key contains it.
     fn leave_key(
         &mut self,
         number: u64,
@@ -1311,7 +1335,7 @@ impl ViewState {
         }
     }
 
-    /// Finishes an element that has left all keys.
+    /// Marks an element as finished and stops tracking it.
     fn finished(&mut self, number: u64, effects: &mut Vec<QueueEffect>) {
         let element = self.elements.remove(number);
         if element.entry.is_some() {
@@ -1325,10 +1349,11 @@ fn processing_at(key: &Bytes, handle: &Bytes) -> Location {
     Location::Processing(BTreeSet::from([(key.clone(), handle.clone())]))
 }
 
-/// The idle time in milliseconds that makes an entry look long abandoned.
+/// An idle time, in milliseconds, that is long enough for any consumer to treat a stream entry as
+/// abandoned.
 const LONG_IDLE_MS: &[u8] = b"10000000000";
 
-/// A move that is waiting for its reply, which identifies the element.
+/// A move that is waiting for its reply. Only the reply shows which element was moved.
 #[derive(Debug)]
 struct PendingMove {
     call: CallId,
@@ -1336,7 +1361,7 @@ struct PendingMove {
     to: Bytes,
 }
 
-/// The effect of a pending move, inferred because another call has already taken the element.
+/// A move whose element was taken by another call before the move's reply arrived.
 #[derive(Debug)]
 struct OvertakenMove {
     call: CallId,
@@ -1350,7 +1375,8 @@ enum MoveEffect {
     Returned,
     /// The move sent an element to another queue.
     Forwarded(Item),
-    /// The move delivered an element with this receipt, and another call then took it away.
+    /// The move delivered an element with this receipt handle. Another call then removed the
+    /// element from the processing key.
     Delivered(Item, String),
 }
 

@@ -1,5 +1,5 @@
-//! Matches a request's pushes with its removals. A member that is both removed and pushed is the
-//! same element.
+//! Detects requests that move an element. If one request both removes a member and pushes it, the
+//! push does not create a new element.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -19,10 +19,11 @@ pub(super) struct Removed {
     names: FxHashSet<Bytes>,
     /// The names of all queues, or empty if the request removes nothing.
     queues: Vec<String>,
-    /// The elements that are removed from processing keys, by text.
+    /// The elements that the request removes from a queue's `processing` keys, indexed by their
+    /// text.
     by_text: FxHashMap<Bytes, VecDeque<u64>>,
-    /// The member names of elements that are stored under a name other than their text. `aliased`
-    /// maps each name to its element.
+    /// Member names that differ from the element's text, such as a hash field that holds only a job
+    /// ID. `aliased` maps each of these names to its element.
     aliases: TextIndex,
     aliased: FxHashMap<u64, u64>,
 }
@@ -72,8 +73,8 @@ impl Removed {
             }
             equal.front().copied()
         });
-        // The element may be pushed back in modified form but still contain the name that it was
-        // stored under.
+        // A worker may modify an element before pushing it back. It still matches if the new text
+        // contains the member name that it was stored under.
         let named = self.aliases.all(text);
         let rewritten = named
             .filter(|(_, name)| appears_in(name, text))

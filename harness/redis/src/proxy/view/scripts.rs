@@ -1,5 +1,5 @@
-//! Helpers that turn the difference between two snapshots into plain commands, so that a script can
-//! be tracked like a transaction.
+//! Compares the snapshots from before and after a script, and turns the difference into plain
+//! commands. The script can then be tracked like a transaction.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -13,13 +13,13 @@ use crate::proxy::value::RespValue;
 /// Commands with their results.
 pub(super) type Executions = Vec<(Command, RespValue)>;
 
-/// Returns `true` if workers remove elements from the queue to process them, instead of claiming
-/// them.
+/// Returns `true` if workers take an element by removing it from the queue. Returns `false` if they
+/// leave it in place and set a claim key.
 pub(super) fn is_popped(queue: &RedisQueue) -> bool {
     !matches!(queue.kind, KeyKind::Sorted { claim: Some(_), .. })
 }
 
-/// Returns the members of `these` that are not in `others`. Duplicates are counted separately.
+/// Returns the entries of `members` that are not in `others`. Duplicates are counted separately.
 pub(super) fn difference<'m, K: Eq + Hash>(
     these: &'m [Member],
     others: &[Member],
@@ -72,8 +72,9 @@ mod tests {
     use super::*;
     use crate::proxy::script::Snapshots;
 
-    /// Runs one script per state, each by a different worker, and returns their effects. A state
-    /// has the form `type key member, …`.
+    /// Simulates one script for each entry in `states`, and returns the changes to the queues. Each
+    /// script is run by a different worker. A state lists the server's contents after the script,
+    /// in the form `type key member, …`.
     fn effects(states: &[&'static str]) -> Vec<String> {
         let sorted = |key: &str, claim: Option<&str>| {
             let claim = claim.map(|claim| KeyPattern::parse(claim).unwrap());

@@ -1,4 +1,7 @@
 //! An indexed table of all unfinished queue elements.
+//!
+//! A push is *in progress* until the proxy sees its reply. A *processing key* is a Redis key in
+//! which workers store the elements that they are working on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,15 +29,15 @@ pub(super) enum IndexKey {
     Ready(String),
     /// Like `Ready`, with this text.
     ReadyWithText(String, Bytes),
-    /// Waiting elements with a push in progress. The queue is set for a new element, and `None` for
-    /// one that is being moved.
+    /// Waiting elements with a push in progress. The queue name is `None` if the push moves an
+    /// existing element.
     Arriving(Option<String>, Bytes),
     PushedBy(CallId),
     PushedWithText(CallId, Bytes),
     /// Elements that this caller has popped or is processing.
     InFlight(Caller, String),
-    /// Popped or processing elements with this text and no push in progress. The caller is `None`
-    /// if the owner is gone.
+    /// Popped or processing elements that have this text and no push in progress. The caller is
+    /// `None` if the process that received the element has died.
     InFlightWithText(Option<Caller>, Bytes),
     /// Elements that were popped on this connection and are not stored in any key.
     Popped(Caller, ConnectionId, String),
@@ -115,14 +118,15 @@ fn index_keys(element: &TrackedElement) -> BTreeSet<IndexKey> {
     index_keys
 }
 
-/// Elements, numbered in the order in which they were first seen. Every update goes through
-/// `update`, which keeps the indexes consistent.
+/// The elements, numbered in the order in which they were first seen. Change an element only
+/// through `update`, which keeps the indexes consistent.
 #[derive(Debug, Default)]
 pub(super) struct ElementTable {
     all: BTreeMap<u64, TrackedElement>,
     added: u64,
     indexed: Index<IndexKey, u64>,
-    /// A text index per index key. It is built on the first search and dropped once it is empty.
+    /// One text index for each index key. A text index is built on the first search and dropped
+    /// once it is empty.
     texts: FxHashMap<IndexKey, TextIndex>,
 }
 
@@ -216,8 +220,8 @@ impl ElementTable {
         numbers.find(|number| predicate(&self[*number]))
     }
 
-    /// Returns the earliest element that has this index key and whose text matches `other`, which
-    /// is a member name or value from another Redis key.
+    /// Returns the earliest element under `index_key` whose text matches `other`. `other` is a
+    /// member name or a value from another Redis key.
     pub(super) fn find_by_text(&mut self, index_key: IndexKey, other: &[u8]) -> Option<u64> {
         let numbers = self.indexed.get(&index_key);
         if numbers.is_empty() {

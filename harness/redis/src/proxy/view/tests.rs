@@ -1,4 +1,4 @@
-//! Tests for tracking list elements, and helpers for the other view tests.
+//! Tests for tracking list elements. The tests for other Redis types also use these helpers.
 
 mod groups;
 mod sets_and_streams;
@@ -79,7 +79,7 @@ impl Fixture {
         effects.iter().map(format_effect).collect()
     }
 
-    /// Sends a call, applies its results, and returns the formatted effects.
+    /// Sends a call, applies its results, and describes the changes to the queues.
     fn transaction(
         &mut self,
         caller: &Caller,
@@ -147,7 +147,7 @@ fn processing_list_holds_element_until_removed() {
     fixture.run(&Caller::Client, "LPUSH jobs a", number(1));
     let moved = fixture.run(&first, "BLMOVE jobs doing:1 RIGHT LEFT 0", text("a"));
     assert_eq!(moved, ["jobs delivered jobs-1~1"]);
-    // The worker crashes. Its successor returns the element and receives it again.
+    // The worker crashes. The restarted worker requeues the element and receives it again.
     assert_eq!(fixture.view.handle_orphan("jobs-1~1"), OrphanAction::Stays);
     let back = fixture.run(&second, "LMOVE doing:1 jobs RIGHT LEFT", text("a"));
     assert_eq!(back, ["jobs-1~1 released"]);
@@ -172,7 +172,7 @@ fn push_back_preserves_element_identity() {
     let back = fixture.transaction(&second, &atomic, vec![number(1), number(1)]);
     assert_eq!(back, ["jobs-1~1 released"]);
     fixture.run(&first, "LMOVE jobs doing RIGHT LEFT", text("a"));
-    // While the owner is alive, a push by another worker creates a new element.
+    // While the first worker is alive, a push by another worker creates a new element.
     assert_eq!(
         fixture.run(&second, "RPUSH jobs a", number(1)),
         ["jobs enqueued jobs-2"]

@@ -11,7 +11,8 @@ use rustc_hash::{FxBuildHasher, FxHashMap};
 
 /// The minimum length for a substring match. Shorter texts match by chance too often.
 const MIN_SUBSTRING_LEN: usize = 4;
-/// The number of texts that are scanned linearly, which is faster than indexing their words.
+/// The maximum number of texts to search linearly. For so few texts, that is faster than indexing
+/// their words.
 const MAX_UNINDEXED: usize = 8;
 
 /// Returns `true` if two texts are equal or one contains the other.
@@ -32,8 +33,8 @@ pub(super) fn appears_in(short: &[u8], long: &[u8]) -> bool {
     })
 }
 
-/// Returns the hashes of a text's words, of which there is always at least one. If one text appears
-/// in another, its words are a subset of the other's.
+/// Returns the hashes of the words in `text`. The result is never empty. If `text` appears in a
+/// longer text, the longer text has all of these words too.
 fn words(text: &[u8]) -> IndexSet<u64, FxBuildHasher> {
     if text.len() < MIN_SUBSTRING_LEN {
         return IndexSet::from_iter([FxBuildHasher.hash_one((text, "whole"))]);
@@ -44,14 +45,14 @@ fn words(text: &[u8]) -> IndexSet<u64, FxBuildHasher> {
     words.map(|word| FxBuildHasher.hash_one(word)).collect()
 }
 
-/// Numbered texts that can be searched by a matching text.
+/// A collection of numbered texts that can be searched for matches.
 #[derive(Debug, Default)]
 pub(super) struct TextIndex {
     by_number: FxHashMap<u64, Bytes>,
     /// The texts that are scanned linearly instead of being indexed by word.
     unindexed: BTreeSet<u64>,
     by_word: Index<u64, u64>,
-    /// Indexes each text under only one of its words: the rarest one at the time of insertion.
+    /// Indexes each text under a single word: the word that was rarest when the text was inserted.
     by_rarest: Index<u64, u64>,
 }
 
@@ -100,7 +101,8 @@ impl TextIndex {
         words.min_by_key(|word| self.by_word.get(word).len())
     }
 
-    /// Returns candidate sets whose union contains every match for `other`.
+    /// Returns sets of texts to check against `other`. Every match is in at least one of these
+    /// sets.
     fn candidates(&self, other: &[u8]) -> Vec<&BTreeSet<u64>> {
         let mut sets = vec![&self.unindexed];
         if self.by_number.len() > self.unindexed.len() {

@@ -89,8 +89,8 @@ fn messages_in_arguments(arguments: &Arguments) -> impl Iterator<Item = &Message
     })
 }
 
-/// Returns the messages in a step's table, such as `| from | processing of M1 |`, with their row
-/// indexes. The first cell of each row is a key and is skipped.
+/// Returns each message that a step's table mentions, with its row index. For example, `| from |
+/// processing of M1 |` mentions M1. The first cell of each row is skipped.
 fn messages_in_table(table: &Table) -> impl Iterator<Item = (usize, MessageName)> {
     table.rows.iter().enumerate().flat_map(|(number, row)| {
         let words = row.iter().skip(1).flat_map(|cell| cell.split([' ', ',']));

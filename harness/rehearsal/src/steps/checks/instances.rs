@@ -1,4 +1,4 @@
-//! Checks that each process instance that a step refers to exists in the scenario.
+//! Checks that steps refer only to process instances that exist in the scenario.
 
 use std::collections::BTreeMap;
 

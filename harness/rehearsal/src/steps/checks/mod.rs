@@ -1,4 +1,4 @@
-//! Checks of a whole scenario that run before the system starts.
+//! Checks that validate a whole scenario before the system starts.
 
 pub(super) mod declared;
 pub(super) mod instances;

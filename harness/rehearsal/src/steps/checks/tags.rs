@@ -1,5 +1,5 @@
-//! Rejects tags that look like a misspelled driver tag, which would run the scenario with the wrong
-//! driver.
+//! Rejects tags that look like a misspelled driver tag. Such a typo would run the scenario with the
+//! wrong driver.
 
 use rehearsal_gherkin::{Scenario, ScenarioIssue};
 use rehearsal_manifest::nearest;
@@ -27,7 +27,7 @@ pub(in crate::steps) fn check(scenario: &Scenario) -> Vec<ScenarioIssue> {
         .collect()
 }
 
-/// Returns the number of the last line with this tag, at or before the scenario or its example row.
+/// Returns the number of the nearest line that has this tag, searching upward from the scenario.
 fn line_of(scenario: &Scenario, tag: &str) -> Option<usize> {
     let lines = scenario.text.text.lines().take(scenario.line);
     let tagged = |line: &str| {

@@ -1,5 +1,5 @@
-//! The fast path for requests that refer to their queue by a single `QueueUrl`, as nearly all do.
-//! One pass both parses the body and locates the URL.
+//! The fast path for requests that refer to their queue only by `QueueUrl`, which covers nearly all
+//! requests. A single pass parses the body and locates the URL.
 
 use std::fmt;
 
@@ -10,8 +10,8 @@ use serde_json::{Map, Value};
 
 use super::QueueReference;
 
-/// A JSON object whose only queue reference is at most one `QueueUrl`. Neither the URL nor any
-/// field name contains an escape.
+/// A JSON object that has at most one `QueueUrl` and does not refer to queues in any other way. The
+/// URL and the field names contain no escape sequences.
 pub(super) struct SimpleRequest<'b> {
     text: &'b str,
     /// The URL, as a slice of `text`.
@@ -34,8 +34,8 @@ impl<'b> SimpleRequest<'b> {
         Some(request)
     }
 
-    /// Replaces the URL with the result of `new`. Returns the parsed body, and the new bytes if
-    /// they changed.
+    /// Replaces the URL with the result of `new`. Returns the parsed body. If the URL changed, also
+    /// returns the new bytes.
     pub(super) fn with_url(
         self,
         new: impl FnOnce(&str) -> Option<String>,

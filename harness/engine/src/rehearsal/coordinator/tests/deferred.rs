@@ -1,7 +1,7 @@
 //! Calls that arrive before the client has learned the job ID.
 //!
-//! These calls are not held. They are correlated once the ID is known, and faults act on the
-//! presumed message in the meantime.
+//! The proxy does not hold these calls. They are correlated once the ID is known. Until then,
+//! faults act on the most likely message.
 
 use rehearsal_core::ids::MessageName;
 

@@ -26,7 +26,8 @@ async fn permanently_suspended_process_is_idle() {
             .processes()
             .are_all_left_suspended(&fixture.packer.role)
     );
-    // A delivery to its still-open receive has no owner either.
+    // The process still has an open receive call. A message delivered to that call has no owner
+    // either.
     let _ = fixture.receive_messages(&fixture.packer, &["M1"]).await;
     assert_eq!(fixture.reasons(&[]), Vec::<String>::new());
 }

@@ -1,4 +1,4 @@
-//! Several faults that trigger on one stage hit act in a fixed order.
+//! Several faults that trigger at the same stage act in a fixed order.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Ownership of deliveries, and when a delivery becomes an orphan.
+//! Which process owns a delivery, and when a delivery becomes an *orphan* with no owner.
 
 use super::*;
 

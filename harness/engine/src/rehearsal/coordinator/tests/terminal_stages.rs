@@ -36,7 +36,8 @@ async fn duplicate_row_counts_as_two_hits() {
     let cases: [(&str, &[&str], u64, usize); 7] = [
         (TUPLES, &["job-M1", "a", "job-M1", "a"], 2, 2),
         (INSERT_LIST, &["{job-M1,job-M1}"], 2, 2),
-        // Two different rows for one message are one hit, even if the difference is not a bind.
+        // Two different rows for one message reach the stage only once, even if the rows differ
+        // only in a literal value.
         (TUPLES, &["job-M1", "a", "job-M1", "b"], 2, 1),
         (MARKED, &["job-M1", "job-M1"], 2, 1),
         (INSERT_LIST, &["{job-M1,job-M1}", "{a,b}"], 2, 1),
@@ -86,7 +87,7 @@ async fn terminal_hit_without_row_count_is_ambiguous() {
     let fixture = Fixture::new().with_messages(&["M1"]);
     commit(&fixture, cte_insert, &["job-M1"], None).await;
     insta::assert_snapshot!(ambiguities(&fixture)[0]);
-    // The repeated insert is assumed to hit a conflict, so it is not a second hit.
+    // The repeated insert is assumed to have conflicted, so it does not reach the stage again.
     commit(&fixture, cte_insert, &["job-M1"], None).await;
     assert_eq!(fixture.stage_hits(), [hit("shipped", Some("M1"))]);
     // A stage that is not terminal needs no row count.
@@ -96,7 +97,7 @@ async fn terminal_hit_without_row_count_is_ambiguous() {
     assert!(ambiguities(&fixture).is_empty());
 }
 
-/// Returns, for each stage hit, whether it repeats the previous one.
+/// Returns, for each time a stage was reached, whether the write repeated the previous one.
 fn repetitions(fixture: &Fixture) -> Vec<bool> {
     let entries = fixture.entries().into_iter();
     let repeats = entries.filter_map(|entry| match entry.event {
