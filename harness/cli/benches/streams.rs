@@ -143,9 +143,9 @@ fn head(stream: &mut TcpStream) -> String {
 }
 
 /// Parses the number that follows `after` in an HTTP head. Returns 0 if there is none.
-fn parse_number(head: &str, after: &str) -> u64 {
+fn parse_number(head: &str, prefix: &str) -> u64 {
     let head = head.to_ascii_lowercase();
-    let from = head.find(after).map_or(head.len(), |at| at + after.len());
+    let from = head.find(prefix).map_or(head.len(), |at| at + prefix.len());
     let digits: String = head[from..]
         .chars()
         .take_while(char::is_ascii_digit)

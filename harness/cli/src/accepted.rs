@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The category of an entry in an accepted-results file, such as a kind of fault or mutant.
-pub trait Subject: Clone + fmt::Debug + Serialize + DeserializeOwned {
+pub trait EntryKind: Clone + fmt::Debug + Serialize + DeserializeOwned {
     /// The result of one test, such as `survived` or `caught`.
     type Mark: Copy + Eq + fmt::Debug + fmt::Display + Serialize + DeserializeOwned;
 
@@ -26,7 +26,7 @@ pub trait Subject: Clone + fmt::Debug + Serialize + DeserializeOwned {
 /// The contents of an accepted-results file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound = "", deny_unknown_fields)]
-pub struct Accepted<S: Subject> {
+pub struct Accepted<S: EntryKind> {
     /// A digest of the manifest at the time the results were saved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest: Option<String>,
@@ -40,7 +40,7 @@ pub struct Accepted<S: Subject> {
 /// One accepted result.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound = "")]
-pub struct Entry<S: Subject> {
+pub struct Entry<S: EntryKind> {
     pub kind: S,
     pub mark: S::Mark,
     /// The rule or scenario that decided the mark.
@@ -67,7 +67,7 @@ pub struct Regression {
     accepted: Option<String>,
 }
 
-impl<S: Subject> Accepted<S> {
+impl<S: EntryKind> Accepted<S> {
     /// Reads an accepted-results file.
     ///
     /// # Errors
@@ -88,19 +88,19 @@ impl<S: Subject> Accepted<S> {
     /// is missing from `found` is also a regression if `is_required` returns true for it.
     pub fn regressions(
         &self,
-        found: &Self,
+        current_results: &Self,
         is_required: impl Fn(&str, &S) -> bool,
     ) -> Vec<Regression> {
-        let worse = found.results.iter().filter_map(|(name, entry)| {
+        let worse = current_results.results.iter().filter_map(|(name, entry)| {
             let accepted = self.results.get(name).map(|accepted| accepted.mark);
             let exit = S::regression(entry.mark, accepted)?;
             Some(self.regression(exit, name, entry.mark))
         });
-        let gone = self.results.iter().filter(|(name, entry)| {
-            !found.results.contains_key(*name) && is_required(name, &entry.kind)
+        let removed = self.results.iter().filter(|(name, entry)| {
+            !current_results.results.contains_key(*name) && is_required(name, &entry.kind)
         });
-        let gone = gone.map(|(name, _)| self.regression(Exit::Failed, name, "no longer exists"));
-        worse.chain(gone).collect()
+        let removed = removed.map(|(name, _)| self.regression(Exit::Failed, name, "no longer exists"));
+        worse.chain(removed).collect()
     }
 
     /// Creates a regression for the entry `name`, whose current result is `now`.
@@ -114,13 +114,13 @@ impl<S: Subject> Accepted<S> {
     }
 }
 
-impl<S: Subject> Default for Accepted<S> {
+impl<S: EntryKind> Default for Accepted<S> {
     fn default() -> Self {
         Self::from_iter([])
     }
 }
 
-impl<S: Subject> FromIterator<(String, Entry<S>)> for Accepted<S> {
+impl<S: EntryKind> FromIterator<(String, Entry<S>)> for Accepted<S> {
     fn from_iter<I: IntoIterator<Item = (String, Entry<S>)>>(results: I) -> Self {
         Self {
             manifest: None,
@@ -130,7 +130,7 @@ impl<S: Subject> FromIterator<(String, Entry<S>)> for Accepted<S> {
     }
 }
 
-impl<S: Subject> Entry<S> {
+impl<S: EntryKind> Entry<S> {
     /// Creates a result that does not depend on a scenario.
     pub fn new(kind: S, mark: S::Mark) -> Self {
         Self {

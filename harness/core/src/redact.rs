@@ -95,7 +95,7 @@ enum Rule {
 
 /// The way in which the scanned input ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
+enum InputEnd {
     Complete,
     /// The input may have been cut in the middle of a secret.
     Truncated,
@@ -125,7 +125,7 @@ impl Redactor {
     pub fn add_url_passwords(&self, text: &str) {
         for (at, _) in text.match_indices("://") {
             let url = &text[at..];
-            let in_authority = match url_password(url.as_bytes(), End::Complete) {
+            let in_authority = match url_password(url.as_bytes(), InputEnd::Complete) {
                 Match::Replace(start, end, _) => Some(&url[start..end]),
                 _ => None,
             };
@@ -231,7 +231,7 @@ impl Redactor {
 
     /// Redacts the content of a call, which may be binary and may have been truncated.
     pub fn content<'c>(&self, content: &'c [u8]) -> Cow<'c, [u8]> {
-        self.scan(content, End::Truncated, true).0
+        self.scan(content, InputEnd::Truncated, true).0
     }
 
     /// Redacts the strings in JSON text. Its structure and numbers do not change.
@@ -281,7 +281,7 @@ impl Redactor {
     /// Redacts the part of a stream that has arrived, and removes it from `pending`. Bytes that
     /// may be the start of a secret stay in `pending` until `finished` is true.
     pub fn drain(&self, pending: &mut Vec<u8>, finished: bool) -> Vec<u8> {
-        let end = if finished { End::Truncated } else { End::Open };
+        let end = if finished { InputEnd::Truncated } else { InputEnd::Open };
         let (redacted, consumed) = self.scan(pending, end, true);
         let redacted = redacted.into_owned();
         pending.drain(..consumed);
@@ -314,14 +314,14 @@ impl Redactor {
     }
 
     fn string<'t>(&self, text: &'t str, digests: bool) -> Cow<'t, str> {
-        match self.scan(text.as_bytes(), End::Complete, digests).0 {
+        match self.scan(text.as_bytes(), InputEnd::Complete, digests).0 {
             Cow::Borrowed(_) => Cow::Borrowed(text),
             Cow::Owned(bytes) => Cow::Owned(String::from_utf8_lossy(&bytes).into_owned()),
         }
     }
 
     /// Returns the redacted bytes and the number of input bytes that they replace.
-    fn scan<'i>(&self, input: &'i [u8], end: End, digests: bool) -> (Cow<'i, [u8]>, usize) {
+    fn scan<'i>(&self, input: &'i [u8], end: InputEnd, digests: bool) -> (Cow<'i, [u8]>, usize) {
         let mut values = Vec::new();
         let scanned = self.scan_once(input, end, digests, &mut values);
         if values.is_empty() {
@@ -337,7 +337,7 @@ impl Redactor {
     fn scan_once<'i>(
         &self,
         input: &'i [u8],
-        end: End,
+        end: InputEnd,
         digests: bool,
         values: &mut Vec<String>,
     ) -> (Cow<'i, [u8]>, usize) {
@@ -351,7 +351,7 @@ impl Redactor {
                 continue;
             }
             let end = match end {
-                End::Open if rest.len() > MAX_PENDING => End::Truncated,
+                InputEnd::Open if rest.len() > MAX_PENDING => InputEnd::Truncated,
                 end => end,
             };
             let (start, stop, replacement) = match state.find(rest, end, digests) {
@@ -428,11 +428,11 @@ impl State {
     }
 
     /// Finds the pattern that matches at the start of `rest`.
-    fn find(&self, rest: &[u8], end: End, digests: bool) -> Match<'_> {
+    fn find(&self, rest: &[u8], end: InputEnd, digests: bool) -> Match<'_> {
         let applies = |rule: &Rule| digests || matches!(rule, Rule::Secret(_) | Rule::Url);
         let after = self.patterns.range::<[u8], _>((Included(rest), Unbounded));
         let after = after.take(2).find(|(pattern, _)| pattern[..] != *rest);
-        if end == End::Open && after.is_some_and(|(pattern, _)| pattern.starts_with(rest)) {
+        if end == InputEnd::Open && after.is_some_and(|(pattern, _)| pattern.starts_with(rest)) {
             return Match::Incomplete;
         }
         // The patterns that share the longest prefix with `rest` are its neighbors in the map.
@@ -440,13 +440,13 @@ impl State {
             let shared = common_prefix(pattern, rest);
             let is_truncated = rest[shared..].starts_with(ELLIPSIS)
                 || rest[shared..].starts_with(DOTS)
-                || (end == End::Truncated && shared == rest.len());
+                || (end == InputEnd::Truncated && shared == rest.len());
             let is_value = matches!(rule, Rule::Secret(_) | Rule::Digest(_)) && applies(rule);
             if is_value && (MIN_BARE_LEN..pattern.len()).contains(&shared) {
                 if is_truncated {
                     return Match::Replace(0, shared, MASK);
                 }
-                if end == End::Open && DOTS.starts_with(&rest[shared..]) {
+                if end == InputEnd::Open && DOTS.starts_with(&rest[shared..]) {
                     return Match::Incomplete;
                 }
             }
@@ -537,11 +537,11 @@ fn encodings(value: &str) -> BTreeSet<String> {
 }
 
 /// Finds the password in `://user:password@host`.
-fn url_password(rest: &[u8], end: End) -> Match<'static> {
+fn url_password(rest: &[u8], end: InputEnd) -> Match<'static> {
     const START: usize = "://".len();
     let ends = |byte: &u8| byte.is_ascii_whitespace() || b"/?#\"'`<>\\".contains(byte);
     let length = rest[START..].iter().position(ends);
-    if length.is_none() && end == End::Open {
+    if length.is_none() && end == InputEnd::Open {
         return Match::Incomplete;
     }
     let authority = &rest[..length.map_or(rest.len(), |length| START + length)];
@@ -566,10 +566,10 @@ fn url_password(rest: &[u8], end: End) -> Match<'static> {
 }
 
 /// Finds the value in `"name": value`. The name ends at `name_end`.
-fn member_value(rest: &[u8], name_end: usize, end: End) -> Match<'static> {
+fn member_value(rest: &[u8], name_end: usize, end: InputEnd) -> Match<'static> {
     let skip_space = |at: usize| rest.len() - rest[at..].trim_ascii_start().len();
     let unfinished = |start: usize| match end {
-        End::Open => Match::Incomplete,
+        InputEnd::Open => Match::Incomplete,
         _ if start >= rest.len() => Match::None,
         _ => Match::Value(start, rest.len()),
     };

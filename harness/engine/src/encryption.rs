@@ -129,7 +129,7 @@ impl Encryption {
     }
 
     /// Adjusts a dependency's placeholders for TLS: switches URL schemes and adds the `ca` path.
-    pub(crate) fn values(
+    pub(crate) fn adjust_placeholders(
         &self,
         name: &DependencyName,
         mut values: Vec<(String, String)>,
@@ -276,7 +276,7 @@ mod tests {
         let name = DependencyName::new("queue");
         let context = relay_context(&name, upstream.local_addr().unwrap(), Tls::default());
         let names = Arc::new(QueueNames::with_prefix("run"));
-        let proxy = rehearsal_sqs::proxy::open_signing(context, names, Some(Arc::new(signer)));
+        let proxy = rehearsal_sqs::proxy::open_with_signer(context, names, Some(Arc::new(signer)));
         let proxy = proxy.await.unwrap();
         let user = nix::unistd::Uid::effective();
         assert_eq!(

@@ -35,7 +35,7 @@ pub(crate) struct Servers {
 }
 
 /// A rehearsal's request for its dependencies.
-pub(crate) struct Tenant {
+pub(crate) struct ProvisionRequest {
     pub(crate) number: u32,
     /// The values of `${setting.…}` and the addresses of processes.
     pub(crate) settings: BTreeMap<String, String>,
@@ -116,16 +116,16 @@ impl Servers {
         name: &DependencyName,
         report: &ProgressFn,
     ) -> Result<Arc<dyn Server>, ProvideError> {
-        let site = ServerContext {
+        let server_context = ServerContext {
             progress: Arc::clone(report),
-            ..self.site(name, None)
+            ..self.server_context(name, None)
         };
-        let server = self.start(&site).await?;
+        let server = self.start(&server_context).await?;
         self.started.push(Arc::clone(&server));
         Ok(server)
     }
 
-    fn site<'a>(&'a self, name: &'a DependencyName, rehearsal: Option<u32>) -> ServerContext<'a> {
+    fn server_context<'a>(&'a self, name: &'a DependencyName, rehearsal: Option<u32>) -> ServerContext<'a> {
         ServerContext {
             resources: &self.context,
             name,
@@ -136,13 +136,13 @@ impl Servers {
 
     async fn start(
         &self,
-        site: &ServerContext<'_>,
+        server_context: &ServerContext<'_>,
     ) -> Result<Arc<dyn ManagedServer>, ProvideError> {
-        let provider = &self.providers[site.name];
-        if let Provide::Container { .. } = site.provide() {
-            container::start(site, provider.container_spec(site, &self.password)).await
+        let provider = &self.providers[server_context.name];
+        if let Provide::Container { .. } = server_context.provide() {
+            container::start(server_context, provider.container_spec(server_context, &self.password)).await
         } else {
-            provider.start_embedded(site).await
+            provider.start_embedded(server_context).await
         }
     }
 
@@ -150,24 +150,24 @@ impl Servers {
     pub(crate) async fn server_for(
         &self,
         name: &DependencyName,
-        tenant: &Tenant,
+        provision_request: &ProvisionRequest,
     ) -> Result<ProvisionedDependency, ProvideError> {
-        let site = self.site(name, Some(tenant.number));
+        let server_context = self.server_context(name, Some(provision_request.number));
         // Use an embedded server instead of an external one, which must never be killed.
         let needs_dedicated =
-            tenant.dedicated.contains(name) && self.providers[name].is_shared(&Provide::Embedded);
+            provision_request.dedicated.contains(name) && self.providers[name].is_shared(&Provide::Embedded);
         let shared = self.shared.get(name).filter(|_| !needs_dedicated);
         let mut dedicated = None;
-        let server: Arc<dyn Server> = match (site.provide(), shared) {
+        let server: Arc<dyn Server> = match (server_context.provide(), shared) {
             (_, Some(server)) => Arc::clone(server),
-            (Provide::Stub, None) => Arc::clone(&tenant.stubs[name]) as _,
+            (Provide::Stub, None) => Arc::clone(&provision_request.stubs[name]) as _,
             (Provide::Process { process }, None) => {
-                let address = tenant.settings[&format!("process.{process}.address")].parse();
+                let address = provision_request.settings[&format!("process.{process}.address")].parse();
                 Arc::new(ExternalServer::new(
                     address.expect("a forwarder has a valid address"),
                 ))
             }
-            (_, None) => Arc::clone(dedicated.insert(self.start(&site).await?)) as _,
+            (_, None) => Arc::clone(dedicated.insert(self.start(&server_context).await?)) as _,
         };
         Ok(ProvisionedDependency {
             server,
@@ -181,17 +181,17 @@ impl Servers {
     pub(crate) async fn lease(
         &self,
         name: &DependencyName,
-        tenant: &Tenant,
+        provision_request: &ProvisionRequest,
         provided: &mut ProvisionedDependency,
     ) -> Result<(), ProvideError> {
-        let site = self.site(name, Some(tenant.number));
-        let tenancy = LeaseRequest {
+        let server_context = self.server_context(name, Some(provision_request.number));
+        let request = LeaseRequest {
             server: &*provided.server,
             shared: provided.shared,
-            tag: format!("{}-{}", self.context.registry.run(), tenant.number),
-            settings: &tenant.settings,
+            tag: format!("{}-{}", self.context.registry.run(), provision_request.number),
+            settings: &provision_request.settings,
         };
-        provided.lease = self.providers[name].lease(&site, tenancy).await?;
+        provided.lease = self.providers[name].lease(&server_context, request).await?;
         Ok(())
     }
 
@@ -201,7 +201,7 @@ impl Servers {
         name: &DependencyName,
         server: &dyn Server,
     ) -> Option<Box<dyn DatabaseTemplate>> {
-        self.providers[name].template(&self.site(name, None), server)
+        self.providers[name].template(&self.server_context(name, None), server)
     }
 
     pub(crate) fn templates(&self) -> &[Box<dyn DatabaseTemplate>] {

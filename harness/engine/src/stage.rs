@@ -7,7 +7,7 @@ pub use rehearsal_core::call::JOB;
 use rehearsal_core::call::Side;
 use rehearsal_core::ids::{DependencyName, Incarnation, RoleName, StageName};
 use rehearsal_manifest::{
-    Binding, CaptureSource, CorrelationRule, Manifest, Pattern, Selector, Stage, nearest,
+    StageTrigger, CaptureSource, CorrelationRule, Manifest, Pattern, Selector, Stage, nearest,
 };
 use rehearsal_proxy::call::{QueueNames, Subject};
 use rehearsal_proxy::intercept::{Call, Reply};
@@ -70,7 +70,7 @@ fn filter_by_when(stage: &Stage, mut subjects: Vec<Subject>) -> Option<Vec<Subje
 pub(crate) fn reads_columns(manifest: &Manifest, database: &DependencyName) -> bool {
     manifest.stages.values().any(|stage| {
         stage.columns().next().is_some()
-            && matches!(&stage.binding, Binding::Call { dependency, .. } if dependency == database)
+            && matches!(&stage.trigger, StageTrigger::Call { dependency, .. } if dependency == database)
     })
 }
 
@@ -83,8 +83,8 @@ pub fn checkpoint_stage<'m>(
     manifest
         .stages
         .iter()
-        .find_map(|(name, stage)| match &stage.binding {
-            Binding::Checkpoint(checkpoint)
+        .find_map(|(name, stage)| match &stage.trigger {
+            StageTrigger::Checkpoint(checkpoint)
                 if stage.roles.contains(&incarnation.role) && checkpoint == announcement =>
             {
                 Some(name)
@@ -122,9 +122,9 @@ pub fn explain_unknown_checkpoint(
         manifest
             .stages
             .iter()
-            .filter_map(|(name, stage)| match &stage.binding {
-                Binding::Checkpoint(checkpoint) => Some((name, stage, checkpoint.as_str())),
-                Binding::Call { .. } => None,
+            .filter_map(|(name, stage)| match &stage.trigger {
+                StageTrigger::Checkpoint(checkpoint) => Some((name, stage, checkpoint.as_str())),
+                StageTrigger::Call { .. } => None,
             })
     };
     let prefix = format!("the {role} sent the checkpoint `{announcement}`");
@@ -139,15 +139,15 @@ pub fn explain_unknown_checkpoint(
     let binding = manifest
         .stages
         .get(&StageName::new(announcement))
-        .map(|stage| &stage.binding);
+        .map(|stage| &stage.trigger);
     match binding {
-        Some(Binding::Call { .. }) => {
+        Some(StageTrigger::Call { .. }) => {
             return format!(
                 "{prefix}, but that stage is bound to a call; use another name, or bind the stage \
                  to a `checkpoint`"
             );
         }
-        Some(Binding::Checkpoint(checkpoint)) => {
+        Some(StageTrigger::Checkpoint(checkpoint)) => {
             return format!("{prefix}, but the checkpoint of that stage is named `{checkpoint}`");
         }
         None => {}
@@ -187,8 +187,8 @@ fn bound_stages<'m>(
         .stages
         .iter()
         .filter(move |_| declared)
-        .filter_map(move |(name, stage)| match &stage.binding {
-            Binding::Call {
+        .filter_map(move |(name, stage)| match &stage.trigger {
+            StageTrigger::Call {
                 side,
                 dependency,
                 pattern,
@@ -211,8 +211,8 @@ pub fn reads_bodies(manifest: &Manifest, dependency: &DependencyName) -> bool {
     };
     let captured = || {
         manifest.stages.values().any(|stage| {
-            let is_bound = matches!(&stage.binding,
-                Binding::Call { dependency: of, .. } if of == dependency);
+            let is_bound = matches!(&stage.trigger,
+                StageTrigger::Call { dependency: bound_dependency, .. } if bound_dependency == dependency);
             let mut selectors = stage.capture.values();
             is_bound
                 && selectors.any(|selector| matches!(selector, CaptureSource::Selector(selector) if is_body(selector)))

@@ -14,7 +14,7 @@ pub struct FeatureText {
     /// The content, without a byte order mark.
     pub text: String,
     /// The byte offset of each line.
-    starts: Vec<usize>,
+    line_starts: Vec<usize>,
     pub(crate) source: NamedSource<String>,
 }
 
@@ -23,32 +23,32 @@ impl FeatureText {
     pub fn new(path: impl Into<String>, text: &str) -> Arc<Self> {
         let (path, text) = (path.into(), text.strip_prefix('\u{feff}').unwrap_or(text));
         let source = NamedSource::new(&path, text.to_owned());
-        let starts = std::iter::once(0)
+        let line_starts = std::iter::once(0)
             .chain(text.match_indices('\n').map(|(at, _)| at + 1))
             .collect();
         Arc::new(Self {
             path,
             text: text.to_owned(),
-            starts,
+            line_starts,
             source,
         })
     }
 
     /// Returns the 1-based line number of a byte offset.
     pub fn line(&self, position: usize) -> usize {
-        self.starts.partition_point(|&start| start <= position)
+        self.line_starts.partition_point(|&start| start <= position)
     }
 
     /// Returns the lines starting at the 1-based `line`, without line endings.
     pub(crate) fn lines_from(&self, line: usize) -> impl Iterator<Item = &str> {
-        let start = self.starts.get(line.saturating_sub(1));
+        let start = self.line_starts.get(line.saturating_sub(1));
         let rest = start.map_or("", |&start| &self.text[start..]);
         rest.lines()
     }
 
     /// Returns the byte range of a line, excluding leading and trailing whitespace.
     pub(crate) fn span(&self, line: usize) -> Range<usize> {
-        let Some(&start) = self.starts.get(line.saturating_sub(1)) else {
+        let Some(&start) = self.line_starts.get(line.saturating_sub(1)) else {
             return self.text.len()..self.text.len();
         };
         let content = self.lines_from(line).next().unwrap_or_default();
@@ -106,12 +106,12 @@ pub struct Scenario {
     pub tags: Vec<String>,
     /// The steps, starting with those of the background.
     pub steps: Vec<StepText>,
-    pub(crate) extent: Extent,
+    pub(crate) line_ranges: LineRanges,
 }
 
 /// The line ranges that select a scenario, from innermost to outermost.
 #[derive(Clone, Debug)]
-pub(crate) struct Extent {
+pub(crate) struct LineRanges {
     /// The `Examples` block that contains the scenario's row.
     pub(crate) examples: Option<Range<usize>>,
     /// The scenario or outline, including its tags.
@@ -123,7 +123,7 @@ impl Scenario {
     /// Returns a modified copy of the scenario. Its name starts with `prefix`, and its steps are
     /// `given` followed by the original steps that `keep_step` accepts.
     #[must_use]
-    pub fn altered(
+    pub fn with_modified_steps(
         &self,
         prefix: &str,
         keep_step: impl Fn(usize, &StepText) -> bool,
@@ -150,7 +150,7 @@ impl Scenario {
     }
 
     /// Returns the command-line selector, such as `features/a.feature:12`.
-    pub fn selector(&self) -> String {
+    pub fn location(&self) -> String {
         format!("{}:{}", self.text.path, self.line)
     }
 }
@@ -228,11 +228,11 @@ impl DocString {
         // quadratic.
         let mut offset = 0;
         let (opening, fence) = rest.split_inclusive('\n').find_map(|line| {
-            let before = offset;
+            let line_offset = offset;
             offset += line.len();
             let found = ["\"\"\"", "```"]
                 .into_iter()
-                .filter_map(|fence| Some((before + line.find(fence)?, fence)));
+                .filter_map(|fence| Some((line_offset + line.find(fence)?, fence)));
             found.min_by_key(|(position, _)| *position)
         })?;
         let line_start = rest[..opening]

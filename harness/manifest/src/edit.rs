@@ -232,8 +232,8 @@ impl Editor {
         contains_new_value: impl Fn(&Self) -> bool,
     ) -> Result<(), EditError> {
         let after = Self { text };
-        let kept = after.tree().is_some_and(|tree| preserves(&tree, before));
-        if !kept || !contains_new_value(&after) {
+        let is_preserved = after.tree().is_some_and(|tree| preserves(&tree, before));
+        if !is_preserved || !contains_new_value(&after) {
             return Err(EditError {
                 path: path.join("."),
                 reason: "its YAML formatting is not supported",
@@ -302,9 +302,9 @@ impl Editor {
         })
     }
 
-    fn end_of(&self, from: usize, skip: bool, applies_to: impl Fn(usize, &str) -> bool) -> usize {
+    fn end_of(&self, from: usize, skip_first_line: bool, is_inside: impl Fn(usize, &str) -> bool) -> usize {
         let mut at = from;
-        if skip {
+        if skip_first_line {
             at += self.text[from..]
                 .find('\n')
                 .map_or(self.text.len() - from, |end| end + 1);
@@ -317,7 +317,7 @@ impl Editor {
             if content.is_empty() || content.starts_with('#') {
                 continue;
             }
-            if !applies_to(column, content) {
+            if !is_inside(column, content) {
                 break;
             }
             end = at;

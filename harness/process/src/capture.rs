@@ -96,7 +96,7 @@ impl LogPipe {
 
     /// Writes the rest of the output after the process has exited.
     pub(crate) fn finish(&self) {
-        self.copy();
+        self.copy_available();
         let _ = lock(&self.writer).write_pending(true);
     }
 
@@ -104,14 +104,14 @@ impl LogPipe {
         loop {
             let mut readable = [PollFd::new(self.reader.as_fd(), PollFlags::POLLIN)];
             let polled = poll(&mut readable, PollTimeout::NONE);
-            if !matches!(polled, Ok(_) | Err(Errno::EINTR)) || !self.copy() {
+            if !matches!(polled, Ok(_) | Err(Errno::EINTR)) || !self.copy_available() {
                 return;
             }
         }
     }
 
     /// Copies the bytes that are in the pipe now. Returns whether more can arrive.
-    fn copy(&self) -> bool {
+    fn copy_available(&self) -> bool {
         let mut writer = lock(&self.writer);
         let mut buffer = [0; 16 * 1024];
         let mut copied = 0;
@@ -135,7 +135,7 @@ impl LogPipe {
 pub fn flush_log(path: &Path) {
     let pipes: Vec<_> = lock(&PIPES).iter().filter_map(Weak::upgrade).collect();
     for pipe in pipes.iter().filter(|pipe| pipe.path == path) {
-        pipe.copy();
+        pipe.copy_available();
     }
 }
 

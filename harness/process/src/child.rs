@@ -134,7 +134,7 @@ pub enum SignalError {
 #[derive(Clone, Debug)]
 pub struct Child {
     shared: Arc<Shared>,
-    _last: Arc<KillOnDrop>,
+    _kill_on_drop: Arc<KillOnDrop>,
 }
 
 /// Delivers signals to a host process or a container.
@@ -170,7 +170,7 @@ impl Child {
     /// Creates the handle for a process that a driver has started.
     pub(crate) fn new(shared: &Arc<Shared>) -> Self {
         Self {
-            _last: Arc::new(KillOnDrop(Arc::clone(shared))),
+            _kill_on_drop: Arc::new(KillOnDrop(Arc::clone(shared))),
             shared: Arc::clone(shared),
         }
     }
@@ -360,11 +360,11 @@ impl Shared {
     #[cfg_attr(not(feature = "containers"), allow(dead_code))]
     pub(crate) fn publish(&self, state: ProcessState) {
         self.state.send_if_modified(|known| {
-            let new = !matches!(known, ProcessState::Exited(_)) && *known != state;
-            if new {
+            let changed = !matches!(known, ProcessState::Exited(_)) && *known != state;
+            if changed {
                 *known = state;
             }
-            new
+            changed
         });
     }
 
@@ -463,9 +463,9 @@ const GROUP_KILL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A direct child of the harness, signaled by its PID.
 #[derive(Debug)]
-struct OwnChild(Pid);
+struct HostChild(Pid);
 
-impl Control for OwnChild {
+impl Control for HostChild {
     fn deliver(&self, signal: Signal, group: bool) -> Result<(), Errno> {
         if group {
             killpg(self.0, signal)
@@ -513,7 +513,7 @@ async fn launch_watched(
             };
             // An unreaped child always has a `/proc` entry, even if it has already exited.
             let started = procfs::stat(pid).map_or(StartTime(0), |stat| stat.started);
-            let shared = Arc::new(Shared::new(name, pid, started, logs, OwnChild(pid)));
+            let shared = Arc::new(Shared::new(name, pid, started, logs, HostChild(pid)));
             // If the caller is gone, the handle is dropped, which kills the process.
             let _ = sender.send(Ok(Child::new(&shared)));
             shared.watch(marker, &pipes);

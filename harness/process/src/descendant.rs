@@ -81,7 +81,7 @@ impl Descendant {
         let connections = table.iter().filter(|(_, inode)| own.contains(*inode));
         Ok(Self {
             pid,
-            connections: connections.map(|(ends, _)| *ends).collect(),
+            connections: connections.map(|(endpoints, _)| *endpoints).collect(),
             handle,
         })
     }

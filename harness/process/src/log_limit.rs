@@ -63,16 +63,16 @@ impl LogLimiter {
 
     fn check(&self, path: &Path, limit: LogLimit) {
         // Ignore errors, such as a deleted log or a file system that does not support holes.
-        if matches!(cut(path, limit), Ok(true)) {
-            let mut cut = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            cut.insert(path.to_owned());
+        if matches!(drop_middle(path, limit), Ok(true)) {
+            let mut truncated = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            truncated.insert(path.to_owned());
         }
     }
 
     /// Removes the holes from the logs. Call this after all writers have exited.
     pub(crate) fn compact(&self) {
-        let cut = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
-        for path in cut {
+        let truncated = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        for path in truncated {
             // If this fails, the log just contains a range of zeros.
             let _ = compact(&path, DEFAULT_LIMIT);
         }
@@ -80,17 +80,17 @@ impl LogLimiter {
 }
 
 /// Returns the start and end offsets of the range to drop.
-fn middle(length: u64, limit: LogLimit) -> (u64, u64) {
+fn middle_range(length: u64, limit: LogLimit) -> (u64, u64) {
     let begin = limit.head / BLOCK * BLOCK;
     let end = length.saturating_sub(limit.tail) / BLOCK * BLOCK;
     (begin, end.max(begin))
 }
 
 /// Punches a hole in a log that is over the limit. Returns whether it did.
-fn cut(path: &Path, limit: LogLimit) -> io::Result<bool> {
+fn drop_middle(path: &Path, limit: LogLimit) -> io::Result<bool> {
     let file = OpenOptions::new().write(true).open(path)?;
     let metadata = file.metadata()?;
-    let (begin, end) = middle(metadata.len(), limit);
+    let (begin, end) = middle_range(metadata.len(), limit);
     if metadata.blocks() * 512 <= limit.max || begin == end {
         return Ok(false);
     }
@@ -108,7 +108,7 @@ fn omission_notice(bytes: u64) -> String {
 /// Rewrites a log without its hole.
 fn compact(path: &Path, limit: LogLimit) -> io::Result<()> {
     let mut log = File::open(path)?;
-    let (begin, end) = middle(log.metadata()?.len(), limit);
+    let (begin, end) = middle_range(log.metadata()?.len(), limit);
     if begin == end {
         return Ok(());
     }
@@ -147,11 +147,11 @@ mod tests {
             .open(&path)
             .unwrap();
         log.write_all(lines(0, 1_000).as_bytes()).unwrap();
-        assert!(!cut(&path, SMALL).unwrap(), "the log is below the limit");
+        assert!(!drop_middle(&path, SMALL).unwrap(), "the log is below the limit");
         for round in 1..4 {
             log.write_all(lines(round * 100_000, (round + 1) * 100_000).as_bytes())
                 .unwrap();
-            if !cut(&path, SMALL).unwrap() {
+            if !drop_middle(&path, SMALL).unwrap() {
                 // This file system does not support holes.
                 return;
             }

@@ -132,12 +132,12 @@ pub fn program(pid: Pid) -> Option<PathBuf> {
 
 /// Returns a process and its descendants, parents first.
 pub fn tree(root: Pid) -> Vec<Pid> {
-    let all = processes();
+    let running = processes();
     let mut tree = vec![root];
     let mut next = 0;
     while let Some(parent) = tree.get(next).copied() {
         tree.extend(
-            all.iter()
+            running.iter()
                 .filter(|(_, stat)| stat.parent == parent)
                 .map(|(pid, _)| *pid),
         );

@@ -24,10 +24,10 @@ use crate::procfs::StartTime;
 use crate::variables::Variables;
 
 /// The file that is locked while the run is alive.
-pub(crate) const HARNESS: &str = "harness";
+pub(crate) const HARNESS_FILE: &str = "harness";
 
 /// The file that lists the resources to clean up.
-pub(crate) const LEFTOVERS: &str = "leftovers";
+pub(crate) const LEFTOVERS_FILE: &str = "leftovers";
 
 /// A resource to clean up when its run ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,7 +92,7 @@ impl Registry {
         directory: PathBuf,
         environment: Variables,
     ) -> Result<Self, RegistryError> {
-        let path = directory.join(LEFTOVERS);
+        let path = directory.join(LEFTOVERS_FILE);
         let open = OpenOptions::new().create(true).append(true).open(&path);
         let leftovers = Mutex::new(open.map_err(|source| RegistryError::Write { path, source })?);
         Ok(Self(Arc::new(RegistryInner {
@@ -161,7 +161,7 @@ impl Registry {
             });
         }
         let failed = |source| RegistryError::Write {
-            path: self.0.directory.join(LEFTOVERS),
+            path: self.0.directory.join(LEFTOVERS_FILE),
             source,
         };
         let mut line = serde_json::to_vec(leftover).map_err(|error| failed(error.into()))?;
@@ -202,7 +202,7 @@ pub(crate) fn belongs_to_run(path: &Path, run: &RunId) -> bool {
 /// The identity of the harness process. Liveness is determined by the file lock, not by these
 /// fields.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Harness {
+pub(crate) struct HarnessIdentity {
     pub(crate) pid: i32,
     pub(crate) started: StartTime,
     pub(crate) boot: String,

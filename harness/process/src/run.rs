@@ -10,7 +10,7 @@ use rehearsal_core::ids::RunId;
 use rehearsal_core::private_dir::{PrivateDir, PrivateDirError};
 
 use crate::procfs::{self, StartTime};
-use crate::registry::{HARNESS, Harness, Registry, RegistryError};
+use crate::registry::{HARNESS_FILE, HarnessIdentity, Registry, RegistryError};
 use crate::sweep::{self, SweptRun};
 use crate::variables::Variables;
 use crate::watchdog::{Watchdog, WatchdogCommand};
@@ -194,11 +194,11 @@ fn record_harness(directory: &Path) -> io::Result<File> {
     let mut file = OpenOptions::new()
         .create_new(true)
         .write(true)
-        .open(directory.join(HARNESS))?;
+        .open(directory.join(HARNESS_FILE))?;
     file.lock()?;
     let pid = Pid::this();
     let started = procfs::stat(pid).map_or(StartTime(0), |stat| stat.started);
-    let harness = Harness {
+    let harness = HarnessIdentity {
         pid: pid.as_raw(),
         started,
         boot: procfs::boot_id()?,

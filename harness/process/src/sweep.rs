@@ -12,7 +12,7 @@ use rehearsal_core::ids::RunId;
 use rehearsal_core::private_dir::PrivateDir;
 
 use crate::child::marker::Marker;
-use crate::registry::{HARNESS, Harness, LEFTOVERS, Leftover, belongs_to_run};
+use crate::registry::{HARNESS_FILE, HarnessIdentity, LEFTOVERS_FILE, Leftover, belongs_to_run};
 use crate::variables::{RUN_ID_VARIABLE, Variables};
 use crate::{container, kill, procfs};
 
@@ -77,7 +77,7 @@ pub fn sweep(state_root: &Path) -> io::Result<SweepReport> {
         }
     }
     drop(root_lock);
-    dead.sort_by(|(one, _), (other, _)| one.cmp(other));
+    dead.sort_by(|(left, _), (right, _)| left.cmp(right));
     report.alive.sort();
     report.swept = dead
         .iter()
@@ -94,7 +94,7 @@ enum Claim {
 }
 
 fn claim(directory: &Path) -> io::Result<Claim> {
-    let file = match File::open(directory.join(HARNESS)) {
+    let file = match File::open(directory.join(HARNESS_FILE)) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Claim::Dead(None)),
         Err(error) => return Err(error),
@@ -138,7 +138,7 @@ pub(crate) fn clean(directory: &Path) -> SweptRun {
         removed: Vec::new(),
         problems: Vec::new(),
     };
-    let (leftovers, unreadable) = read(&directory.join(LEFTOVERS));
+    let (leftovers, unreadable) = read(&directory.join(LEFTOVERS_FILE));
     swept.problems.extend(unreadable);
     let run = swept.run.clone();
     // Remove containers first. Their processes are visible on the host and would otherwise be
@@ -167,10 +167,10 @@ pub(crate) fn clean(directory: &Path) -> SweptRun {
 }
 
 fn remove_containers(leftovers: &[Leftover], directory: &Path, swept: &mut SweptRun) {
-    let records = directory.parent().unwrap_or(directory).to_string_lossy();
+    let state_root = directory.parent().unwrap_or(directory).to_string_lossy();
     for leftover in leftovers {
         if let Leftover::Engine { host } = leftover {
-            let removed = container::remove_all(host, swept.run.as_str(), &records);
+            let removed = container::remove_all(host, swept.run.as_str(), &state_root);
             swept.killed.extend(removed.resources);
             swept.problems.extend(removed.problems);
         }
@@ -210,8 +210,8 @@ fn read(path: &Path) -> (Vec<Leftover>, Vec<String>) {
 /// Returns whether the run started in the current boot. If not, its recorded start times are
 /// meaningless.
 fn same_boot(directory: &Path) -> bool {
-    let harness = fs::read(directory.join(HARNESS)).ok();
-    let harness: Option<Harness> = harness.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    let harness = fs::read(directory.join(HARNESS_FILE)).ok();
+    let harness: Option<HarnessIdentity> = harness.and_then(|bytes| serde_json::from_slice(&bytes).ok());
     match (harness, procfs::boot_id()) {
         (Some(harness), Ok(boot)) => harness.boot == boot,
         _ => false,

@@ -10,7 +10,7 @@ use nix::unistd::Pid;
 use rehearsal_core::private_dir::PrivateDir;
 
 use crate::child::spawn::{Isolation, Launch, reap};
-use crate::registry::HARNESS;
+use crate::registry::HARNESS_FILE;
 use crate::sweep::{self, SweptRun};
 use crate::variables::Variables;
 
@@ -31,7 +31,7 @@ pub struct WatchdogCommand {
 pub fn run_watchdog(mut harness: impl Read, run_directory: &Path) -> io::Result<Option<SweptRun>> {
     io::copy(&mut harness, &mut io::sink())?;
     PrivateDir::open(run_directory).map_err(io::Error::other)?;
-    let lock = match File::open(run_directory.join(HARNESS)) {
+    let lock = match File::open(run_directory.join(HARNESS_FILE)) {
         Ok(lock) => lock,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),

@@ -19,7 +19,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 
 use crate::http::client::{Client, Incoming};
-use crate::http::connection::HttpEnd;
+use crate::http::connection::ConnectionEnd;
 use crate::http::message::{RequestMessage, ResponseMessage};
 use crate::http::{HttpReply, HttpRequest};
 use crate::intercept::{
@@ -121,18 +121,18 @@ async fn serve_announcements(
     client: &mut Client,
     context: &ConnectionContext,
     token: &str,
-) -> HttpEnd {
+) -> ConnectionEnd {
     loop {
         let request = match client.next_complete_request().await {
             Incoming::Request(request, _) => request,
-            Incoming::Disconnected => return HttpEnd::client_closed(),
+            Incoming::Disconnected => return ConnectionEnd::client_closed(),
             Incoming::Malformed(malformed) => {
                 client.reject(&malformed).await;
-                return HttpEnd::with_close(format!("invalid checkpoint request: {malformed}"));
+                return ConnectionEnd::with_close(format!("invalid checkpoint request: {malformed}"));
             }
         };
         if context.proxy.gate.is_closed() {
-            return HttpEnd::gate_closed();
+            return ConnectionEnd::gate_closed();
         }
         let announcement = match parse_announcement(&request, token) {
             Ok(announcement) => announcement,
@@ -141,7 +141,7 @@ async fn serve_announcements(
                 interceptor.on_invalid_announcement(&context.proxy.caller, &reason);
                 let refusal = ResponseMessage::error(status, &reason);
                 client.send(&refusal, &request, false).await;
-                return HttpEnd::with_close(reason);
+                return ConnectionEnd::with_close(reason);
             }
         };
         if let Break(end) = handle_announcement(client, context, &request, announcement).await {
@@ -192,7 +192,7 @@ async fn handle_announcement(
     context: &ConnectionContext,
     request: &RequestMessage,
     announcement: HttpRequest,
-) -> ControlFlow<HttpEnd> {
+) -> ControlFlow<ConnectionEnd> {
     let interceptor = &context.proxy.interceptor;
     let call = Arc::new(Call {
         id: interceptor.next_call_id(),
@@ -207,13 +207,13 @@ async fn handle_announcement(
     {
         None => {
             interceptor.on_abandoned(&call, Side::Before);
-            return Break(HttpEnd::client_closed());
+            return Break(ConnectionEnd::client_closed());
         }
-        Some(RequestAction::Disconnect(mode)) => return Break(HttpEnd::discarded(mode)),
+        Some(RequestAction::Disconnect(mode)) => return Break(ConnectionEnd::discarded(mode)),
         Some(RequestAction::Respond(ref reply)) if let Some(reply) = reply.get() => {
             ResponseMessage::from_recorded(reply)
         }
-        Some(RequestAction::Respond(_)) => return Break(HttpEnd::discarded(CloseMode::Close)),
+        Some(RequestAction::Respond(_)) => return Break(ConnectionEnd::discarded(CloseMode::Close)),
         Some(
             RequestAction::Forward
             | RequestAction::ForwardTwice
@@ -227,7 +227,7 @@ async fn handle_announcement(
             let extent = forwarded.unwrap_or(Extent::Nothing);
             interceptor.on_forwarded(&call, extent);
             if extent != Extent::Full {
-                return Break(HttpEnd::gate_closed());
+                return Break(ConnectionEnd::gate_closed());
             }
             let no_content = HttpReply {
                 status: 204,
@@ -239,12 +239,12 @@ async fn handle_announcement(
     };
     let keep_alive = request.keep_alive();
     if !client.send(&response, request, keep_alive).await {
-        return Break(HttpEnd::client_closed());
+        return Break(ConnectionEnd::client_closed());
     }
     if keep_alive {
         Continue(())
     } else {
-        Break(HttpEnd::with_close("the client sent `Connection: close`"))
+        Break(ConnectionEnd::with_close("the client sent `Connection: close`"))
     }
 }
 

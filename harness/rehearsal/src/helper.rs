@@ -39,8 +39,8 @@ extern "C" fn run_if_helper() {
     let arguments: Vec<&OsStr> = words.skip(1).map(OsStr::from_bytes).collect();
     let result = match arguments.as_slice() {
         [first, directory] if *first == WATCHDOG => {
-            let guarded = deployment::run_watchdog(io::stdin(), Path::new(directory));
-            guarded.map(drop).map_err(Into::into)
+            let watchdog_result = deployment::run_watchdog(io::stdin(), Path::new(directory));
+            watchdog_result.map(drop).map_err(Into::into)
         }
         [first, rest @ ..] if *first == "serve" && env::var_os(QUEUE_SERVER_VARIABLE).is_some() => {
             serve(rest.iter().map(OsString::from))

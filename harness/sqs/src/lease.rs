@@ -33,7 +33,7 @@ use reqwest::StatusCode;
 use serde_json::{Map, Value};
 
 use super::sdk_error::describe_error;
-use crate::proxy::{QueueNames, Signer, Undeclared, open_signing};
+use crate::proxy::{QueueNames, Signer, Undeclared, open_with_signer};
 
 /// The timeout for the harness's own requests. None of them is a long poll.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,7 +45,7 @@ const MAX_BATCH: i32 = 10;
 const DEFAULT_VISIBILITY_TIMEOUT: u64 = 30;
 
 /// The queues of one rehearsal on an SQS server.
-pub(crate) struct QueueService {
+pub(crate) struct LeasedQueues {
     address: SocketAddr,
     client: aws_sdk_sqs::Client,
     /// The queues, by their names in the manifest.
@@ -69,37 +69,37 @@ struct LeasedQueue {
     visibility_timeout: Option<u64>,
 }
 
-impl QueueService {
+impl LeasedQueues {
     pub(crate) async fn create(
-        site: &ServerContext<'_>,
-        tenancy: &LeaseRequest<'_>,
+        context: &ServerContext<'_>,
+        request: &LeaseRequest<'_>,
         definitions: &IndexMap<String, Queue>,
         has_admin_api: bool,
     ) -> Result<Self, ProvideError> {
-        let address = tenancy.server.address();
-        let dependency = &site.resources.manifest.dependencies[site.name];
+        let address = request.server.address();
+        let dependency = &context.resources.manifest.dependencies[context.name];
         let mut service = Self {
             // The credentials were already checked at the start of the run.
-            signer: Signer::for_dependency(dependency, &site.resources.registry)
+            signer: Signer::for_dependency(dependency, &context.resources.registry)
                 .unwrap_or_default(),
             address,
             client: queue_client(address),
             queues: IndexMap::new(),
-            names: Arc::new(QueueNames::with_prefix(&tenancy.tag)),
+            names: Arc::new(QueueNames::with_prefix(&request.tag)),
             has_admin_api,
-            on_shared_server: tenancy.shared,
+            on_shared_server: request.shared,
         };
-        let Err((queue, reason)) = service.create_queues(definitions, tenancy.settings).await
+        let Err((queue, reason)) = service.create_queues(definitions, request.settings).await
         else {
             return Ok(service);
         };
         if !service.queues.is_empty() {
-            service.release(site.name).await;
+            service.release(context.name).await;
         }
         Err(ProvideError::Queue {
-            dependency: site.name.clone(),
+            dependency: context.name.clone(),
             queue,
-            address: site.resources.relays.server_address(address),
+            address: context.resources.relays.server_address(address),
             reason,
         })
     }
@@ -341,15 +341,15 @@ impl QueueService {
     }
 }
 
-impl Lease for QueueService {
-    fn placeholders(&self, at: SocketAddr) -> Vec<(String, String)> {
-        let mut values = vec![("url".to_owned(), format!("http://{at}"))];
+impl Lease for LeasedQueues {
+    fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)> {
+        let mut values = vec![("url".to_owned(), format!("http://{address}"))];
         for (queue, leased) in &self.queues {
             let path = leased.url.splitn(4, '/').nth(3).unwrap_or_default();
             let account = path.rsplit_once('/').map_or("", |(account, _)| account);
             let system_name = self.names.system_name(&leased.name);
             let system_name = system_name.unwrap_or_else(|| leased.name.clone());
-            let url = format!("http://{at}/{account}/{system_name}");
+            let url = format!("http://{address}/{account}/{system_name}");
             values.push((format!("{queue}.url"), url));
             values.push((format!("{queue}.name"), system_name));
         }
@@ -361,12 +361,12 @@ impl Lease for QueueService {
             if !self.has_admin_api {
                 return Ok(None);
             }
-            let mut all = BTreeSet::new();
+            let mut ports = BTreeSet::new();
             for leased in self.queues.values() {
                 let callers = self.callers(&leased.name).await;
-                all.extend(callers.map_err(|error| error.to_string())?);
+                ports.extend(callers.map_err(|error| error.to_string())?);
             }
-            Ok(Some(all))
+            Ok(Some(ports))
         })
     }
 
@@ -389,7 +389,7 @@ impl Lease for QueueService {
         _: &dyn ProtocolRuntime,
         context: ProxyContext,
     ) -> BoxFuture<'a, io::Result<Proxy>> {
-        Box::pin(open_signing(
+        Box::pin(open_with_signer(
             context,
             Arc::clone(&self.names),
             self.signer.clone(),
@@ -397,16 +397,16 @@ impl Lease for QueueService {
     }
 }
 
-impl Queues for QueueService {
+impl Queues for LeasedQueues {
     fn server_name(&self, queue: &str) -> String {
         self.queues[queue].name.clone()
     }
 
     fn counts<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<QueueCounts, QueueFailure>> {
         Box::pin(async {
-            let all = self.attributes(queue, QueueAttributeName::All).await;
-            let all = all.map_err(QueueFailure::during("GetQueueAttributes"))?;
-            let count = |name| all.get(&name).and_then(|it| it.parse().ok()).unwrap_or(0);
+            let attributes = self.attributes(queue, QueueAttributeName::All).await;
+            let attributes = attributes.map_err(QueueFailure::during("GetQueueAttributes"))?;
+            let count = |name| attributes.get(&name).and_then(|it| it.parse().ok()).unwrap_or(0);
             Ok(QueueCounts {
                 visible: count(QueueAttributeName::ApproximateNumberOfMessages),
                 in_flight: count(QueueAttributeName::ApproximateNumberOfMessagesNotVisible),
@@ -465,8 +465,8 @@ impl Queues for QueueService {
         Box::pin(self.send(queue, body, message_attributes(attributes)))
     }
 
-    fn visibility_timeout(&self, name_at_server: &str) -> Option<u64> {
-        self.by_server_name(name_at_server)?.visibility_timeout
+    fn visibility_timeout(&self, server_name: &str) -> Option<u64> {
+        self.by_server_name(server_name)?.visibility_timeout
     }
 
     fn redrive<'a>(
@@ -489,15 +489,15 @@ impl Queues for QueueService {
         })
     }
 
-    fn end_timer<'a>(
+    fn expire_timer<'a>(
         &'a self,
-        name_at_server: &'a str,
+        server_name: &'a str,
         queue_message_id: &'a str,
         timer: MessageTimer,
     ) -> BoxFuture<'a, Result<bool, QueueFailure>> {
         Box::pin(async move {
             let (Some(_), Ok(message_id)) = (
-                self.by_server_name(name_at_server),
+                self.by_server_name(server_name),
                 queue_message_id.parse(),
             ) else {
                 return Ok(false);
@@ -526,7 +526,7 @@ impl Queues for QueueService {
     }
 
     fn undeclared_queues(&self, dependency: &DependencyName) -> Vec<UndeclaredQueue> {
-        let unlisted = |(server_name, Undeclared { received }): (String, _)| {
+        let to_undeclared = |(server_name, Undeclared { received }): (String, _)| {
             let queue = self.names.system_name(&server_name).unwrap_or(server_name);
             let help = format!("declare it under `queues` of `{dependency}`");
             let message = if received > 0 {
@@ -546,7 +546,7 @@ impl Queues for QueueService {
                 message,
             }
         };
-        self.names.undeclared().into_iter().map(unlisted).collect()
+        self.names.undeclared().into_iter().map(to_undeclared).collect()
     }
 }
 

@@ -18,7 +18,7 @@ use rehearsal_proxy::dependency::{
     Server, ServerContext,
 };
 
-use super::lease::QueueService;
+use super::lease::LeasedQueues;
 
 /// The environment variable that is set when the harness starts its own binary as the embedded
 /// server.
@@ -38,22 +38,22 @@ impl Provider for SqsProvider {
 
     fn start_embedded<'a>(
         &'a self,
-        site: &'a ServerContext<'a>,
+        context: &'a ServerContext<'a>,
     ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
-        let log_directory = site
+        let log_directory = context
             .rehearsal
-            .map(|_| site.resources.logs.join(site.label()));
+            .map(|_| context.resources.logs.join(context.label()));
         let launcher = Launcher {
-            program: site.resources.program.clone(),
+            program: context.resources.program.clone(),
             // The journal holds unmasked bodies, so it stays out of the reports.
             journal: log_directory.is_some().then(|| {
-                site.resources
+                context.resources
                     .registry
                     .directory()
-                    .join(format!("journal-{}", site.label()))
+                    .join(format!("journal-{}", context.label()))
             }),
-            directory: log_directory.unwrap_or_else(|| site.resources.logs.clone()),
-            registry: site.resources.registry.clone(),
+            directory: log_directory.unwrap_or_else(|| context.resources.logs.clone()),
+            registry: context.resources.registry.clone(),
         };
         Box::pin(async {
             let (child, address) = launcher.launch(0).await?;
@@ -66,12 +66,12 @@ impl Provider for SqsProvider {
         })
     }
 
-    fn container_spec(&self, site: &ServerContext<'_>, _: &str) -> ContainerSpec {
-        if let Provide::Container { image: Some(_), .. } = site.provide() {
+    fn container_spec(&self, context: &ServerContext<'_>, _: &str) -> ContainerSpec {
+        if let Provide::Container { image: Some(_), .. } = context.provide() {
             return ContainerSpec::default();
         }
         ContainerSpec {
-            image: BuiltinImage::Queue(site.resources.program.clone()),
+            image: BuiltinImage::Queue(context.resources.program.clone()),
             arguments: vec!["--data".to_owned(), "/data".to_owned()],
             variables: vec![(QUEUE_SERVER_VARIABLE.to_owned(), "1".to_owned())],
             ..ContainerSpec::default()
@@ -80,15 +80,15 @@ impl Provider for SqsProvider {
 
     fn lease<'a>(
         &'a self,
-        site: &'a ServerContext<'a>,
-        tenancy: LeaseRequest<'a>,
+        context: &'a ServerContext<'a>,
+        request: LeaseRequest<'a>,
     ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>> {
-        let has_admin_api = match site.provide() {
+        let has_admin_api = match context.provide() {
             Provide::Container { image, .. } => image.is_none(),
-            provide => *provide == Provide::Embedded || !tenancy.shared,
+            provide => *provide == Provide::Embedded || !request.shared,
         };
         Box::pin(async move {
-            let service = QueueService::create(site, &tenancy, &self.queues, has_admin_api);
+            let service = LeasedQueues::create(context, &request, &self.queues, has_admin_api);
             Ok(Box::new(service.await?) as _)
         })
     }
@@ -118,7 +118,7 @@ impl Launcher {
         if let Some(journal) = &self.journal {
             arguments.extend(["--data".into(), journal.into()]);
         }
-        let start = ProcessSpec {
+        let spec = ProcessSpec {
             name: "queue server".to_owned(),
             program: self.program.clone(),
             arguments,
@@ -130,7 +130,7 @@ impl Launcher {
             namespace: false,
         };
         std::fs::create_dir_all(&self.directory).ok();
-        let child = Child::start(start, &self.registry).await;
+        let child = Child::start(spec, &self.registry).await;
         let child = child.map_err(ProvideError::QueueServer)?;
         let output = readiness::output(&child, "http://127.0.0.1:");
         let ready = readiness::wait_until_ready(

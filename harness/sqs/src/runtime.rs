@@ -12,7 +12,7 @@ use rehearsal_proxy::dependency::{ProtocolRuntime, Provider};
 use rehearsal_proxy::intercept::{Proxy, ProxyContext};
 
 use crate::provider::SqsProvider;
-use crate::proxy::{QueueNames, Signer, open_signing};
+use crate::proxy::{QueueNames, Signer, open_with_signer};
 
 /// The runtime for `protocol: sqs`.
 pub struct Runtime;
@@ -48,6 +48,6 @@ impl ProtocolRuntime for Runtime {
         // Like the system's proxies, the relay can only reach the queues of this run.
         let names = Arc::new(QueueNames::with_prefix(registry.run().as_str()));
         let signer = Signer::for_dependency(dependency, registry).unwrap_or_default();
-        Box::pin(open_signing(context, names, signer))
+        Box::pin(open_with_signer(context, names, signer))
     }
 }

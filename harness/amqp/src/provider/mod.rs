@@ -36,12 +36,12 @@ pub(crate) struct AmqpProvider {
 
 impl AmqpProvider {
     /// Returns the management API address of a shared server.
-    fn management_address(&self, site: &ServerContext<'_>, server: &dyn Server) -> SocketAddr {
+    fn management_address(&self, context: &ServerContext<'_>, server: &dyn Server) -> SocketAddr {
         let embedded = (server as &dyn Any).downcast_ref::<RabbitServer>();
         let port = self.management_port.unwrap_or(MANAGEMENT_PORT);
         embedded
             .and_then(RabbitServer::management_address)
-            .or_else(|| site.resources.relays.management.get(site.name).copied())
+            .or_else(|| context.resources.relays.management.get(context.name).copied())
             .unwrap_or(SocketAddr::new(server.address().ip(), port))
     }
 }
@@ -54,61 +54,61 @@ impl Provider for AmqpProvider {
 
     fn start_embedded<'a>(
         &'a self,
-        site: &'a ServerContext<'a>,
+        context: &'a ServerContext<'a>,
     ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
         Box::pin(async {
-            (site.progress)("starting RabbitMQ");
-            let (path, registry) = (site.resources.path(), &site.resources.registry);
-            let access = AmqpCredentials::generated(&uuid::Uuid::new_v4().simple().to_string());
-            redactor().add_password(&access.password);
-            let shared = site.rehearsal.is_none();
+            (context.progress)("starting RabbitMQ");
+            let (path, registry) = (context.resources.path(), &context.resources.registry);
+            let credentials = AmqpCredentials::generated(&uuid::Uuid::new_v4().simple().to_string());
+            redactor().add_password(&credentials.password);
+            let shared = context.rehearsal.is_none();
             let started =
-                RabbitServer::start(path, site.log_path("rabbitmq"), registry, access, shared);
-            Ok(Arc::new(started.await.map_err(|error| site.error(error))?) as _)
+                RabbitServer::start(path, context.log_path("rabbitmq"), registry, credentials, shared);
+            Ok(Arc::new(started.await.map_err(|error| context.error(error))?) as _)
         })
     }
 
     fn container_spec(&self, _: &ServerContext<'_>, password: &str) -> ContainerSpec {
-        let access = AmqpCredentials::generated(password);
+        let credentials = AmqpCredentials::generated(password);
         ContainerSpec {
-            variables: access.variables().into(),
-            login: Login::new(&access.user, password),
+            variables: credentials.variables().into(),
+            login: Login::new(&credentials.user, password),
             ..ContainerSpec::default()
         }
     }
 
     fn lease<'a>(
         &'a self,
-        site: &'a ServerContext<'a>,
-        tenancy: LeaseRequest<'a>,
+        context: &'a ServerContext<'a>,
+        request: LeaseRequest<'a>,
     ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>> {
-        let login = tenancy.server.login();
-        let access = AmqpCredentials {
+        let login = request.server.login();
+        let lease_credentials = AmqpCredentials {
             user: login.user.unwrap_or_else(|| "guest".to_owned()),
             password: login.password.unwrap_or_else(|| "guest".to_owned()),
         };
-        let vhost = tenancy.shared.then(|| {
+        let vhost = request.shared.then(|| {
             let management = Management {
-                address: self.management_address(site, tenancy.server),
-                credentials: access.clone(),
+                address: self.management_address(context, request.server),
+                credentials: lease_credentials.clone(),
             };
             (
                 management,
-                format!("rehearse-{}-{}", tenancy.tag, site.name),
+                format!("rehearse-{}-{}", request.tag, context.name),
             )
         });
-        let endpoint = (tenancy.server.address(), access);
+        let endpoint = (request.server.address(), lease_credentials);
         Box::pin(async {
             let opened =
-                Broker::open(site.name.as_str(), endpoint, vhost, self.queues.clone()).await;
-            Ok(Box::new(opened.map_err(|error| site.error(error))?) as _)
+                Broker::open(context.name.as_str(), endpoint, vhost, self.queues.clone()).await;
+            Ok(Box::new(opened.map_err(|error| context.error(error))?) as _)
         })
     }
 }
 
 impl Lease for Broker {
-    fn placeholders(&self, at: SocketAddr) -> Vec<(String, String)> {
-        self.values(at)
+    fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)> {
+        self.placeholder_values(address)
     }
 
     fn client_ports<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, ClientPorts> {
@@ -180,14 +180,14 @@ impl Queues for Broker {
     }
 
     fn undeclared_queues(&self, dependency: &DependencyName) -> Vec<UndeclaredQueue> {
-        let unlisted = |(queue, was_consumed)| UndeclaredQueue {
+        let to_undeclared = |(queue, was_consumed)| UndeclaredQueue {
             was_consumed,
             message: format!(
                 "the system uses queue `{queue}`, which is not in the manifest, so its messages \
                  were not checked; list it under `queues` of `{dependency}`"
             ),
         };
-        self.unlisted().into_iter().map(unlisted).collect()
+        self.unlisted().into_iter().map(to_undeclared).collect()
     }
 }
 

@@ -45,7 +45,7 @@ struct Setup {
     home: PathBuf,
     log: PathBuf,
     registry: Registry,
-    access: AmqpCredentials,
+    credentials: AmqpCredentials,
     port: u16,
     mapper_port: u16,
     distribution_port: u16,
@@ -63,7 +63,7 @@ impl RabbitServer {
         path: Option<&OsStr>,
         log: PathBuf,
         registry: &Registry,
-        access: AmqpCredentials,
+        credentials: AmqpCredentials,
         shared: bool,
     ) -> Result<Self, BrokerError> {
         let (program, epmd) = (
@@ -76,7 +76,7 @@ impl RabbitServer {
             home: registry.create_directory(registry.directory(), &format!("rabbitmq-{port}"))?,
             log,
             registry: registry.clone(),
-            access,
+            credentials,
             port,
             mapper_port: free_port()?,
             distribution_port: free_port()?,
@@ -116,7 +116,7 @@ impl Server for RabbitServer {
     }
 
     fn login(&self) -> Login {
-        Login::new(&self.setup.access.user, &self.setup.access.password)
+        Login::new(&self.setup.credentials.user, &self.setup.credentials.password)
     }
 
     fn connection_log(&self) -> ConnectionLog {
@@ -146,12 +146,12 @@ impl ManagedServer for RabbitServer {
         Box::pin(async {
             // The helper processes run in their own sessions and exit when their pipes close.
             let pids = self.processes().into_iter();
-            let all: Vec<_> = pids
+            let processes: Vec<_> = pids
                 .filter_map(|pid| Some((pid, procfs::stat(pid)?.started)))
                 .collect();
             let outcome = self.node().kill().await;
             let all_exited = async {
-                while all
+                while processes
                     .iter()
                     .any(|(pid, started)| procfs::is_running(*pid, *started))
                 {
@@ -200,7 +200,7 @@ fn find_program(path: Option<&OsStr>, name: &'static str) -> Result<PathBuf, Bro
 
 impl Setup {
     fn configure(&self) -> io::Result<()> {
-        let AmqpCredentials { user, password } = &self.access;
+        let AmqpCredentials { user, password } = &self.credentials;
         let (plugins, management) = match self.management_port {
             None => ("[].", String::new()),
             Some(port) => (
@@ -260,7 +260,7 @@ impl Setup {
     }
 
     async fn launch(&self, name: &str, program: &Path, port: u16) -> Result<Child, BrokerError> {
-        let start = ProcessSpec {
+        let spec = ProcessSpec {
             name: name.to_owned(),
             program: program.to_owned(),
             arguments: Vec::new(),
@@ -271,7 +271,7 @@ impl Setup {
             memory: None,
             namespace: false,
         };
-        let child = Child::start(start, &self.registry).await?;
+        let child = Child::start(spec, &self.registry).await?;
         let listening = readiness::listening(loopback(port));
         if let Err(error) = readiness::wait_until_ready(
             &child,

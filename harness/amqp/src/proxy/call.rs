@@ -135,8 +135,8 @@ impl ProtocolRequest for AmqpRequest {
             .collect()
     }
 
-    fn matches_filter(&self, only: &str) -> bool {
-        let mut words = only.split_whitespace();
+    fn matches_filter(&self, filter: &str) -> bool {
+        let mut words = filter.split_whitespace();
         let method = words.next().unwrap_or_default();
         self.matching_operations(method, words.next())
             .next()

@@ -137,7 +137,7 @@ impl AmqpClient {
         self.socket.stream.write(bytes).await
     }
 
-    async fn read(&mut self, wanted: impl Fn(Id) -> bool) -> Result<AmqpCommand, BrokerError> {
+    async fn read(&mut self, is_expected: impl Fn(Id) -> bool) -> Result<AmqpCommand, BrokerError> {
         loop {
             match self
                 .commands
@@ -151,11 +151,11 @@ impl AmqpClient {
                     ..
                 }) => {
                     self.is_channel_open = false;
-                    self.write(&frame::method(channel, (id.0, id.1 + 1), |none| none))
+                    self.write(&frame::method(channel, (id.0, id.1 + 1), |fields| fields))
                         .await?;
                     return Err(BrokerError::Closed(code, reason));
                 }
-                Some(command) if wanted(command.id) => return Ok(command),
+                Some(command) if is_expected(command.id) => return Ok(command),
                 None if self.socket.fill().await? == 0 => {
                     return Err(io::Error::other("the broker closed the connection").into());
                 }

@@ -104,7 +104,7 @@ impl Peer {
     ///
     /// The other peer sends no heartbeats while it is sending frames. Those frames may never reach
     /// this peer, because the proxy holds them or consumes them as barrier replies.
-    fn take_heartbeat_due(&mut self) -> bool {
+    fn claim_heartbeat(&mut self) -> bool {
         let is_due = self.last_write.elapsed() >= HEARTBEAT_INTERVAL;
         if is_due {
             self.last_write = Instant::now();
@@ -122,8 +122,8 @@ impl Peer {
         if command.id == id::CHANNEL_CLOSE_OK {
             self.closing.remove(&command.channel);
         }
-        let closes_too = command.id == id::CHANNEL_CLOSE;
-        closes_too.then(|| frame::method(command.channel, id::CHANNEL_CLOSE_OK, |fields| fields))
+        let is_close = command.id == id::CHANNEL_CLOSE;
+        is_close.then(|| frame::method(command.channel, id::CHANNEL_CLOSE_OK, |fields| fields))
     }
 }
 
@@ -145,10 +145,10 @@ pub(super) struct AmqpConnection {
     pub(super) to_client: VecDeque<Outbound>,
     pub(super) held_delivery: Option<HeldCall>,
     /// Bytes that are released to the client but not yet written to its socket.
-    pub(super) out: BytesMut,
+    pub(super) output: BytesMut,
     /// Output that is already encoded for the transport, such as TLS records, but not yet written.
     pub(super) unsent: BytesMut,
-    wrote: bool,
+    wrote_to_broker: bool,
 }
 
 /// Serves a connection until both sides are closed, and returns the reason.
@@ -185,13 +185,13 @@ pub(super) async fn serve(
         held_call: None,
         to_client: VecDeque::new(),
         held_delivery: None,
-        out: BytesMut::new(),
+        output: BytesMut::new(),
         unsent: BytesMut::new(),
-        wrote: false,
+        wrote_to_broker: false,
     });
-    let Err(ending) = connection.run().await;
-    connection.close(&ending).await;
-    ending.to_string()
+    let Err(cause) = connection.run().await;
+    connection.close(&cause).await;
+    cause.to_string()
 }
 
 impl AmqpConnection {
@@ -200,7 +200,7 @@ impl AmqpConnection {
     }
 
     async fn run(&mut self) -> Result<Infallible, CloseReason> {
-        self.read_greeting().await?;
+        self.read_protocol_header().await?;
         let tokens = (
             self.context.closing.clone(),
             self.disconnector.revoked.clone(),
@@ -212,7 +212,7 @@ impl AmqpConnection {
             let finished = self.close_reason();
             let reads_client =
                 self.client.is_connected() && self.from_client_bytes < MAX_BUFFERED_BYTES;
-            let unwritten = self.out.len() + self.unsent.len();
+            let unwritten = self.output.len() + self.unsent.len();
             let has_room =
                 self.to_client.len() < MAX_QUEUED_COMMANDS && unwritten < MAX_BUFFERED_BYTES;
             let reads_broker =
@@ -221,9 +221,9 @@ impl AmqpConnection {
             let BufferedSocket { stream, buffer, .. } = &mut self.client.socket;
             tokio::select! {
                 biased;
-                _ = stream.write_buffered(&mut self.out, &mut self.unsent), if unwritten > 0 => {
+                _ = stream.write_buffered(&mut self.output, &mut self.unsent), if unwritten > 0 => {
                     // If the write failed, the next read detects that the client is gone.
-                    self.out.clear();
+                    self.output.clear();
                     self.unsent.clear();
                     self.client.last_write = Instant::now();
                 }
@@ -235,7 +235,7 @@ impl AmqpConnection {
                 (call, decision) = next_decision(&mut self.held_delivery) => {
                     self.resume_delivery(&call, decision).await?;
                 }
-                Some(ending) = std::future::ready(finished) => return Err(ending),
+                Some(cause) = std::future::ready(finished) => return Err(cause),
                 () = &mut closing => return Err(CloseReason::Closing),
                 () = &mut revoked => return Err(CloseReason::Revoked),
                 () = black_holed(&*self.context.proxy.interceptor, held) => return Err(CloseReason::BlackHoled),
@@ -249,11 +249,11 @@ impl AmqpConnection {
     /// waits.
     async fn process_input(&mut self) -> Result<(), CloseReason> {
         loop {
-            self.wrote = false;
+            self.wrote_to_broker = false;
             self.read_client().await?;
             self.read_broker().await?;
             self.next_call().await?;
-            if !self.wrote {
+            if !self.wrote_to_broker {
                 return Ok(());
             }
         }
@@ -265,9 +265,9 @@ impl AmqpConnection {
     /// just as they would arrive without a proxy.
     fn close_reason(&self) -> Option<CloseReason> {
         if let Some(reason) = &self.client.socket.close_reason {
-            let is_late = |held: &HeldCall| self.interceptor().is_delayed(&held.call);
+            let is_delayed = |held: &HeldCall| self.interceptor().is_delayed(&held.call);
             let is_pending =
-                self.is_awaiting_broker() || self.held_call.as_ref().is_some_and(is_late);
+                self.is_awaiting_broker() || self.held_call.as_ref().is_some_and(is_delayed);
             return (!is_pending).then(|| CloseReason::Client(reason.clone()));
         }
         let is_held = self.held_call.is_some() || self.held_delivery.is_some();
@@ -279,7 +279,7 @@ impl AmqpConnection {
             .map(CloseReason::Broker)
     }
 
-    async fn read_greeting(&mut self) -> Result<(), CloseReason> {
+    async fn read_protocol_header(&mut self) -> Result<(), CloseReason> {
         while self.client.socket.buffer.len() < PROTOCOL_HEADER.len() {
             tokio::select! {
                 read = self.client.socket.fill() => if let Some(reason) = close_reason(read) {
@@ -289,8 +289,8 @@ impl AmqpConnection {
             }
         }
         if self.client.socket.buffer.split_to(PROTOCOL_HEADER.len()) != PROTOCOL_HEADER {
-            self.out.extend_from_slice(PROTOCOL_HEADER);
-            return Err(CloseReason::Malformed(MalformedAmqp::Greeting));
+            self.output.extend_from_slice(PROTOCOL_HEADER);
+            return Err(CloseReason::Malformed(MalformedAmqp::ProtocolHeader));
         }
         self.forward(PROTOCOL_HEADER).await
     }
@@ -310,7 +310,7 @@ impl AmqpConnection {
             }
             send_heartbeat |= self.heartbeats_enabled
                 && self.current.is_some()
-                && self.broker.take_heartbeat_due();
+                && self.broker.claim_heartbeat();
             self.from_client_bytes += command.bytes.len();
             self.from_client.push_back(command);
         }
@@ -325,9 +325,9 @@ impl AmqpConnection {
     /// The future is boxed because it is large. It would otherwise be copied with the futures of
     /// all its callers on every loop iteration.
     fn forward<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<(), CloseReason>> {
-        let passed =
-            |(_, stopped): (_, Option<Interrupted>)| stopped.map_or(Ok(()), |it| Err(it.into()));
-        self.write_to_broker(bytes).map(passed).boxed()
+        let to_result =
+            |(_, interrupted): (_, Option<Interrupted>)| interrupted.map_or(Ok(()), |it| Err(it.into()));
+        self.write_to_broker(bytes).map(to_result).boxed()
     }
 
     /// Writes to the broker through the gate.
@@ -335,7 +335,7 @@ impl AmqpConnection {
         &mut self,
         bytes: &[u8],
     ) -> impl Future<Output = (Extent, Option<Interrupted>)> {
-        self.wrote = true;
+        self.wrote_to_broker = true;
         self.broker.last_write = Instant::now();
         let (broker, client) = (&mut self.broker.socket, &mut self.client.socket);
         socket::forward(bytes, &self.context, broker, client, MAX_BUFFERED_BYTES)
@@ -456,8 +456,8 @@ impl AmqpConnection {
 
     async fn forward_non_call(&mut self, command: AmqpCommand) -> Result<(), CloseReason> {
         match (&command.method, &self.view.vhost) {
-            (Method::Open { vhost }, Some(own)) if vhost != own => {
-                let replacement = frame::open(own);
+            (Method::Open { vhost }, Some(assigned_vhost)) if vhost != assigned_vhost => {
+                let replacement = frame::open(assigned_vhost);
                 return self.forward(&replacement).await;
             }
             (Method::Tune { heartbeat, .. }, _) => self.heartbeats_enabled = *heartbeat > 0,
@@ -486,9 +486,9 @@ impl AmqpConnection {
             }
             Decision::After(_) if !current.is_deliverable => (Bytes::new(), None),
             Decision::After(ReplyAction::Deliver) => (current.reply_bytes.clone(), None),
-            Decision::Before(RequestAction::Disconnect(how))
-            | Decision::After(ReplyAction::Disconnect(how)) => {
-                return Err(CloseReason::Discarded(how));
+            Decision::Before(RequestAction::Disconnect(mode))
+            | Decision::After(ReplyAction::Disconnect(mode)) => {
+                return Err(CloseReason::Discarded(mode));
             }
             // If the broker closed the channel, the client must receive that close instead of the
             // replacement.
@@ -562,7 +562,7 @@ impl AmqpConnection {
             Some(InjectedError::Connection(code)) => code,
             Some(InjectedError::Nack) | None => INTERNAL_ERROR,
         };
-        self.out.extend_from_slice(&frame::close(0, code, &reason));
+        self.output.extend_from_slice(&frame::close(0, code, &reason));
         Err(CloseReason::Discarded(CloseMode::Close))
     }
 
@@ -571,7 +571,7 @@ impl AmqpConnection {
         let view = Arc::clone(&self.view);
         let _order_guard = view.order.read().await;
         let channel = self.channels.get(&command.channel);
-        let (extent, stopped) = match channel.map(|channel| channel.expects_reply(command)) {
+        let (extent, interrupted) = match channel.map(|channel| channel.expects_reply(command)) {
             None => (Extent::Nothing, None),
             Some(true) => self.write_to_broker(&command.bytes).await,
             Some(false) => {
@@ -582,24 +582,24 @@ impl AmqpConnection {
             }
         };
         self.interceptor().on_forwarded(call, extent);
-        if let Some(stopped) = stopped {
-            return Err(stopped.into());
+        if let Some(interrupted) = interrupted {
+            return Err(interrupted.into());
         }
-        let mut moved = ForwardedEffects::default();
+        let mut forwarded = ForwardedEffects::default();
         let channel = self
             .channels
             .get_mut(&command.channel)
             .filter(|_| extent == Extent::Full);
         if let Some(channel) = channel {
             let in_transit = Arc::clone(&view.in_transit);
-            channel.on_forwarded(command, &mut view.queues(), &mut moved);
-            if !moved.effects.is_empty() {
-                self.interceptor().on_queue_effects(call, &moved.effects);
+            channel.on_forwarded(command, &mut view.queues(), &mut forwarded);
+            if !forwarded.effects.is_empty() {
+                self.interceptor().on_queue_effects(call, &forwarded.effects);
             }
-            let is_moving = !moved.effects.is_empty() || !moved.unconfirmed.is_empty();
+            let is_moving = !forwarded.effects.is_empty() || !forwarded.unconfirmed.is_empty();
             current.in_transit = is_moving.then_some(in_transit);
         }
-        current.awaited = Some(moved);
+        current.awaited = Some(forwarded);
         self.current = Some(current);
         if extent == Extent::Nothing {
             self.fail_call("its channel was closed");
@@ -664,10 +664,10 @@ impl AmqpConnection {
             _ => {}
         }
         reply.empty = current.returned || reply_frame.id == id::GET_EMPTY;
-        let moved = current.awaited.take().unwrap_or_default();
+        let forwarded = current.awaited.take().unwrap_or_default();
         let updates_state = !matches!(sent.method, Method::Publish { .. } | Method::Settle { .. });
         let sent = updates_state.then(|| (Arc::clone(&current.call), sent.clone()));
-        for index in moved.unconfirmed {
+        for index in forwarded.unconfirmed {
             let mut queues = self.view.queues();
             if reply.took_effect() {
                 reply.effects.push(QueueEffect::Sent(queues.item(index)));
@@ -677,9 +677,9 @@ impl AmqpConnection {
             queues.set_unconfirmed(index, false);
         }
         if reply.took_effect() {
-            reply.effects.extend(moved.ambiguous);
-            let learned = sent.and_then(|(call, sent)| self.on_accepted(&call, sent, reply_frame));
-            reply.effects.extend(learned.into_iter().flatten());
+            reply.effects.extend(forwarded.ambiguous);
+            let new_effects = sent.and_then(|(call, sent)| self.on_accepted(&call, sent, reply_frame));
+            reply.effects.extend(new_effects.into_iter().flatten());
         }
         self.complete_call(Reply::new(reply), bytes);
         true
@@ -751,9 +751,9 @@ impl AmqpConnection {
             if is_heartbeat
                 || (self.heartbeats_enabled
                     && command.channel != 0
-                    && self.client.take_heartbeat_due())
+                    && self.client.claim_heartbeat())
             {
-                self.out.extend_from_slice(HEARTBEAT);
+                self.output.extend_from_slice(HEARTBEAT);
             }
             if self.broker.closing.contains(&command.channel) {
                 // A call that was in flight on this channel still gets its reply.
@@ -851,11 +851,11 @@ impl AmqpConnection {
     /// Works like [`Self::release`], but returns the recorded deliveries instead of reporting their
     /// release.
     pub(super) fn forget(&mut self, channel: u16) -> Vec<(Arc<Call>, String)> {
-        let ended: Vec<_> = match channel {
+        let removed: Vec<_> = match channel {
             0 => std::mem::take(&mut self.channels).into_values().collect(),
             _ => self.channels.remove(&channel).into_iter().collect(),
         };
-        let receipts = ended
+        let receipts = removed
             .into_iter()
             .flat_map(|it| it.unacknowledged.into_values());
         let mut queues = self.view.queues();
@@ -869,7 +869,7 @@ impl AmqpConnection {
     fn next_delivery(&mut self) {
         while self.held_delivery.is_none() && self.client.is_connected() {
             match self.to_client.front() {
-                Some(Outbound::Bytes(bytes)) => self.out.extend_from_slice(bytes),
+                Some(Outbound::Bytes(bytes)) => self.output.extend_from_slice(bytes),
                 Some(Outbound::Delivery(delivery)) if !self.context.proxy.gate.is_closed() => {
                     if let Some(request) = self.delivery_request(delivery) {
                         self.held_delivery = Some(self.hold_before(request));
@@ -909,9 +909,9 @@ impl AmqpConnection {
             unreachable!("a held delivery should be at the front of the queue");
         };
         match decision {
-            Decision::Before(RequestAction::Disconnect(how))
-            | Decision::After(ReplyAction::Disconnect(how)) => {
-                return Err(CloseReason::Discarded(how));
+            Decision::Before(RequestAction::Disconnect(mode))
+            | Decision::After(ReplyAction::Disconnect(mode)) => {
+                return Err(CloseReason::Discarded(mode));
             }
             Decision::Before(RequestAction::Respond(reply))
             | Decision::After(ReplyAction::Replace(reply)) => {
@@ -921,7 +921,7 @@ impl AmqpConnection {
                 receipt.and_then(|receipt| self.view.queues().release(&receipt));
             }
             Decision::After(ReplyAction::Deliver) => {
-                self.out.extend_from_slice(&delivery.command.bytes)
+                self.output.extend_from_slice(&delivery.command.bytes)
             }
             Decision::Before(_) => {
                 let effects = match &delivery.receipt {
@@ -952,16 +952,16 @@ impl AmqpConnection {
         Ok(())
     }
 
-    async fn close(&mut self, ending: &CloseReason) {
+    async fn close(&mut self, cause: &CloseReason) {
         let _closed_guard = self.disconnector.closed.clone().drop_guard();
-        if let CloseReason::Revoked = ending {
+        if let CloseReason::Revoked = cause {
             // Close the broker side first. The fault that requested the close may be holding a call
             // on this connection.
             self.close_broker(false).await;
             self.finish_decisions().await;
-            return self.close_client(ending).await;
+            return self.close_client(cause).await;
         }
-        if let CloseReason::BlackHoled = ending {
+        if let CloseReason::BlackHoled = cause {
             // Without heartbeats, neither side ever notices that traffic is being dropped.
             tokio::select! {
                 () = tokio::time::sleep(HEARTBEAT_TIMEOUT), if self.heartbeats_enabled => {}
@@ -975,16 +975,16 @@ impl AmqpConnection {
             self.finish_decisions().await;
         }
         self.abandon();
-        if let CloseReason::GateClosed = ending {
+        if let CloseReason::GateClosed = cause {
             // A client that is about to be killed must not see its connection close first.
             tokio::select! {
                 () = self.client.socket.drain() => {}
                 () = self.context.closing.cancelled() => {}
             }
         }
-        self.close_broker(is_gated || matches!(ending, CloseReason::Client(_)))
+        self.close_broker(is_gated || matches!(cause, CloseReason::Client(_)))
             .await;
-        self.close_client(ending).await;
+        self.close_client(cause).await;
     }
 
     /// Waits for the decisions on held calls, unless the client disconnects first.
@@ -1059,10 +1059,10 @@ impl AmqpConnection {
         }
     }
 
-    async fn close_client(&mut self, ending: &CloseReason) {
+    async fn close_client(&mut self, cause: &CloseReason) {
         self.current = None;
         if self.context.reset.is_cancelled()
-            || matches!(ending, CloseReason::Discarded(CloseMode::Reset))
+            || matches!(cause, CloseReason::Discarded(CloseMode::Reset))
         {
             // With `SO_LINGER` set to zero, closing the socket sends a reset.
             let _ = self.client.socket.stream.reset_on_close();
@@ -1070,7 +1070,7 @@ impl AmqpConnection {
         }
         let graceful_close = async {
             let stream = &self.client.socket.stream;
-            let _ = stream.write_buffered(&mut self.out, &mut self.unsent).await;
+            let _ = stream.write_buffered(&mut self.output, &mut self.unsent).await;
             self.client.socket.shutdown().await;
             // Unread bytes would turn the close into a reset.
             self.client.socket.drain().await;
@@ -1156,8 +1156,8 @@ pub(super) enum CloseReason {
 }
 
 impl From<Interrupted> for CloseReason {
-    fn from(stopped: Interrupted) -> Self {
-        match stopped {
+    fn from(interrupted: Interrupted) -> Self {
+        match interrupted {
             Interrupted::GateClosed => Self::GateClosed,
             Interrupted::Client(reason) => Self::Client(reason),
             Interrupted::Closing => Self::Closing,

@@ -67,21 +67,21 @@ impl Correlate for AmqpRequest {
 
     fn stage_hit_before(
         &self,
-        wire: CallContext<'_>,
+        context: CallContext<'_>,
         stage: &Stage,
         pattern: &Pattern,
     ) -> Option<Vec<Subject>> {
-        stage_hits(self, wire, stage, pattern, None)
+        stage_hits(self, context, stage, pattern, None)
     }
 
     fn stage_hit_after(
         &self,
-        wire: CallContext<'_>,
+        context: CallContext<'_>,
         stage: &Stage,
         pattern: &Pattern,
         reply: &Reply,
     ) -> Option<Vec<Subject>> {
-        stage_hits(self, wire, stage, pattern, Some(reply)).filter(|_| reply.took_effect())
+        stage_hits(self, context, stage, pattern, Some(reply)).filter(|_| reply.took_effect())
     }
 
     fn ids_in_item(
@@ -107,7 +107,7 @@ impl Correlate for AmqpRequest {
 
 fn stage_hits(
     request: &AmqpRequest,
-    wire: CallContext<'_>,
+    context: CallContext<'_>,
     stage: &Stage,
     pattern: &Pattern,
     reply: Option<&Reply>,
@@ -127,7 +127,7 @@ fn stage_hits(
                 }
                 CaptureSource::Bind(_) | CaptureSource::Column(_) => None,
             });
-        let ids = ids(wire.manifest, wire.dependency, item);
+        let ids = ids(context.manifest, context.dependency, item);
         match subjects.first_mut() {
             // A commit is a single stage hit, regardless of how many operations it contains.
             Some(commit) if operation.method != action => {

@@ -30,9 +30,9 @@ const MAX_BODY_FRAME_LEN: usize = 4096 - FRAME_HEADER_LEN - 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum MalformedAmqp {
     #[error("expected the AMQP 0-9-1 header, found TLS or another protocol")]
-    Greeting,
+    ProtocolHeader,
     #[error("unknown frame type {0}")]
-    Kind(u8),
+    FrameType(u8),
     #[error("a frame or a message is larger than 512 MiB")]
     TooLarge,
     #[error("a frame does not match its declared length")]
@@ -176,7 +176,7 @@ fn next_frame(buffer: &mut BytesMut) -> Result<Option<Bytes>, MalformedAmqp> {
         return Ok(None);
     };
     if ![METHOD, HEADER, BODY, HEARTBEAT[0]].contains(&kind) {
-        return Err(MalformedAmqp::Kind(kind));
+        return Err(MalformedAmqp::FrameType(kind));
     }
     let size = u32::from_be_bytes(size) as usize;
     if size > MAX_MESSAGE_LEN {

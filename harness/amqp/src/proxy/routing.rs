@@ -203,13 +203,13 @@ fn topic_matches(pattern: &str, key: &str) -> bool {
     // Each entry is a number of words in `key` that the pattern so far can match.
     let mut matched = vec![0];
     for word in words(pattern) {
-        let is_match = |at: &&usize| {
-            key.get(**at)
+        let is_match = |position: &&usize| {
+            key.get(**position)
                 .is_some_and(|next| word == "*" || word == *next)
         };
         matched = match (word, matched.first()) {
             ("#", Some(shortest)) => (*shortest..=key.len()).collect(),
-            _ => matched.iter().filter(is_match).map(|at| at + 1).collect(),
+            _ => matched.iter().filter(is_match).map(|position| position + 1).collect(),
         };
     }
     matched.contains(&key.len())

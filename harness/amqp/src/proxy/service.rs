@@ -134,10 +134,10 @@ impl Broker {
 
     /// Returns the placeholder values, except host and port, for a client that connects to
     /// `address`.
-    pub(crate) fn values(&self, at: SocketAddr) -> Vec<(String, String)> {
+    pub(crate) fn placeholder_values(&self, address: SocketAddr) -> Vec<(String, String)> {
         let AmqpCredentials { user, password } = &self.credentials;
         let url = format!(
-            "amqp://{}:{}@{at}/{}",
+            "amqp://{}:{}@{address}/{}",
             encode(user),
             encode(password),
             encode(&self.vhost)
@@ -215,7 +215,7 @@ impl Broker {
                 if is_exact || timed_out {
                     let delayed = ready
                         .iter()
-                        .filter(|(name, _)| self.is_live(name) && tracked.is_delay_queue(name));
+                        .filter(|(name, _)| self.is_regular_queue(name) && tracked.is_delay_queue(name));
                     state.in_transit =
                         delayed.map(|(_, count)| count).sum::<usize>() + usize::from(!is_exact);
                     state.client = Some(client);
@@ -227,7 +227,7 @@ impl Broker {
     }
 
     /// Returns `true` unless `queue` is a dead-letter queue.
-    fn is_live(&self, queue: &str) -> bool {
+    fn is_regular_queue(&self, queue: &str) -> bool {
         self.queues
             .values()
             .all(|other| other.dead_letter.as_deref() != Some(queue))

@@ -112,12 +112,12 @@ impl Channel {
     }
 
     fn commit_operations(&self, queues: &QueueTracker) -> Vec<Operation> {
-        let mut all = Vec::new();
+        let mut operations = Vec::new();
         // An ack with `multiple` also covers deliveries that the transaction has already settled.
         let (mut settled, mut settled_up_to) = (HashSet::new(), 0);
         for command in self.transaction.iter().flatten() {
             let Method::Settle { tag, multiple, .. } = command.method else {
-                all.extend(self.operations(command, queues));
+                operations.extend(self.operations(command, queues));
                 continue;
             };
             for tag in self.tags(tag, multiple, settled_up_to) {
@@ -125,11 +125,11 @@ impl Channel {
                     settled_up_to = settled_up_to.max(tag);
                 }
                 if settled.insert(tag) {
-                    all.extend(self.settle_operation(command, tag, queues));
+                    operations.extend(self.settle_operation(command, tag, queues));
                 }
             }
         }
-        all
+        operations
     }
 
     /// Updates the channel and the queues after a command was forwarded to the broker.

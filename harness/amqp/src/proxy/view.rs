@@ -203,8 +203,8 @@ impl QueueTracker {
             self.record_unlisted(queue, true);
             return None;
         };
-        let known = self.best_match(&queue, message, redelivered);
-        let index = known.unwrap_or_else(|| self.add(queue.clone(), message));
+        let matched = self.best_match(&queue, message, redelivered);
+        let index = matched.unwrap_or_else(|| self.add(queue.clone(), message));
         let displaced = match &self.messages[index].state {
             MessageState::InFlight(receipt) => self.deliveries.remove_entry(receipt),
             _ => None,

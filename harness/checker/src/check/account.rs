@@ -40,12 +40,12 @@ pub struct Deletion {
     /// The entry of the queue's reply.
     pub(crate) at: u64,
     /// The entry at which the call started.
-    pub(crate) began: u64,
+    pub(crate) started_at: u64,
     pub(crate) call: CallId,
     /// The queue's message ID, if the delivery was observed.
     pub(crate) message_id: Option<Text>,
     /// The process that made the call, or `None` if the harness did.
-    pub by: Option<Incarnation>,
+    pub deleter: Option<Incarnation>,
 }
 
 #[derive(Clone, Debug)]

@@ -16,7 +16,7 @@ use super::{Evidence, Finding, Ledger};
 pub(super) fn ambiguities(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let mut ambiguities = stages::ambiguities(evidence, ledger);
     ambiguities.extend(ids::ambiguities(evidence, ledger));
-    ambiguities.extend(stages::misspelled(evidence));
+    ambiguities.extend(stages::misspelled_stages(evidence));
     ambiguities.extend(subscribers::ambiguities(evidence, ledger));
     ambiguities
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::call::{Extent, Side};
 use rehearsal_core::ids::{CallId, Caller, DependencyName, MessageName, RoleName, StageName};
-use rehearsal_manifest::{Binding, Exhausted, Manifest, StageCount};
+use rehearsal_manifest::{StageTrigger, Exhausted, Manifest, StageCount};
 use rustc_hash::FxHashMap;
 
 use super::{Evidence, read_counter};
@@ -22,7 +22,7 @@ pub fn exhausted(evidence: Evidence<'_>) -> BTreeMap<MessageName, u64> {
     attempts
         .by_message
         .into_iter()
-        .filter_map(|(message, generation)| Some((message, generation.exhausted?)))
+        .filter_map(|(message, generation)| Some((message, generation.exhausted_at?)))
         .collect()
 }
 
@@ -47,9 +47,9 @@ pub(super) struct Attempts<'m> {
 #[derive(Default)]
 struct Generation {
     /// The start of the generation, if it was observed.
-    began: Option<u64>,
+    started_at: Option<u64>,
     /// The entry at which the message exhausted its attempts.
-    exhausted: Option<u64>,
+    exhausted_at: Option<u64>,
     /// The number of attempts that were observed to start.
     started: i64,
     labels: BTreeSet<Option<String>>,
@@ -63,8 +63,8 @@ impl<'m> Attempts<'m> {
             .into_iter()
             .flat_map(|counter| &counter.add)
             .filter_map(|stage| manifest.stages.get(stage))
-            .filter_map(|stage| match &stage.binding {
-                Binding::Call {
+            .filter_map(|stage| match &stage.trigger {
+                StageTrigger::Call {
                     side: Side::After,
                     dependency,
                     ..
@@ -97,7 +97,7 @@ impl<'m> Attempts<'m> {
         match &entry.event {
             Event::Submitting { message, .. } => {
                 let generation = self.generation_mut(message);
-                if generation.began.is_none() {
+                if generation.started_at.is_none() {
                     generation.begin_first(seq);
                 }
             }
@@ -144,9 +144,9 @@ impl<'m> Attempts<'m> {
     ) {
         let replayed = self.manifest.replay.as_ref() == Some(stage);
         let is_exhausted = self.exhausted.is_some_and(|(exhausted, terminal_stage)| {
-            let labelled = exhausted.label.as_ref();
+            let required_label = exhausted.label.as_ref();
             terminal_stage == stage
-                && labelled.is_none_or(|(by, label)| captured.get(by) == Some(label))
+                && required_label.is_none_or(|(by, label)| captured.get(by) == Some(label))
         });
         let step = self.counter.map_or(0, |counter| counter.delta(stage));
         if !replayed && !is_exhausted && step == 0 {
@@ -158,7 +158,7 @@ impl<'m> Attempts<'m> {
             generation.begin_replay(seq);
         }
         if is_exhausted {
-            generation.exhausted.get_or_insert(seq);
+            generation.exhausted_at.get_or_insert(seq);
         }
         if step != 0
             && let Some(counter) = counter
@@ -172,7 +172,7 @@ impl<'m> Attempts<'m> {
 
     /// Returns the entry at which a message exhausted its attempts.
     pub(super) fn exhausted_at(&self, message: &MessageName) -> Option<u64> {
-        self.by_message.get(message)?.exhausted
+        self.by_message.get(message)?.exhausted_at
     }
 
     /// Returns two counts: the attempts of a message that were observed to start, and the
@@ -181,7 +181,7 @@ impl<'m> Attempts<'m> {
         self.counter?;
         let generation = self.by_message.get(message)?;
         let since = |seqs: &[u64]| {
-            let before = seqs.partition_point(|at| Some(*at) < generation.began);
+            let before = seqs.partition_point(|at| Some(*at) < generation.started_at);
             i64::try_from(seqs.len() - before).unwrap_or(i64::MAX)
         };
         let possible = since(&self.open_at).saturating_add(since(&self.unattributed));
@@ -189,8 +189,8 @@ impl<'m> Attempts<'m> {
     }
 
     fn may_start(&self, caller: &Caller, dependency: &DependencyName) -> bool {
-        let by = caller.incarnation().map(|incarnation| &incarnation.role);
-        by.is_some_and(|role| self.starting.contains(&(role, dependency)))
+        let caller_role = caller.incarnation().map(|incarnation| &incarnation.role);
+        caller_role.is_some_and(|role| self.starting.contains(&(role, dependency)))
     }
 
     fn is_start_stage(&self, stage: &StageName) -> bool {
@@ -215,15 +215,15 @@ impl Generation {
     /// Starts the first generation. An earlier terminal state still counts, but earlier attempts do
     /// not.
     fn begin_first(&mut self, at: u64) {
-        self.began = Some(at);
+        self.started_at = Some(at);
         self.started = 0;
         self.labels.clear();
     }
 
     /// Starts a new generation after a replay.
     fn begin_replay(&mut self, at: u64) {
-        if self.began.is_some() {
-            self.exhausted = None;
+        if self.started_at.is_some() {
+            self.exhausted_at = None;
         }
         self.begin_first(at);
     }

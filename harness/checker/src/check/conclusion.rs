@@ -91,7 +91,7 @@ fn recount_totals(evidence: Evidence<'_>) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, Story};
+    use crate::check::story::{MANIFEST, HistoryBuilder};
 
     #[test]
     fn detects_altered_total() {
@@ -103,7 +103,7 @@ mod tests {
                 value,
             };
             check_concluded(
-                &Story::new().shipped("M1").idle().then(event),
+                &HistoryBuilder::new().shipped("M1").idle().then(event),
                 Conclusion::Passed,
             )
         };
@@ -112,20 +112,20 @@ mod tests {
         assert_eq!(counted(99).errors[0].kind, FindingKind::HistoryAltered);
     }
 
-    fn check_concluded(story: &Story, verdict: Conclusion) -> CheckResult {
-        let story = story.clone().then(Event::Concluded {
+    fn check_concluded(history: &HistoryBuilder, verdict: Conclusion) -> CheckResult {
+        let history = history.clone().then(Event::Concluded {
             verdict,
             reasons: vec!["reason".to_owned()],
         });
         check_with_conclusion(Evidence {
             manifest: &MANIFEST,
-            entries: &story.entries(),
+            entries: &history.entries(),
         })
     }
 
     #[test]
     fn clean_history_takes_verdict_of_steps() {
-        let story = Story::new().shipped("M1").idle();
+        let history = HistoryBuilder::new().shipped("M1").idle();
         for (conclusion, verdict) in [
             (Conclusion::Passed, Verdict::Passed),
             (Conclusion::Failed, Verdict::Failed),
@@ -135,12 +135,12 @@ mod tests {
             (Conclusion::Interrupted, Verdict::Inconclusive),
         ] {
             assert_eq!(
-                check_concluded(&story, conclusion).verdict,
+                check_concluded(&history, conclusion).verdict,
                 verdict,
                 "{conclusion:?}"
             );
         }
-        let errors = check_concluded(&story, Conclusion::Error).errors;
+        let errors = check_concluded(&history, Conclusion::Error).errors;
         assert_eq!(errors.len(), 1);
         assert_eq!(
             (errors[0].kind, &*errors[0].text),
@@ -150,14 +150,14 @@ mod tests {
 
     #[test]
     fn violation_overrides_result_of_steps() {
-        let story = Story::new().shipped("M1").reached("shipped", "M1").idle();
+        let history = HistoryBuilder::new().shipped("M1").reached("shipped", "M1").idle();
         for conclusion in [
             Conclusion::Passed,
             Conclusion::Error,
             Conclusion::Inconclusive,
         ] {
             assert_eq!(
-                check_concluded(&story, conclusion).verdict,
+                check_concluded(&history, conclusion).verdict,
                 Verdict::Failed,
                 "{conclusion:?}"
             );

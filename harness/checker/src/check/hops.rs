@@ -88,7 +88,7 @@ impl<'e> Hops<'e> {
         deletion: &Deletion,
     ) -> bool {
         self.forwards(message, account, deletion)
-            .any(|send| send.at < deletion.began || send.call == deletion.call)
+            .any(|send| send.at < deletion.started_at || send.call == deletion.call)
     }
 
     /// Returns whether the job was forwarded after the deletion started. A crash between the two
@@ -100,7 +100,7 @@ impl<'e> Hops<'e> {
         deletion: &Deletion,
     ) -> bool {
         self.forwards(message, account, deletion)
-            .any(|send| send.at > deletion.began)
+            .any(|send| send.at > deletion.started_at)
     }
 
     /// Returns whether the deleting role first sent the job to `subscriber` after the deletion,
@@ -113,18 +113,18 @@ impl<'e> Hops<'e> {
     ) -> bool {
         let mut sends = self.sends(subscriber.message).iter();
         let first = sends.find(|send| subscriber.account.sent.get(send.message_id).is_some());
-        let (Some(first), Some(by)) = (first, &deletion.by) else {
+        let (Some(first), Some(deleter)) = (first, &deletion.deleter) else {
             return false;
         };
         let is_held = |id: &Text| {
             let mut receives = self.receives(id);
             Some(id) != deletion.message_id.as_ref()
-                && job.deleted.get(id).is_none_or(|at| *at > deletion.began)
-                && receives.any(|it| it.at < first.at && role(Some(&it.receiver)) == Some(&by.role))
+                && job.deleted.get(id).is_none_or(|at| *at > deletion.started_at)
+                && receives.any(|it| it.at < first.at && role(Some(&it.receiver)) == Some(&deleter.role))
         };
-        first.at > deletion.began
+        first.at > deletion.started_at
             && first.call != deletion.call
-            && role(first.sender) == Some(&by.role)
+            && role(first.sender) == Some(&deleter.role)
             && !job.sent.keys().any(is_held)
     }
 

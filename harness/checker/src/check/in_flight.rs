@@ -93,19 +93,19 @@ impl InFlightHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, Story, packer};
+    use crate::check::story::{MANIFEST, HistoryBuilder, packer};
     use rehearsal_core::ids::CallId;
 
-    fn in_flight(story: &Story) -> InFlightHistory {
+    fn in_flight(history: &HistoryBuilder) -> InFlightHistory {
         InFlightHistory::new(Evidence {
             manifest: &MANIFEST,
-            entries: &story.entries(),
+            entries: &history.entries(),
         })
     }
 
     #[test]
     fn message_is_in_flight_until_owner_exits() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .delivered("M1", "one")
             .delivered("M2", "two")
             .exited(crate::history::ExitCause::Requested, &["M1", "M2"])
@@ -113,11 +113,11 @@ mod tests {
             .delivered("M1", "one");
         // Reassign the last delivery to a live process. The one before it goes to the exited
         // process.
-        let mut events = story.events().to_vec();
+        let mut events = history.events().to_vec();
         if let Some(Event::Delivered { caller, .. }) = events.last_mut() {
             *caller = Caller::Process(packer(2));
         }
-        let in_flight = in_flight(&Story::from_events(events));
+        let in_flight = in_flight(&HistoryBuilder::from_events(events));
         let counts: Vec<usize> = in_flight
             .changes
             .iter()
@@ -137,7 +137,7 @@ mod tests {
             max_messages: 2,
             visibility_timeout: None,
         };
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .then(poll_event(1))
             .delivered("M1", "one")
             .then(Event::VisibilityChanged {
@@ -148,7 +148,7 @@ mod tests {
             })
             .then(poll_event(2))
             .then(poll_event(3));
-        let peaks: Vec<usize> = in_flight(&story)
+        let peaks: Vec<usize> = in_flight(&history)
             .polls
             .iter()
             .map(|poll| poll.peak_in_flight)

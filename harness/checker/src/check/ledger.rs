@@ -92,7 +92,7 @@ impl Ledger {
     }
 
     fn apply_new(&mut self, evidence: Evidence<'_>) {
-        let known = self.accounts.len();
+        let account_count = self.accounts.len();
         self.subscribers.init(evidence.manifest);
         for entry in evidence.since(self.last_read) {
             self.apply(evidence.manifest, entry);
@@ -102,7 +102,7 @@ impl Ledger {
         }
         self.subscribers
             .split_changed(evidence, &self.accounts, &self.deliveries);
-        if self.accounts.len() > known {
+        if self.accounts.len() > account_count {
             // Accounts are large, and this sort moves each of them only once.
             self.accounts
                 .sort_by_cached_key(|message, _| message.clone());
@@ -217,10 +217,10 @@ impl Ledger {
             } if *kept != Some(true) => {
                 let deletion = Deletion {
                     at: seq,
-                    began: self.calls.began(*call).unwrap_or(seq),
+                    started_at: self.calls.started_at(*call).unwrap_or(seq),
                     call: *call,
                     message_id: message_id.clone(),
-                    by: caller.incarnation().cloned(),
+                    deleter: caller.incarnation().cloned(),
                 };
                 if *kept == Some(false) || !self.is_stale_delete(&deletion, receipt) {
                     self.on_deleted(message.as_ref(), deletion);
@@ -238,7 +238,7 @@ impl Ledger {
         message: &MessageName,
     ) {
         let mut terminals = manifest.terminal.iter().rev();
-        let terminal_name = terminals.find(|(_, by)| by.stage == *stage);
+        let terminal_name = terminals.find(|(_, terminal)| terminal.stage == *stage);
         let account = self.account_mut(message);
         if manifest.replay.as_ref() == Some(stage) {
             account.generations.push(seq);
@@ -313,7 +313,7 @@ impl Ledger {
         };
         queued.uncertain = true;
         let latest = self.deliveries.by_message_id(id).next_back();
-        latest.is_some_and(|it| it.receipt != *receipt && it.at < deletion.began)
+        latest.is_some_and(|it| it.receipt != *receipt && it.at < deletion.started_at)
     }
 
     fn on_deleted(&mut self, message: Option<&MessageName>, deletion: Deletion) {
@@ -515,7 +515,7 @@ enum QueueSupport {
 impl QueueSupport {
     fn from_manifest(manifest: &Manifest, dependency: &DependencyName) -> Self {
         let has_queues = match manifest.dependencies.get(dependency) {
-            Some(known) => !known.config.queues().is_empty(),
+            Some(declared) => !declared.config.queues().is_empty(),
             None => dependency.as_str() != CHECKPOINT,
         };
         match manifest.messages.correlate.get(dependency) {
@@ -527,14 +527,14 @@ impl QueueSupport {
 }
 
 impl QueueCalls {
-    fn record(&mut self, manifest: &Manifest, to: &DependencyName, call: CallId, at: u64) {
+    fn record(&mut self, manifest: &Manifest, dependency: &DependencyName, call: CallId, at: u64) {
         let support = self
             .support_by_dependency
-            .get(to)
+            .get(dependency)
             .copied()
             .unwrap_or_else(|| {
-                let support = QueueSupport::from_manifest(manifest, to);
-                self.support_by_dependency.insert(to.clone(), support);
+                let support = QueueSupport::from_manifest(manifest, dependency);
+                self.support_by_dependency.insert(dependency.clone(), support);
                 support
             });
         if support != QueueSupport::NoQueues {
@@ -542,7 +542,7 @@ impl QueueCalls {
         }
     }
 
-    fn began(&self, call: CallId) -> Option<u64> {
+    fn started_at(&self, call: CallId) -> Option<u64> {
         self.calls.get(&call).map(|(at, _)| *at)
     }
 

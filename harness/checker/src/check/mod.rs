@@ -34,7 +34,7 @@ pub use rules::Rule;
 pub use subscriber_account::SubscriberAccount;
 pub use totals::{RunningTotal, TotalValues, count, count_each, performed_writes, repeated_writes};
 pub use verdict::check_with_ledger;
-pub use verdict::{CheckResult, Fault, Verdict, check_history, submitted};
+pub use verdict::{CheckResult, FaultSummary, Verdict, check_history, submitted};
 
 use rehearsal_manifest::Manifest;
 

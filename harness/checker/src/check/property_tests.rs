@@ -7,7 +7,7 @@
 use proptest::prelude::*;
 use rehearsal_core::ids::{CallId, Caller, ConnectionId};
 
-use super::story::{MANIFEST, Story, packer};
+use super::story::{MANIFEST, HistoryBuilder, packer};
 use super::{Evidence, check_history};
 use crate::check::Rule;
 use crate::history::{Attribution, Entry, Event, ExitCause, Text};
@@ -58,7 +58,7 @@ fn plan() -> impl Strategy<Value = Plan> {
 struct Job {
     name: String,
     wrote: bool,
-    ended: bool,
+    finished: bool,
 }
 
 impl Job {
@@ -68,9 +68,9 @@ impl Job {
         let mut job = Self {
             name: name.to_owned(),
             wrote: false,
-            ended: false,
+            finished: false,
         };
-        let mut story = Story::new()
+        let mut history = HistoryBuilder::new()
             .with_last_call_id(1_000 * number)
             .accepted(name);
         let mut ids = vec!["first"];
@@ -78,78 +78,78 @@ impl Job {
             ids.push("twin");
         }
         for id in &ids {
-            story = story.sent(name, &job.message_id(id));
+            history = history.sent(name, &job.message_id(id));
         }
         for outcome in &plan.outcomes {
-            if !job.ended {
-                story = job.delivery(story, *outcome, "first");
+            if !job.finished {
+                history = job.delivery(history, *outcome, "first");
             }
         }
-        if !job.ended {
-            story = job.delivery(story, Outcome::Success, "first");
+        if !job.finished {
+            history = job.delivery(history, Outcome::Success, "first");
         }
         // Any remaining queue message belongs to a finished job and is deleted without an attempt.
         for id in ids {
             let id = job.message_id(id);
-            if !is_deleted(&story, &id) {
-                story = story.delivered(name, &id).deleted(name, &id);
+            if !is_deleted(&history, &id) {
+                history = history.delivered(name, &id).deleted(name, &id);
             }
         }
-        if plan.replayed && is_put_aside(&story) {
-            job.ended = false;
+        if plan.replayed && is_put_aside(&history) {
+            job.finished = false;
             let again = job.message_id("again");
-            story = story.reached("tried-again", name).sent(name, &again);
-            story = job.delivery(story, Outcome::Success, "again");
+            history = history.reached("tried-again", name).sent(name, &again);
+            history = job.delivery(history, Outcome::Success, "again");
         }
-        story.events()[1..].to_vec()
+        history.events()[1..].to_vec()
     }
 
     fn message_id(&self, which: &str) -> String {
         format!("{which}-copy-of-{}", self.name)
     }
 
-    fn delivery(&mut self, story: Story, outcome: Outcome, which: &str) -> Story {
+    fn delivery(&mut self, history: HistoryBuilder, outcome: Outcome, which: &str) -> HistoryBuilder {
         let (name, id) = (self.name.clone(), self.message_id(which));
-        let crash = |story: Story| story.exited(ExitCause::Requested, &[&name]);
-        let story = story.delivered(&name, &id);
+        let crash = |history: HistoryBuilder| history.exited(ExitCause::Requested, &[&name]);
+        let history = history.delivered(&name, &id);
         if matches!(outcome, Outcome::CrashAfterReceive) {
-            return crash(story);
+            return crash(history);
         }
-        let story = story.reached("tried", &name);
+        let history = history.reached("tried", &name);
         match outcome {
-            Outcome::CrashAfterReceive | Outcome::CrashAfterAttempt => return crash(story),
+            Outcome::CrashAfterReceive | Outcome::CrashAfterAttempt => return crash(history),
             Outcome::PutAside => {
-                self.ended = true;
-                return story.reached("put-aside", &name).deleted(&name, &id);
+                self.finished = true;
+                return history.reached("put-aside", &name).deleted(&name, &id);
             }
             Outcome::CrashAfterWrite | Outcome::CrashBeforeDelete | Outcome::Success => {}
         }
-        let story = if self.wrote {
-            story
+        let history = if self.wrote {
+            history
         } else {
-            story.wrote(&name)
+            history.wrote(&name)
         };
         self.wrote = true;
         if matches!(outcome, Outcome::CrashAfterWrite) {
-            return crash(story);
+            return crash(history);
         }
-        self.ended = true;
-        let story = story.reached("shipped", &name);
+        self.finished = true;
+        let history = history.reached("shipped", &name);
         if matches!(outcome, Outcome::CrashBeforeDelete) {
-            return crash(story);
+            return crash(history);
         }
-        story.deleted(&name, &id)
+        history.deleted(&name, &id)
     }
 }
 
-fn is_deleted(story: &Story, id: &str) -> bool {
-    story.events().iter().any(
+fn is_deleted(history: &HistoryBuilder, id: &str) -> bool {
+    history.events().iter().any(
         |event| matches!(event, Event::Deleted { message_id: Some(actual), .. } if actual == id),
     )
 }
 
-fn is_put_aside(story: &Story) -> bool {
-    story
+fn is_put_aside(history: &HistoryBuilder) -> bool {
+    history
         .events()
         .iter()
         .any(|event| matches!(event, Event::Stage { stage, .. } if stage.as_str() == "put-aside"))
@@ -157,27 +157,27 @@ fn is_put_aside(story: &Story) -> bool {
 
 /// Interleaves the events of several messages as `picks` dictates. Each message keeps its own
 /// order.
-fn interleave(plans: &[Plan], picks: &[prop::sample::Index]) -> Story {
+fn interleave(plans: &[Plan], picks: &[prop::sample::Index]) -> HistoryBuilder {
     let mut waiting: Vec<std::vec::IntoIter<Event>> = (1..)
         .zip(plans)
         .map(|(number, plan)| Job::events(plan, number).into_iter())
         .collect();
-    let mut story = Story::new().called(&packer(1), "ReceiveMessage orders");
+    let mut history = HistoryBuilder::new().called(&packer(1), "ReceiveMessage orders");
     let mut picks = picks.iter().cycle();
     while !waiting.is_empty() {
         let next = picks.next().map_or(0, |pick| pick.index(waiting.len()));
         match waiting[next].next() {
-            Some(event) => story = story.then(event),
+            Some(event) => history = history.then(event),
             None => drop(waiting.remove(next)),
         }
     }
-    story.idle()
+    history.idle()
 }
 
 /// Returns the one-based positions of the events that match the predicate.
-fn positions(story: &Story, predicate: impl Fn(&Event) -> bool) -> Vec<usize> {
+fn positions(history: &HistoryBuilder, predicate: impl Fn(&Event) -> bool) -> Vec<usize> {
     (1..)
-        .zip(story.events())
+        .zip(history.events())
         .filter(|(_, event)| predicate(event))
         .map(|(position, _)| position)
         .collect()
@@ -197,8 +197,8 @@ proptest! {
         plans in prop::collection::vec(plan(), 1..5),
         picks in prop::collection::vec(any::<prop::sample::Index>(), 1..40),
     ) {
-        let story = interleave(&plans, &picks);
-        let result = story.check();
+        let history = interleave(&plans, &picks);
+        let result = history.check();
         prop_assert!(result.violations.is_empty(), "{:?}", result.violations);
         prop_assert!(result.errors.is_empty());
     }
@@ -209,9 +209,9 @@ proptest! {
         picks in prop::collection::vec(any::<prop::sample::Index>(), 1..40),
         which in any::<prop::sample::Index>(),
     ) {
-        let story = interleave(&plans, &picks);
-        let terminals = positions(&story, is_terminal);
-        let broken = story.without(*which.get(&terminals));
+        let history = interleave(&plans, &picks);
+        let terminals = positions(&history, is_terminal);
+        let broken = history.without(*which.get(&terminals));
         prop_assert!(!broken.violated_rules().is_empty());
     }
 
@@ -221,9 +221,9 @@ proptest! {
         picks in prop::collection::vec(any::<prop::sample::Index>(), 1..40),
         which in any::<prop::sample::Index>(),
     ) {
-        let story = interleave(&plans, &picks);
-        let terminals = positions(&story, is_terminal);
-        let broken = story.duplicating(*which.get(&terminals));
+        let history = interleave(&plans, &picks);
+        let terminals = positions(&history, is_terminal);
+        let broken = history.duplicating(*which.get(&terminals));
         prop_assert!(broken.violated_rules().contains(&Rule::DuplicateTerminalState));
     }
 
@@ -233,18 +233,18 @@ proptest! {
         picks in prop::collection::vec(any::<prop::sample::Index>(), 1..40),
         which in any::<prop::sample::Index>(),
     ) {
-        let story = interleave(&plans, &picks);
-        let writes = positions(&story, is_write);
+        let history = interleave(&plans, &picks);
+        let writes = positions(&history, is_write);
         prop_assume!(!writes.is_empty());
         let position = *which.get(&writes);
-        prop_assert!(story.duplicating(position).violated_rules().contains(&Rule::DuplicateWrite));
-        let Event::Performed { message, .. } = &story.events()[position - 1] else { unreachable!() };
-        let shipped = story.events().iter().any(|event| matches!(
+        prop_assert!(history.duplicating(position).violated_rules().contains(&Rule::DuplicateWrite));
+        let Event::Performed { message, .. } = &history.events()[position - 1] else { unreachable!() };
+        let shipped = history.events().iter().any(|event| matches!(
             event,
             Event::Stage { stage, message: actual, .. } if stage.as_str() == "shipped" && actual == message
         ));
         if shipped {
-            prop_assert!(!story.without(position).violated_rules().is_empty());
+            prop_assert!(!history.without(position).violated_rules().is_empty());
         }
     }
 
@@ -253,15 +253,15 @@ proptest! {
         plans in prop::collection::vec(plan(), 1..5),
         picks in prop::collection::vec(any::<prop::sample::Index>(), 1..40),
     ) {
-        let story = interleave(&plans, &picks);
-        let attempts_of = |name: &str| positions(&story, |event| matches!(
+        let history = interleave(&plans, &picks);
+        let attempts_of = |name: &str| positions(&history, |event| matches!(
             event,
             Event::Stage { stage, message: Some(actual), .. } if stage.as_str() == "tried" && actual.as_str() == name
         ));
-        for shipped in positions(&story, |event| matches!(event, Event::Stage { stage, .. } if stage.as_str() == "shipped")) {
-            let Event::Stage { message: Some(message), .. } = &story.events()[shipped - 1] else { unreachable!() };
+        for shipped in positions(&history, |event| matches!(event, Event::Stage { stage, .. } if stage.as_str() == "shipped")) {
+            let Event::Stage { message: Some(message), .. } = &history.events()[shipped - 1] else { unreachable!() };
             if let [only] = attempts_of(message.as_str())[..] {
-                prop_assert!(story.without(only).violated_rules().contains(&Rule::StageOutOfOrder));
+                prop_assert!(history.without(only).violated_rules().contains(&Rule::StageOutOfOrder));
             }
         }
     }
@@ -273,10 +273,10 @@ proptest! {
         which in any::<prop::sample::Index>(),
         calls in prop::collection::vec(any::<(prop::sample::Index, bool, bool)>(), 0..30),
     ) {
-        let story = interleave(&plans, &picks);
-        let terminals = positions(&story, is_terminal);
-        for story in [story.without(*which.get(&terminals)), story] {
-            let full = with_calls(&story, &calls);
+        let history = interleave(&plans, &picks);
+        let terminals = positions(&history, is_terminal);
+        for history in [history.without(*which.get(&terminals)), history] {
+            let full = with_calls(&history, &calls);
             let mut kept = full.clone();
             crate::history::Compactor::default().compact(&mut kept, u64::MAX);
             let manifest = &*MANIFEST;
@@ -292,8 +292,8 @@ proptest! {
 
 /// Inserts routine calls between the events. The two flags say whether a call belongs to M1 and
 /// whether it writes.
-fn with_calls(story: &Story, calls: &[(prop::sample::Index, bool, bool)]) -> Vec<Entry> {
-    let mut events = story.events().to_vec();
+fn with_calls(history: &HistoryBuilder, calls: &[(prop::sample::Index, bool, bool)]) -> Vec<Entry> {
+    let mut events = history.events().to_vec();
     for (number, (position, has_message, wrote)) in (1_000_000..).zip(calls) {
         let call = CallId(number);
         let (from, to) = (position.index(events.len() - 1) + 1, events.len());

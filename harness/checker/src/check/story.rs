@@ -17,7 +17,7 @@ use rehearsal_manifest::Manifest;
 use super::{CheckResult, Evidence, Rule, check_history};
 use crate::history::{Attribution, Blob, CountSource, Entry, Event, ExitCause, SCHEMA, Shared};
 
-/// The manifest for the histories that [`Story`] builds.
+/// The manifest for the histories that [`HistoryBuilder`] builds.
 pub static MANIFEST: LazyLock<Manifest> = LazyLock::new(|| {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../fixtures/judge/rehearsal.yaml");
     Manifest::load(&path).unwrap_or_else(|error| panic!("{error}"))
@@ -25,12 +25,12 @@ pub static MANIFEST: LazyLock<Manifest> = LazyLock::new(|| {
 
 /// Builds a history for a test, one event at a time.
 #[derive(Clone, Debug)]
-pub struct Story {
+pub struct HistoryBuilder {
     events: Vec<Event>,
     calls: u64,
 }
 
-impl Story {
+impl HistoryBuilder {
     pub fn new() -> Self {
         let began = Event::Began {
             system: String::new(),
@@ -54,17 +54,17 @@ impl Story {
 
     /// Returns a clone without the event at this one-based position.
     pub fn without(&self, position: usize) -> Self {
-        let mut story = self.clone();
-        story.events.remove(position - 1);
-        story
+        let mut history = self.clone();
+        history.events.remove(position - 1);
+        history
     }
 
     /// Returns a clone in which the event at this one-based position appears twice.
     pub fn duplicating(&self, position: usize) -> Self {
-        let mut story = self.clone();
-        let event = story.events[position - 1].clone();
-        story.events.insert(position, event);
-        story
+        let mut history = self.clone();
+        let event = history.events[position - 1].clone();
+        history.events.insert(position, event);
+        history
     }
 
     pub fn from_events(events: Vec<Event>) -> Self {
@@ -139,14 +139,14 @@ impl Story {
             })
     }
 
-    pub fn called(mut self, by: &Incarnation, summary: &str) -> Self {
+    pub fn called(mut self, process: &Incarnation, summary: &str) -> Self {
         let call = self.next_call();
         let (action, queue) = summary.split_once(' ').unwrap_or((summary, ""));
         self.then(Event::Called {
             kind: None,
             call,
             connection: ConnectionId(1),
-            caller: Caller::Process(by.clone()),
+            caller: Caller::Process(process.clone()),
             dependency: "queue".into(),
             normalized: Some(Shared::from(NormalizedCall {
                 dependency: "queue".into(),
@@ -181,10 +181,10 @@ impl Story {
     }
 
     /// Appends a send by this process.
-    pub fn sent_by(self, by: &Incarnation, queue: &str, message: &str, id: &str) -> Self {
-        let story = self.called(by, "SendMessage");
-        let call = CallId(story.calls);
-        story.then(Event::Sent {
+    pub fn sent_by(self, process: &Incarnation, queue: &str, message: &str, id: &str) -> Self {
+        let history = self.called(process, "SendMessage");
+        let call = CallId(history.calls);
+        history.then(Event::Sent {
             call,
             queue: queue.into(),
             message_id: id.into(),
@@ -198,9 +198,9 @@ impl Story {
     }
 
     pub fn delivered_from(self, queue: &str, message: &str, id: &str) -> Self {
-        let story = self.called(&packer(1), "ReceiveMessage orders");
-        let (call, receipt) = (CallId(story.calls), format!("{id}-{}", story.calls));
-        story.then(Event::Delivered {
+        let history = self.called(&packer(1), "ReceiveMessage orders");
+        let (call, receipt) = (CallId(history.calls), format!("{id}-{}", history.calls));
+        history.then(Event::Delivered {
             via: (ConnectionId(1), "queue".into()),
             call,
             caller: Caller::Process(packer(1)),
@@ -247,9 +247,9 @@ impl Story {
 
     /// Appends a delete call and the queue's reply.
     pub fn deleted(self, message: &str, id: &str) -> Self {
-        let story = self.called(&packer(1), "DeleteMessage orders");
-        let call = CallId(story.calls);
-        story.deleted_by(call, message, id)
+        let history = self.called(&packer(1), "DeleteMessage orders");
+        let call = CallId(history.calls);
+        history.deleted_by(call, message, id)
     }
 
     /// Appends the queue's reply to an earlier delete call.

@@ -105,13 +105,13 @@ fn counted_hits<'e>(
 }
 
 /// The values of one total by label, each with the sequence number of its entry.
-pub(super) type Counted<'a> = BTreeMap<&'a str, (i64, u64)>;
+pub(super) type SnapshotValues<'a> = BTreeMap<&'a str, (i64, u64)>;
 
 /// Returns the values of the latest snapshot, by total and source.
 pub(super) fn last_snapshot(
     evidence: Evidence<'_>,
-) -> BTreeMap<&str, BTreeMap<CountSource, Counted<'_>>> {
-    let mut snapshot: BTreeMap<&str, BTreeMap<CountSource, Counted<'_>>> = BTreeMap::new();
+) -> BTreeMap<&str, BTreeMap<CountSource, SnapshotValues<'_>>> {
+    let mut snapshot: BTreeMap<&str, BTreeMap<CountSource, SnapshotValues<'_>>> = BTreeMap::new();
     let is_idle = |entry: &Entry| matches!(entry.event, Event::Idle);
     let idle = evidence.entries.iter().rposition(is_idle);
     for entry in &evidence.entries[idle.unwrap_or_default()..] {

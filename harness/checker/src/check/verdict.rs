@@ -49,7 +49,7 @@ impl Verdict {
 
 /// A summary of what happened to one fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Fault {
+pub struct FaultSummary {
     /// The description of the fault.
     pub text: String,
     /// How often the fault must be confirmed.
@@ -64,7 +64,7 @@ pub struct Fault {
     pub entries: Vec<u64>,
 }
 
-impl Fault {
+impl FaultSummary {
     /// Returns whether the fault took effect every time that it should have.
     fn is_confirmed(&self) -> bool {
         self.confirmed >= self.expected
@@ -87,7 +87,7 @@ pub struct CheckResult {
     pub inconclusive: Vec<Finding>,
     /// Violations of rules that are set to `warn`. They do not affect the verdict.
     pub warnings: Vec<Violation>,
-    pub faults: BTreeMap<FaultId, Fault>,
+    pub faults: BTreeMap<FaultId, FaultSummary>,
 }
 
 impl CheckResult {
@@ -156,7 +156,7 @@ pub fn check_with_ledger(evidence: Evidence<'_>, ledger: &Ledger) -> CheckResult
     result
 }
 
-fn inconclusive(evidence: Evidence<'_>, faults: &BTreeMap<FaultId, Fault>) -> Vec<Finding> {
+fn inconclusive(evidence: Evidence<'_>, faults: &BTreeMap<FaultId, FaultSummary>) -> Vec<Finding> {
     let mut inconclusive: Vec<Finding> = faults
         .values()
         .filter(|fault| !fault.is_confirmed())
@@ -281,8 +281,8 @@ fn recorded_errors(evidence: Evidence<'_>, only_ambiguous: bool) -> impl Iterato
         })
 }
 
-fn faults(evidence: Evidence<'_>) -> BTreeMap<FaultId, Fault> {
-    let mut faults: BTreeMap<FaultId, Fault> = BTreeMap::new();
+fn faults(evidence: Evidence<'_>) -> BTreeMap<FaultId, FaultSummary> {
+    let mut faults: BTreeMap<FaultId, FaultSummary> = BTreeMap::new();
     for entry in evidence.entries {
         match &entry.event {
             Event::Armed {

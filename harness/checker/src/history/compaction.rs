@@ -44,7 +44,7 @@ pub(crate) struct Compactor {
 struct RoutineCall {
     at: u64,
     /// The sequence number of its reply.
-    answered: Option<u64>,
+    replied_at: Option<u64>,
     /// The sequence number of its stage hit.
     stage_hit: Option<u64>,
     is_checkpoint: bool,
@@ -58,7 +58,7 @@ impl RoutineCall {
     /// Returns the sequence number of the call's last entry, if the call is complete.
     fn completed_at(&self) -> Option<u64> {
         let checkpoint_hit = self.stage_hit.filter(|_| self.is_checkpoint);
-        self.answered.or(checkpoint_hit)
+        self.replied_at.or(checkpoint_hit)
     }
 
     /// Returns whether the call wrote for a message without reaching a stage.
@@ -146,8 +146,8 @@ impl Compactor {
                 let Some(open) = self.calls.get_mut(call) else {
                     return;
                 };
-                if *ok && *deliverable && open.at > self.last_exhausted && open.answered.is_none() {
-                    (open.answered, open.wrote) = (Some(entry.seq), *wrote);
+                if *ok && *deliverable && open.at > self.last_exhausted && open.replied_at.is_none() {
+                    (open.replied_at, open.wrote) = (Some(entry.seq), *wrote);
                 } else {
                     self.calls.remove(call);
                 }
@@ -202,7 +202,7 @@ impl Compactor {
         let process_messages = caller.incarnation().map(|_| messages.clone());
         let routine = RoutineCall {
             at: entry.seq,
-            answered: None,
+            replied_at: None,
             stage_hit: None,
             is_checkpoint: dependency.as_str() == CHECKPOINT,
             wrote: false,
@@ -217,12 +217,12 @@ impl Compactor {
 mod tests {
     use super::*;
     use crate::check::Rule;
-    use crate::check::story::{Story, packer};
+    use crate::check::story::{HistoryBuilder, packer};
     use crate::history::Text;
 
-    fn answered(story: Story, wrote: bool, ok: bool) -> Story {
-        let call = story.last_call();
-        story.then(Event::Replied {
+    fn answered(history: HistoryBuilder, wrote: bool, ok: bool) -> HistoryBuilder {
+        let call = history.last_call();
+        history.then(Event::Replied {
             transaction: None,
             call,
             summary: Text::default(),
@@ -240,11 +240,11 @@ mod tests {
 
     /// Returns the retained sequence numbers. Asserts that they are the same for one pass and for a
     /// pass after each entry.
-    fn kept(story: &Story) -> Vec<u64> {
-        let mut once = story.entries();
+    fn kept(history: &HistoryBuilder) -> Vec<u64> {
+        let mut once = history.entries();
         Compactor::default().compact(&mut once, u64::MAX);
         let (mut compactor, mut grown) = (Compactor::default(), Vec::new());
-        for entry in story.entries() {
+        for entry in history.entries() {
             let until = entry.seq - 1;
             grown.push(entry);
             compactor.compact(&mut grown, until);
@@ -255,8 +255,8 @@ mod tests {
     }
 
     /// Rewrites the last call so that it is about M1 and has this caller and dependency.
-    fn with_last_call(story: &Story, by: &Caller, to: &str) -> Story {
-        let mut events = story.events().to_vec();
+    fn with_last_call(history: &HistoryBuilder, new_caller: &Caller, new_dependency: &str) -> HistoryBuilder {
+        let mut events = history.events().to_vec();
         if let Some(Event::Called {
             caller,
             dependency,
@@ -265,39 +265,39 @@ mod tests {
             ..
         }) = events.last_mut()
         {
-            (*caller, *dependency) = (by.clone(), to.into());
+            (*caller, *dependency) = (new_caller.clone(), new_dependency.into());
             (*messages, *attribution) = (vec!["M1".into()].into(), Attribution::Id);
         }
-        Story::from_events(events).with_last_call_id(story.last_call().0)
+        HistoryBuilder::from_events(events).with_last_call_id(history.last_call().0)
     }
 
     /// Makes the last call reach a stage for M1.
-    fn with_stage_hit(story: Story) -> Story {
-        let call = story.last_call();
-        story.with_last_call_id(call.0 - 1).reached("tried", "M1")
+    fn with_stage_hit(history: HistoryBuilder) -> HistoryBuilder {
+        let call = history.last_call();
+        history.with_last_call_id(call.0 - 1).reached("tried", "M1")
     }
 
-    fn called(story: Story) -> Story {
-        story.called(&packer(1), "Look")
+    fn called(history: HistoryBuilder) -> HistoryBuilder {
+        history.called(&packer(1), "Look")
     }
 
     #[test]
     fn drops_answered_routine_call() {
-        let first = answered(called(Story::new()), false, true);
-        let story = answered(called(first), true, true);
-        assert_eq!(kept(&story), [1, 2, 3]);
+        let first = answered(called(HistoryBuilder::new()), false, true);
+        let history = answered(called(first), true, true);
+        assert_eq!(kept(&history), [1, 2, 3]);
     }
 
     #[test]
     fn keeps_open_failed_and_referenced_calls() {
-        let first = || called(Story::new());
+        let first = || called(HistoryBuilder::new());
         let open = called(first());
         assert_eq!(kept(&open).len(), 3);
         let failed = answered(called(first()), false, false);
         assert_eq!(kept(&failed).len(), 4);
-        let story = called(first());
-        let call = story.last_call();
-        let referenced = answered(story, false, true).then(Event::Abandoned {
+        let history = called(first());
+        let call = history.last_call();
+        let referenced = answered(history, false, true).then(Event::Abandoned {
             call,
             side: rehearsal_core::call::Side::After,
         });
@@ -306,14 +306,14 @@ mod tests {
 
     #[test]
     fn keeps_calls_open_at_exhaustion_record() {
-        let story = called(called(Story::new())).then(Event::Exhausted {
+        let history = called(called(HistoryBuilder::new())).then(Event::Exhausted {
             message: "M1".into(),
             limit: 1,
             counted: None,
             content: None,
             last_stage: None,
         });
-        assert_eq!(kept(&answered(story, false, true)).len(), 5);
+        assert_eq!(kept(&answered(history, false, true)).len(), 5);
     }
 
     #[test]
@@ -327,42 +327,42 @@ mod tests {
             connection: ConnectionId(number),
             reason: String::new(),
         };
-        let story = Story::new().then(connected(1)).then(disconnected(1));
-        let story = story.then(connected(2)).then(connected(3));
-        assert_eq!(kept(&story.then(disconnected(2))), [1, 2, 3, 5]);
+        let history = HistoryBuilder::new().then(connected(1)).then(disconnected(1));
+        let history = history.then(connected(2)).then(connected(3));
+        assert_eq!(kept(&history.then(disconnected(2))), [1, 2, 3, 5]);
     }
 
     #[test]
     fn keeps_first_call_of_each_form() {
-        let other = called(Story::new()).called(&packer(1), "Other");
+        let other = called(HistoryBuilder::new()).called(&packer(1), "Other");
         assert_eq!(kept(&answered(other, false, true)).len(), 4);
     }
 
     #[test]
     fn keeps_sole_id_use_and_unstaged_writes() {
-        let by = Caller::Process(packer(1));
-        let query = |story| with_last_call(&called(story), &by, "database");
-        let first = answered(query(called(Story::new())), false, true);
+        let caller = Caller::Process(packer(1));
+        let query = |history| with_last_call(&called(history), &caller, "database");
+        let first = answered(query(called(HistoryBuilder::new())), false, true);
         assert_eq!(kept(&first).len(), 4);
         let again = |wrote| answered(query(first.clone()), wrote, true);
         assert_eq!(kept(&again(false)).len(), 4);
         assert_eq!(kept(&again(true)).len(), 6);
-        let with_stage = with_stage_hit(answered(query(called(Story::new())), true, true));
+        let with_stage = with_stage_hit(answered(query(called(HistoryBuilder::new())), true, true));
         assert_eq!(kept(&with_stage), [1, 2, 5]);
     }
 
     /// Builds a history that ends with the owner of M1 querying the database about it.
-    fn used_by_owner() -> Story {
-        let story = Story::new().sent("M1", "copy").delivered("M1", "copy");
-        let story = called(called(story.reached("tried", "M1")));
-        let story = with_last_call(&story, &Caller::Process(packer(1)), "database");
-        answered(story, false, true)
+    fn used_by_owner() -> HistoryBuilder {
+        let history = HistoryBuilder::new().sent("M1", "copy").delivered("M1", "copy");
+        let history = called(called(history.reached("tried", "M1")));
+        let history = with_last_call(&history, &Caller::Process(packer(1)), "database");
+        answered(history, false, true)
     }
 
     #[test]
     fn drops_calls_of_deleted_message_unless_redelivered() {
         let last_use = used_by_owner().entries().len() as u64 - 1;
-        let is_kept = |story: Story| kept(&story).contains(&last_use);
+        let is_kept = |history: HistoryBuilder| kept(&history).contains(&last_use);
         assert!(is_kept(used_by_owner()));
         assert!(!is_kept(used_by_owner().deleted("M1", "copy")));
         assert!(is_kept(
@@ -390,19 +390,19 @@ mod tests {
             instance: 2,
             ..packer(1)
         };
-        let again = Story::new().with_last_call_id(100).delivered("M1", "copy");
+        let again = HistoryBuilder::new().with_last_call_id(100).delivered("M1", "copy");
         let mut delivered = again.events().last().unwrap().clone();
         if let Event::Delivered { caller, .. } = &mut delivered {
             *caller = Caller::Process(other);
         }
-        let full = Story::from_events(events).then(delivered);
+        let full = HistoryBuilder::from_events(events).then(delivered);
         let mut compacted = full.entries();
         Compactor::default().compact(&mut compacted, u64::MAX);
         let compacted =
-            Story::from_events(compacted.into_iter().map(|entry| entry.event).collect());
+            HistoryBuilder::from_events(compacted.into_iter().map(|entry| entry.event).collect());
         let rule = Rule::Redelivery;
-        let reports_rule = |story: &Story| {
-            let result = story.check();
+        let reports_rule = |history: &HistoryBuilder| {
+            let result = history.check();
             let mut found = result.violations.iter().chain(&result.warnings);
             found.any(|it| it.rule == rule)
         };
@@ -411,8 +411,8 @@ mod tests {
 
     #[test]
     fn drops_checkpoint_after_its_stage_hit() {
-        let by = Caller::Process(packer(1));
-        let query = |to| with_last_call(&called(called(Story::new())), &by, to);
+        let caller = Caller::Process(packer(1));
+        let query = |to| with_last_call(&called(called(HistoryBuilder::new())), &caller, to);
         assert_eq!(kept(&query(CHECKPOINT)), [1, 2, 3]);
         assert_eq!(kept(&with_stage_hit(query(CHECKPOINT))), [1, 2, 4]);
         assert_eq!(kept(&with_stage_hit(query("database"))), [1, 2, 3, 4]);
@@ -420,14 +420,14 @@ mod tests {
 
     #[test]
     fn keeps_first_and_failed_client_calls() {
-        let query = |story, ok| {
+        let query = |history, ok| {
             answered(
-                with_last_call(&called(story), &Caller::Client, "shop"),
+                with_last_call(&called(history), &Caller::Client, "shop"),
                 true,
                 ok,
             )
         };
-        let story = query(query(query(Story::new(), true), true), false);
-        assert_eq!(kept(&story), [1, 2, 3, 6, 7]);
+        let history = query(query(query(HistoryBuilder::new(), true), true), false);
+        assert_eq!(kept(&history), [1, 2, 3, 6, 7]);
     }
 }

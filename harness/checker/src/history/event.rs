@@ -477,7 +477,7 @@ impl Event {
 
     /// Replaces IDs and names with the equal strings in `known`, to save memory. Compaction never
     /// drops these events, so `known` does not keep unused strings alive.
-    pub(super) fn intern_strings(&mut self, known: &mut FxHashSet<Text>) {
+    pub(super) fn intern_strings(&mut self, pool: &mut FxHashSet<Text>) {
         let texts = match self {
             Self::Sent {
                 queue, message_id, ..
@@ -505,10 +505,10 @@ impl Event {
             _ => return,
         };
         for text in texts.into_iter().flatten() {
-            if let Some(earlier) = known.get(text.as_str()) {
+            if let Some(earlier) = pool.get(text.as_str()) {
                 text.clone_from(earlier);
             } else {
-                known.insert(text.clone());
+                pool.insert(text.clone());
             }
         }
     }

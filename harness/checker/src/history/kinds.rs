@@ -23,18 +23,18 @@ struct CallKind {
 #[derive(Debug, Default)]
 pub(super) struct KindWriter {
     /// Actions can contain keys, so one normalized call can have thousands of kinds.
-    known: FxHashMap<Shared<NormalizedCall>, FxHashMap<StringList, CallKind>>,
+    kinds: FxHashMap<Shared<NormalizedCall>, FxHashMap<StringList, CallKind>>,
     count: u32,
 }
 
 /// The result of comparing a call with its kind.
 pub(super) struct KindMatch {
     /// The entry that defines the kind, if the kind is new. It must be written before the call.
-    pub(super) new: Option<Event>,
+    pub(super) definition: Option<Event>,
     /// Whether the call has the same statements as its kind.
-    pub(super) statements: bool,
+    pub(super) same_statements: bool,
     /// Whether the call has the same summary as its kind.
-    pub(super) summary: bool,
+    pub(super) same_summary: bool,
 }
 
 impl KindWriter {
@@ -55,32 +55,32 @@ impl KindWriter {
         else {
             return None;
         };
-        let by_actions = self.known.entry(normalized.clone()).or_default();
-        let mut new = None;
-        let known = by_actions.entry(actions.clone()).or_insert_with(|| {
+        let by_actions = self.kinds.entry(normalized.clone()).or_default();
+        let mut definition = None;
+        let call_kind = by_actions.entry(actions.clone()).or_insert_with(|| {
             let number = NonZeroU32::MIN.saturating_add(self.count);
             self.count = number.get();
-            let known = CallKind {
+            let call_kind = CallKind {
                 number,
                 normalized: normalized.clone(),
                 actions: actions.clone(),
                 summary: summary.clone(),
                 statements: statements.map(Text::from),
             };
-            new = Some(known.to_event());
-            known
+            definition = Some(call_kind.to_event());
+            call_kind
         });
-        *kind = Some(known.number);
-        *normalized = known.normalized.clone();
-        *actions = known.actions.clone();
-        let same_summary = *summary == known.summary;
+        *kind = Some(call_kind.number);
+        *normalized = call_kind.normalized.clone();
+        *actions = call_kind.actions.clone();
+        let same_summary = *summary == call_kind.summary;
         if same_summary {
-            *summary = known.summary.clone();
+            *summary = call_kind.summary.clone();
         }
         Some(KindMatch {
-            new,
-            statements: known.statements.as_deref() == statements,
-            summary: same_summary,
+            definition,
+            same_statements: call_kind.statements.as_deref() == statements,
+            same_summary,
         })
     }
 }

@@ -22,14 +22,14 @@ pub(super) enum Change {
 pub(super) type CrashedRoles = FxHashMap<MessageName, String>;
 
 /// If `entry` attributes an earlier entry to a message, updates that entry.
-pub(super) fn apply(entries: &mut [Entry], entry: &Entry, kills: &mut CrashedRoles) -> Change {
+pub(super) fn apply(entries: &mut [Entry], entry: &Entry, crashed_roles: &mut CrashedRoles) -> Change {
     if let Event::Declared {
         message,
         kills: Some(role),
         ..
     } = &entry.event
     {
-        kills.entry(message.clone()).or_insert_with(|| role.clone());
+        crashed_roles.entry(message.clone()).or_insert_with(|| role.clone());
     }
     let Event::Attributed {
         entry: seq,
@@ -42,7 +42,7 @@ pub(super) fn apply(entries: &mut [Entry], entry: &Entry, kills: &mut CrashedRol
     let Some(earlier) = entries.get_mut(index).filter(|earlier| earlier.seq == *seq) else {
         return Change::Nothing;
     };
-    attribute(earlier, message, kills.get(message).map(String::as_str))
+    attribute(earlier, message, crashed_roles.get(message).map(String::as_str))
 }
 
 /// Returns the index of the first entry at or after `seq`. Compaction may have dropped `seq`
@@ -97,8 +97,8 @@ fn attribute(earlier: &mut Entry, message: &MessageName, crashed_role: Option<&s
     };
     match slot.replace(message.clone()) {
         None => Change::Attributed(seq),
-        Some(before) if before == *message => Change::Nothing,
-        Some(before) => Change::Reattributed(seq, before),
+        Some(old_message) if old_message == *message => Change::Nothing,
+        Some(old_message) => Change::Reattributed(seq, old_message),
     }
 }
 
@@ -106,13 +106,13 @@ fn attribute(earlier: &mut Entry, message: &MessageName, crashed_role: Option<&s
 mod tests {
     use super::super::Tally;
     use super::*;
-    use crate::check::story::{Story, packer};
+    use crate::check::story::{HistoryBuilder, packer};
 
-    fn attributed_entries(story: &Story) -> Vec<Entry> {
+    fn attributed_entries(history: &HistoryBuilder) -> Vec<Entry> {
         let mut entries: Vec<Entry> = Vec::new();
-        let mut kills = CrashedRoles::default();
-        for entry in story.entries() {
-            apply(&mut entries, &entry, &mut kills);
+        let mut crashed_roles = CrashedRoles::default();
+        for entry in history.entries() {
+            apply(&mut entries, &entry, &mut crashed_roles);
             entries.push(entry);
         }
         entries
@@ -133,20 +133,20 @@ mod tests {
             call: rehearsal_core::ids::CallId(1),
             captured: std::collections::BTreeMap::new().into(),
         };
-        let story = Story::new().accepted("M1").then(unattributed);
-        let at = story.entries().len() as u64;
-        let hits = |story: &Story| {
-            Tally::from_entries(&attributed_entries(story)).hit_count(&"M1".into(), &"tried".into())
+        let history = HistoryBuilder::new().accepted("M1").then(unattributed);
+        let at = history.entries().len() as u64;
+        let hits = |history: &HistoryBuilder| {
+            Tally::from_entries(&attributed_entries(history)).hit_count(&"M1".into(), &"tried".into())
         };
-        assert_eq!(hits(&story), 0);
-        assert_eq!(hits(&story.then(attribution(at))), 1);
+        assert_eq!(hits(&history), 0);
+        assert_eq!(hits(&history.then(attribution(at))), 1);
     }
 
     #[test]
     fn attribution_sets_message_of_stage_hit() {
-        let story = Story::new().accepted("M1").reached_unattributed("shipped");
-        let at = story.entries().len() as u64;
-        let entries = attributed_entries(&story.then(attribution(at)));
+        let history = HistoryBuilder::new().accepted("M1").reached_unattributed("shipped");
+        let at = history.entries().len() as u64;
+        let entries = attributed_entries(&history.then(attribution(at)));
         let index = usize::try_from(at - 1).unwrap();
         assert!(matches!(
             &entries[index].event,

@@ -138,7 +138,7 @@ fn parse_lines(
     entries: &mut Vec<Entry>,
 ) -> Result<(), ReadHistoryError> {
     let mut kinds = KindReader::default();
-    let mut kills = late_attribution::CrashedRoles::default();
+    let mut crashed_roles = late_attribution::CrashedRoles::default();
     let mut digest = Sha256::new();
     for (line, content) in (1..).zip(lines) {
         let content = content.as_str();
@@ -178,7 +178,7 @@ fn parse_lines(
         }
         digest.update(content);
         digest.update(b"\n");
-        late_attribution::apply(entries, &entry, &mut kills);
+        late_attribution::apply(entries, &entry, &mut crashed_roles);
         entries.push(entry);
     }
     if entries.is_empty() {

@@ -62,9 +62,9 @@ impl RetentionTracker {
                 message: Some(message),
                 ..
             } => {
-                let known = self.deliveries.entry(message.clone()).or_default();
-                if known.len() < MAX_DELIVERIES && known.iter().all(|it| it.seq != entry.seq) {
-                    known.push(Delivery {
+                let deliveries = self.deliveries.entry(message.clone()).or_default();
+                if deliveries.len() < MAX_DELIVERIES && deliveries.iter().all(|it| it.seq != entry.seq) {
+                    deliveries.push(Delivery {
                         seq: entry.seq,
                         queue: queue.clone(),
                         message_id: Some(message_id.clone()),
@@ -91,16 +91,16 @@ impl RetentionTracker {
     }
 
     fn for_message(&self, message: &MessageName) -> Retention {
-        let known = self.deliveries.get(message).map_or(&[][..], Vec::as_slice);
+        let deliveries = self.deliveries.get(message).map_or(&[][..], Vec::as_slice);
         let is_redelivery = |(index, delivery): (usize, &Delivery)| {
-            known[..index].iter().any(|it| it.queue == delivery.queue)
+            deliveries[..index].iter().any(|it| it.queue == delivery.queue)
         };
         if self.has_multi_job_messages
-            || known.len() == MAX_DELIVERIES
-            || known.iter().enumerate().any(is_redelivery)
+            || deliveries.len() == MAX_DELIVERIES
+            || deliveries.iter().enumerate().any(is_redelivery)
         {
             Retention::Redelivered
-        } else if known.iter().any(|it| it.message_id.is_some()) {
+        } else if deliveries.iter().any(|it| it.message_id.is_some()) {
             Retention::InFlight
         } else {
             Retention::None

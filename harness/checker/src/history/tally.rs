@@ -19,11 +19,11 @@ pub struct Tally {
     extensions: HashMap<MessageName, usize>,
     calls: HashMap<RoleName, usize>,
     /// The calls of each process, by kind.
-    call_groups: IndexMap<Incarnation, IndexMap<NonZeroU32, KindCalls>>,
+    call_groups: IndexMap<Incarnation, IndexMap<NonZeroU32, StoredCallGroup>>,
     jobs: HashMap<MessageName, Text>,
     aliases: HashMap<MessageName, Text>,
     /// Needed to reclassify an exit when its message is attributed late.
-    pub(super) kills: CrashedRoles,
+    pub(super) crashed_roles: CrashedRoles,
 }
 
 /// All calls of one kind by one process.
@@ -36,7 +36,7 @@ pub struct CallGroup<'t> {
 }
 
 #[derive(Debug)]
-struct KindCalls {
+struct StoredCallGroup {
     normalized: Shared<NormalizedCall>,
     at_us: Timestamps,
 }
@@ -60,13 +60,13 @@ impl Tally {
     }
 
     /// Moves an entry's counts from the message `before` to the message that the entry names now.
-    pub(super) fn reattribute(&mut self, entries: &[Entry], seq: u64, before: &MessageName) {
+    pub(super) fn reattribute(&mut self, entries: &[Entry], seq: u64, old_message: &MessageName) {
         let (earlier, rest) = entries.split_at(index_of(entries, seq));
         let Some(entry) = rest.first() else { return };
         match &entry.event {
-            Event::Stage { stage, .. } => self.remove_hit(earlier, seq, stage, before),
+            Event::Stage { stage, .. } => self.remove_hit(earlier, seq, stage, old_message),
             Event::VisibilityChanged { seconds, .. } if *seconds > 0 => {
-                if let Some(extensions) = self.extensions.get_mut(before) {
+                if let Some(extensions) = self.extensions.get_mut(old_message) {
                     *extensions = extensions.saturating_sub(1);
                 }
             }
@@ -84,8 +84,8 @@ impl Tally {
         owner: &MessageName,
     ) {
         let index = self.stages.get_index_of(hit_stage);
-        let mut all = self.stage_hits.get_mut(owner).into_iter().flatten();
-        let Some(hits) = all.find(|hits| Some(hits.stage as usize) == index) else {
+        let mut message_hits = self.stage_hits.get_mut(owner).into_iter().flatten();
+        let Some(hits) = message_hits.find(|hits| Some(hits.stage as usize) == index) else {
             return;
         };
         hits.times = hits.times.saturating_sub(1);
@@ -121,7 +121,7 @@ impl Tally {
                     *self.calls.entry(process.role.clone()).or_default() += 1;
                     if let (Some(kind), Some(normalized)) = (kind, normalized) {
                         let kinds = self.call_groups.entry(process.clone()).or_default();
-                        let calls_of_kind = kinds.entry(*kind).or_insert_with(|| KindCalls {
+                        let calls_of_kind = kinds.entry(*kind).or_insert_with(|| StoredCallGroup {
                             normalized: normalized.clone(),
                             at_us: Timestamps::default(),
                         });
@@ -146,13 +146,13 @@ impl Tally {
         let last = slot.or_default();
         *last = seq.max(*last);
         let Some(message) = message else { return };
-        let all = self.stage_hits.entry(message.clone()).or_default();
-        if let Some(hits) = all.iter_mut().find(|hits| hits.stage == stage) {
+        let message_hits = self.stage_hits.entry(message.clone()).or_default();
+        if let Some(hits) = message_hits.iter_mut().find(|hits| hits.stage == stage) {
             hits.times = hits.times.saturating_add(1);
             hits.last = hits.last.max(seq);
         } else {
-            all.reserve_exact(1);
-            all.push(StageHits {
+            message_hits.reserve_exact(1);
+            message_hits.push(StageHits {
                 stage,
                 times: 1,
                 last: seq,
@@ -192,8 +192,8 @@ impl Tally {
 
     fn stage_hits(&self, message: &MessageName, stage: &StageName) -> StageHits {
         let index = self.stages.get_index_of(stage);
-        let mut all = self.stage_hits.get(message).into_iter().flatten();
-        let hits = all.find(|hits| Some(hits.stage as usize) == index);
+        let mut message_hits = self.stage_hits.get(message).into_iter().flatten();
+        let hits = message_hits.find(|hits| Some(hits.stage as usize) == index);
         hits.copied().unwrap_or_default()
     }
 
@@ -223,21 +223,21 @@ impl Tally {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::Story;
+    use crate::check::story::HistoryBuilder;
 
-    fn tally_of(story: &Story) -> Tally {
-        Tally::from_entries(&story.entries())
+    fn tally_of(history: &HistoryBuilder) -> Tally {
+        Tally::from_entries(&history.entries())
     }
 
     #[test]
     fn counts_hits_per_message_and_stage() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .reached("tried", "M1")
             .reached("tried", "M1")
             .reached("shipped", "M2")
             .reached_unattributed("shipped");
-        let tally = tally_of(&story);
+        let tally = tally_of(&history);
         let at = |message: &str, stage: &str| {
             let (message, stage) = (message.into(), stage.into());
             let last = tally.last_hit(&message, &stage);
@@ -256,26 +256,26 @@ mod tests {
             id: id.into(),
             message: "M1".into(),
         };
-        let seen = Story::new().then(alias("first")).then(alias("second"));
-        let job = |story: &Story| tally_of(story).job(&"M1".into()).cloned();
+        let seen = HistoryBuilder::new().then(alias("first")).then(alias("second"));
+        let job = |history: &HistoryBuilder| tally_of(history).job(&"M1".into()).cloned();
         assert_eq!(job(&seen).as_deref(), Some("first"));
         assert_eq!(job(&seen.accepted("M1")).as_deref(), Some("job-of-M1"));
-        assert_eq!(job(&Story::new()), None);
+        assert_eq!(job(&HistoryBuilder::new()), None);
     }
 
     #[test]
     fn reattributed_hit_moves_to_new_message() {
         let (one, other, stage) = ("M1".into(), "M2".into(), "tried".into());
-        let story = |first, second| {
-            Story::new()
+        let history = |first, second| {
+            HistoryBuilder::new()
                 .reached("tried", first)
                 .reached("tried", second)
         };
         let counts = |tally: &Tally| {
             [&one, &other].map(|it| (tally.hit_count(it, &stage), tally.last_hit(it, &stage)))
         };
-        let mut tally = tally_of(&story("M1", "M1"));
-        for (renamed, seq) in [(story("M1", "M2"), 3), (story("M2", "M2"), 2)] {
+        let mut tally = tally_of(&history("M1", "M1"));
+        for (renamed, seq) in [(history("M1", "M2"), 3), (history("M2", "M2"), 2)] {
             tally.reattribute(&renamed.entries(), seq, &one);
             assert_eq!(counts(&tally), counts(&tally_of(&renamed)));
         }

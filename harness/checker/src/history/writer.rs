@@ -190,13 +190,13 @@ impl History {
         let kind_match = inner.kinds.intern(&mut call, payload.statements.as_deref());
         let (mut omitted, mut statements) = (OmittedFields::default(), false);
         if let Some(kind_match) = kind_match {
-            if let Some(kind) = kind_match.new {
+            if let Some(kind) = kind_match.definition {
                 self.write(&mut inner, kind, OmittedFields::default());
             }
-            statements = kind_match.statements;
+            statements = kind_match.same_statements;
             omitted = OmittedFields {
                 kind: true,
-                summary: kind_match.summary,
+                summary: kind_match.same_summary,
             };
         }
         let content = if statements {
@@ -243,13 +243,13 @@ impl History {
             observer(&entry);
         }
         let Inner { tally, entries, .. } = inner;
-        match late_attribution::apply(entries, &entry, &mut tally.kills) {
+        match late_attribution::apply(entries, &entry, &mut tally.crashed_roles) {
             late_attribution::Change::Nothing => {}
             late_attribution::Change::Attributed(seq) => {
                 tally.apply(&entries[late_attribution::index_of(entries, seq)])
             }
-            late_attribution::Change::Reattributed(seq, before) => {
-                tally.reattribute(entries, seq, &before)
+            late_attribution::Change::Reattributed(seq, old_message) => {
+                tally.reattribute(entries, seq, &old_message)
             }
         }
         tally.apply(&entry);

@@ -101,7 +101,7 @@ pub(crate) struct DeliveryRecord {
 
 /// An entry that ended a delivery. A receipt can have several, such as an expiry and a late delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct End {
+struct DeliveryEnd {
     at: u64,
     cause: EndCause,
 }
@@ -125,7 +125,7 @@ enum EndCause {
 struct ReceiptLog {
     /// Positions in `Deliveries::records`. There are several only if a queue reuses the receipt.
     records: Vec<usize>,
-    ends: Vec<End>,
+    ends: Vec<DeliveryEnd>,
 }
 
 /// All deliveries of a rehearsal. The engine's queries use indexes, so their cost does not grow
@@ -174,19 +174,19 @@ impl Deliveries {
                 ..
             } => {
                 let (call, by) = (*call, caller.clone());
-                self.end(receipt, at, EndCause::Deleted { call, by });
+                self.end_delivery(receipt, at, EndCause::Deleted { call, by });
             }
             Event::VisibilityChanged {
                 call,
                 receipt,
                 seconds: 0,
                 ..
-            } => self.end(receipt, at, EndCause::Released { call: *call }),
+            } => self.end_delivery(receipt, at, EndCause::Released { call: *call }),
             Event::VisibilityChanged { receipt, .. } => self.mark_visibility_changed(receipt),
-            Event::Expired { receipt, .. } => self.end(receipt, at, EndCause::Expired),
+            Event::Expired { receipt, .. } => self.end_delivery(receipt, at, EndCause::Expired),
             Event::Orphaned { receipts } => {
                 for receipt in receipts {
-                    self.end(&receipt.as_str().into(), at, EndCause::Orphaned);
+                    self.end_delivery(&receipt.as_str().into(), at, EndCause::Orphaned);
                 }
             }
             Event::Revoked { receipts } => receipts
@@ -195,7 +195,7 @@ impl Deliveries {
             Event::LeftSuspended { incarnation } => {
                 self.left_suspended.insert(incarnation.clone());
                 for receipt in self.by_owner.get(incarnation).clone() {
-                    self.end(&receipt, at, EndCause::Orphaned);
+                    self.end_delivery(&receipt, at, EndCause::Orphaned);
                 }
             }
             Event::Exited {
@@ -228,13 +228,13 @@ impl Deliveries {
         };
         let latest = self.by_message_id(message_id).next_back();
         if let Some(earlier) = latest.map(|it| it.receipt.clone()) {
-            self.end(&earlier, entry.seq, EndCause::Redelivered);
+            self.end_delivery(&earlier, entry.seq, EndCause::Redelivered);
         }
         if let Some((delivery, deliverable)) = Delivery::from_event(&entry.event) {
             let is_lost = self.is_lost(&delivery.owner, deliverable);
             self.open(receipt, delivery);
             if is_lost {
-                self.end(receipt, entry.seq, EndCause::Orphaned);
+                self.end_delivery(receipt, entry.seq, EndCause::Orphaned);
             }
         }
         let position = self.records.len();
@@ -260,7 +260,7 @@ impl Deliveries {
         log.records.push(position);
     }
 
-    fn end(&mut self, receipt: &Text, at: u64, cause: EndCause) {
+    fn end_delivery(&mut self, receipt: &Text, at: u64, cause: EndCause) {
         match cause {
             EndCause::Deleted { .. } | EndCause::Released { .. } | EndCause::Orphaned => {
                 self.settle(receipt);
@@ -278,7 +278,7 @@ impl Deliveries {
         if ends.is_empty() {
             ends.reserve_exact(1);
         }
-        ends.push(End { at, cause });
+        ends.push(DeliveryEnd { at, cause });
     }
 
     /// Returns whether a new delivery is orphaned immediately, because its owner has disconnected
@@ -491,7 +491,7 @@ impl Deliveries {
         self.records.len() > self.records_by_message_id.len()
     }
 
-    fn ends<'t>(&'t self, receipt: &str) -> impl Iterator<Item = &'t End> + use<'t> {
+    fn ends<'t>(&'t self, receipt: &str) -> impl Iterator<Item = &'t DeliveryEnd> + use<'t> {
         let log = self.receipts.get(receipt).into_iter();
         log.flat_map(|log| &log.ends)
     }
@@ -526,9 +526,9 @@ impl Deliveries {
     ) -> impl Iterator<Item = &DeliveryRecord> {
         let positions = self.records_by_process.get(owner).into_iter().flatten();
         let received = positions.map(|position| &self.records[*position]);
-        let before = received.take_while(move |it| it.at < seq);
-        before.filter(move |record| {
-            let is_own_delete = |end: &End| {
+        let earlier_records = received.take_while(move |it| it.at < seq);
+        earlier_records.filter(move |record| {
+            let is_own_delete = |end: &DeliveryEnd| {
                 (record.at..seq).contains(&end.at)
                     && matches!(&end.cause, EndCause::Deleted { by, .. } if *by == record.receiver)
             };
@@ -546,8 +546,8 @@ impl Deliveries {
         let reuses = self.by_receipt(&record.receipt).map(|it| it.at);
         let owner = record.receiver.incarnation();
         let exit = owner.and_then(|it| self.exits.get(it)).map(|(at, _)| *at);
-        let all = ends.map(|end| end.at).chain(reuses).chain(exit);
-        all.filter(|at| *at > record.at).min()
+        let end_seqs = ends.map(|end| end.at).chain(reuses).chain(exit);
+        end_seqs.filter(|at| *at > record.at).min()
     }
 
     /// Returns the process that had a queue message in flight when the harness shut the system
@@ -567,7 +567,7 @@ impl Deliveries {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{Story, packer};
+    use crate::check::story::{HistoryBuilder, packer};
 
     fn delivered(receipt: &str, message_id: &str, start: u32) -> Event {
         Event::Delivered {
@@ -615,7 +615,7 @@ mod tests {
 
     fn table(events: impl IntoIterator<Item = Event>) -> Deliveries {
         let mut table = Deliveries::default();
-        for entry in Story::from_events(events.into_iter().collect()).entries() {
+        for entry in HistoryBuilder::from_events(events.into_iter().collect()).entries() {
             table.apply(&entry);
         }
         table

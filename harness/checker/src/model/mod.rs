@@ -49,7 +49,7 @@ pub struct Model {
     /// Whether consumption is currently paused or stopped.
     paused: bool,
     /// A description of the first stop of consumption.
-    stop: Option<String>,
+    stop_reason: Option<String>,
 }
 
 /// Counts for one fault.
@@ -160,7 +160,7 @@ impl Model {
             } => {
                 let pair = caller
                     .incarnation()
-                    .map(|by| (by.clone(), dependency.clone()));
+                    .map(|process| (process.clone(), dependency.clone()));
                 self.connected.extend(pair);
             }
             _ => {}
@@ -183,7 +183,7 @@ impl Model {
         if consumption.stopped.as_ref() == Some(stage) {
             let reasons: Vec<&str> = captured.values().map(String::as_str).collect();
             let stop = format!("{incarnation} stopped consumption ({})", reasons.join(", "));
-            self.stop.get_or_insert(stop);
+            self.stop_reason.get_or_insert(stop);
             self.paused = true;
         } else if consumption.paused.as_ref() == Some(stage) {
             self.paused = true;
@@ -210,8 +210,8 @@ impl Model {
     }
 
     /// Returns which process first stopped consumption, and why.
-    pub fn stop(&self) -> Option<&str> {
-        self.stop.as_deref()
+    pub fn stop_reason(&self) -> Option<&str> {
+        self.stop_reason.as_deref()
     }
 
     pub fn fault_counts(&self, fault: FaultId) -> FaultCounts {
@@ -272,7 +272,7 @@ impl Model {
     }
 
     /// Describes everything that is still in progress, one line each.
-    pub fn unfinished(&self) -> Vec<String> {
+    pub fn describe_unfinished(&self) -> Vec<String> {
         let submitting = self.submitting.iter();
         let mut lines: Vec<String> = submitting
             .map(|message| format!("{message} was being submitted"))

@@ -103,7 +103,7 @@ fn locate(
     let mut found: Vec<(LocationKind, String)> = account
         .terminals_in(latest)
         .into_iter()
-        .map(|(_, end)| (LocationKind::Finished, end.clone()))
+        .map(|(_, terminal)| (LocationKind::Finished, terminal.clone()))
         .collect();
     if found.is_empty() && !view.is_fanned_out && account.parked_at.is_some() {
         found.push((LocationKind::Parked, String::new()));
@@ -263,18 +263,18 @@ pub(super) fn server_queue_location(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::Story;
+    use crate::check::story::HistoryBuilder;
     use crate::history::CountSource;
 
     #[test]
     fn infers_unobserved_dead_letters() {
         let path = "../fixtures/judge/dead-letters.yaml";
         let manifest = Manifest::load(std::path::Path::new(path)).unwrap();
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .sent("M1", "a")
             .sent("M2", "b")
             .delivered("M2", "b");
-        let entries = story
+        let entries = history
             .counted(DEAD_LETTERS, None, CountSource::Reported, 1)
             .entries();
         let evidence = Evidence {

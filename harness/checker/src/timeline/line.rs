@@ -219,7 +219,7 @@ impl LineBuilder {
         }
     }
 
-    fn by(mut self, actor: impl Into<String>) -> Self {
+    fn with_actor(mut self, actor: impl Into<String>) -> Self {
         self.actor = actor.into();
         self
     }
@@ -233,12 +233,12 @@ impl LineBuilder {
     fn by_caller(self, caller: Option<&Caller>) -> Self {
         match caller {
             Some(Caller::Process(incarnation)) => self.by_process(incarnation),
-            Some(Caller::Client) => self.by("client"),
+            Some(Caller::Client) => self.with_actor("client"),
             None => self,
         }
     }
 
-    fn about<'m>(mut self, messages: impl IntoIterator<Item = &'m MessageName>) -> Self {
+    fn with_messages<'m>(mut self, messages: impl IntoIterator<Item = &'m MessageName>) -> Self {
         self.messages = messages.into_iter().cloned().collect();
         self
     }
@@ -277,7 +277,7 @@ fn first_line(text: String) -> String {
 fn describe(event: &Event, context: &Context<'_>) -> LineBuilder {
     describe_process(event, context)
         .or_else(|| describe_call(event, context))
-        .or_else(|| describe_handling(event))
+        .or_else(|| describe_stage_or_poll(event))
         .or_else(|| describe_dependency(event))
         .or_else(|| describe_send(event, context))
         .or_else(|| describe_delivery(event, context))
@@ -303,11 +303,11 @@ fn describe_process(event: &Event, context: &Context<'_>) -> Option<LineBuilder>
             signal,
             fault,
         } => {
-            let by = fault.map_or_else(String::new, |fault| {
+            let fault_suffix = fault.map_or_else(String::new, |fault| {
                 format!(" from fault {}", context.fault(fault))
             });
             let importance = if fault.is_some() { Critical } else { Noise };
-            LineBuilder::new(LineKind::Signal, importance, format!("got {signal}{by}"))
+            LineBuilder::new(LineKind::Signal, importance, format!("got {signal}{fault_suffix}"))
                 .by_process(incarnation)
         }
         Event::Exited {
@@ -317,12 +317,12 @@ fn describe_process(event: &Event, context: &Context<'_>) -> Option<LineBuilder>
             cause,
             in_flight,
         } => {
-            let how = match (code, signal) {
+            let status = match (code, signal) {
                 (_, Some(signal)) => format!("killed by {signal}"),
                 (Some(code), None) => format!("exited with code {code}"),
                 (None, None) => "exited".to_owned(),
             };
-            let (importance, why) = match cause {
+            let (importance, cause_suffix) = match cause {
                 // A command that ran to completion.
                 ExitCause::Requested if *code == Some(0) => (Notable, " (requested)"),
                 ExitCause::Requested => (Critical, " (requested)"),
@@ -335,9 +335,9 @@ fn describe_process(event: &Event, context: &Context<'_>) -> Option<LineBuilder>
             } else {
                 format!(" with {} in flight", join_names(in_flight))
             };
-            LineBuilder::new(LineKind::Exited, importance, format!("{how}{why}{held}"))
+            LineBuilder::new(LineKind::Exited, importance, format!("{status}{cause_suffix}{held}"))
                 .by_process(incarnation)
-                .about(in_flight)
+                .with_messages(in_flight)
         }
         Event::OutputTail {
             incarnation, lines, ..
@@ -363,7 +363,7 @@ fn describe_process(event: &Event, context: &Context<'_>) -> Option<LineBuilder>
 }
 
 /// Describes stage hits and polls.
-fn describe_handling(event: &Event) -> Option<LineBuilder> {
+fn describe_stage_or_poll(event: &Event) -> Option<LineBuilder> {
     use Importance::{Noise, Notable};
     Some(match event {
         Event::Stage {
@@ -379,7 +379,7 @@ fn describe_handling(event: &Event) -> Option<LineBuilder> {
             }
             LineBuilder::new(LineKind::Stage, Notable, text)
                 .by_process(incarnation)
-                .about(message)
+                .with_messages(message)
         }
         Event::Receiving {
             incarnation,
@@ -422,7 +422,7 @@ fn describe_dependency(event: &Event) -> Option<LineBuilder> {
             let text = one_line(&format!("got NOTIFY on `{channel}` {payload}"));
             LineBuilder::new(LineKind::Detail, Normal, text)
                 .by_process(caller.incarnation()?)
-                .about(messages)
+                .with_messages(messages)
         }
         Event::Performed {
             dependency,
@@ -440,8 +440,8 @@ fn describe_dependency(event: &Event) -> Option<LineBuilder> {
             };
             let importance = if *write || *repeated { Notable } else { Normal };
             LineBuilder::new(LineKind::Performed, importance, text)
-                .by(dependency.as_str())
-                .about(message)
+                .with_actor(dependency.as_str())
+                .with_messages(message)
         }
         _ => return None,
     })
@@ -452,7 +452,7 @@ fn describe_call(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
     use Importance::{Critical, Noise, Normal};
     let for_call = |builder: LineBuilder, call: CallId| {
         let (caller, messages) = context.call_info(call);
-        builder.by_caller(caller).about(messages)
+        builder.by_caller(caller).with_messages(messages)
     };
     // An interrupted poll is noise, because it happens whenever a polling process exits.
     let interrupted = |text: &str, call: CallId| {
@@ -482,7 +482,7 @@ fn describe_call(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
                 ),
             )
             .by_caller(Some(caller))
-            .about(messages)
+            .with_messages(messages)
         }
         Event::Replied {
             call, summary, ok, ..
@@ -511,11 +511,11 @@ fn describe_call(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
                 Side::Before => "before the call arrived",
                 Side::After => "after the call took effect",
             };
-            let by = fault.map_or_else(String::new, |fault| {
+            let fault_suffix = fault.map_or_else(String::new, |fault| {
                 format!(" (fault {})", context.fault(fault))
             });
             for_call(
-                LineBuilder::new(LineKind::Injected, Critical, format!("{side}: {text}{by}")),
+                LineBuilder::new(LineKind::Injected, Critical, format!("{side}: {text}{fault_suffix}")),
                 *call,
             )
         }
@@ -543,7 +543,7 @@ fn describe_fault(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
             );
             let caller = call.and_then(|call| context.call_info(call).0);
             let process = caller.and_then(Caller::incarnation).cloned();
-            LineBuilder { process, ..builder }.about(message)
+            LineBuilder { process, ..builder }.with_messages(message)
         }
         Event::Confirmed { evidence, .. } => LineBuilder::new(
             LineKind::Fault,
@@ -587,20 +587,20 @@ fn one_line(text: &str) -> String {
 /// Describes messages that are sent to a queue.
 fn describe_send(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
     use Importance::{Noise, Notable};
-    let by = |builder: LineBuilder, call: CallId| builder.by_caller(context.call_info(call).0);
+    let with_caller = |builder: LineBuilder, call: CallId| builder.by_caller(context.call_info(call).0);
     Some(match event {
         Event::Sent {
             call,
             queue,
             message,
             ..
-        } => by(
+        } => with_caller(
             LineBuilder::new(
                 LineKind::Sent,
                 Notable,
                 format!("sent message to {}", context.strip_queue_prefix(queue)),
             )
-            .about(message),
+            .with_messages(message),
             *call,
         ),
         Event::Sequenced {
@@ -608,7 +608,7 @@ fn describe_send(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
             group,
             sequence,
             ..
-        } => by(
+        } => with_caller(
             LineBuilder::new(
                 LineKind::Detail,
                 Noise,
@@ -623,7 +623,7 @@ fn describe_send(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
 /// Describes deliveries and how they end.
 fn describe_delivery(event: &Event, context: &Context<'_>) -> Option<LineBuilder> {
     use Importance::Notable;
-    let by = |builder: LineBuilder, call: CallId| builder.by_caller(context.call_info(call).0);
+    let with_caller = |builder: LineBuilder, call: CallId| builder.by_caller(context.call_info(call).0);
     Some(match event {
         Event::Delivered {
             caller,
@@ -646,7 +646,7 @@ fn describe_delivery(event: &Event, context: &Context<'_>) -> Option<LineBuilder
                 ),
             )
             .by_caller(Some(caller))
-            .about(message)
+            .with_messages(message)
         }
         Event::Deleted {
             caller,
@@ -660,7 +660,7 @@ fn describe_delivery(event: &Event, context: &Context<'_>) -> Option<LineBuilder
             };
             LineBuilder::new(LineKind::Deleted, Notable, text)
                 .by_caller(Some(caller))
-                .about(message)
+                .with_messages(message)
         }
         Event::VisibilityChanged {
             call,
@@ -672,8 +672,8 @@ fn describe_delivery(event: &Event, context: &Context<'_>) -> Option<LineBuilder
                 0 => "released message".to_owned(),
                 _ => format!("set visibility timeout to {seconds} s"),
             };
-            by(
-                LineBuilder::new(LineKind::Visible, Notable, text).about(message),
+            with_caller(
+                LineBuilder::new(LineKind::Visible, Notable, text).with_messages(message),
                 *call,
             )
         }
@@ -697,7 +697,7 @@ fn describe_delivery(event: &Event, context: &Context<'_>) -> Option<LineBuilder
             Notable,
             format!("made the message held by {owner} visible again"),
         )
-        .about(message),
+        .with_messages(message),
         _ => return None,
     })
 }
@@ -720,27 +720,27 @@ fn describe_client(event: &Event) -> Option<LineBuilder> {
                 Noise,
                 format!("declared as {kind}{kills}"),
             )
-            .about([message])
+            .with_messages([message])
         }
         Event::Submitting { message, .. } => {
             LineBuilder::new(LineKind::Client, Noise, "submitting")
-                .by("client")
-                .about([message])
+                .with_actor("client")
+                .with_messages([message])
         }
         Event::Accepted { message, job } => {
             LineBuilder::new(LineKind::Client, Notable, format!("accepted as job {job}"))
-                .by("client")
-                .about([message])
+                .with_actor("client")
+                .with_messages([message])
         }
         Event::Rejected { message, reason } => LineBuilder::new(
             LineKind::Client,
             Notable,
             format!("submission failed: {reason}"),
         )
-        .by("client")
-        .about([message]),
+        .with_actor("client")
+        .with_messages([message]),
         Event::Alias { id, message } => {
-            LineBuilder::new(LineKind::Detail, Noise, format!("learned ID {id}")).about([message])
+            LineBuilder::new(LineKind::Detail, Noise, format!("learned ID {id}")).with_messages([message])
         }
         _ => return None,
     })
@@ -769,7 +769,7 @@ fn describe_count(event: &Event) -> Option<LineBuilder> {
                 Normal,
                 format!("counted {total}{label_suffix}: {value}"),
             )
-            .by(actor)
+            .with_actor(actor)
         }
         Event::Observed {
             message,
@@ -784,15 +784,15 @@ fn describe_count(event: &Event) -> Option<LineBuilder> {
                 None => format!("`{observation}` has no value"),
             },
         )
-        .by("system")
-        .about([message]),
+        .with_actor("system")
+        .with_messages([message]),
         Event::Exhausted { message, limit, .. } => LineBuilder::new(
             LineKind::Counted,
             Normal,
             format!("recorded as exhausted (attempt limit: {limit})"),
         )
-        .by("system")
-        .about([message]),
+        .with_actor("system")
+        .with_messages([message]),
         _ => return None,
     })
 }
@@ -809,23 +809,23 @@ fn describe_scenario(event: &Event) -> LineBuilder {
         Event::Step { text } => LineBuilder::new(LineKind::Step, Notable, text),
         Event::Operator { command, code, .. } => {
             let code = code.map_or_else(String::new, |code| format!(" → {code}"));
-            LineBuilder::new(LineKind::Scenario, Normal, format!("{command}{code}")).by("operator")
+            LineBuilder::new(LineKind::Scenario, Normal, format!("{command}{code}")).with_actor("operator")
         }
         Event::Consumption { mode, .. } => LineBuilder::new(
             LineKind::Scenario,
             Notable,
             format!("consumption mode is {mode}"),
         )
-        .by("system"),
+        .with_actor("system"),
         Event::StopExpected => {
             LineBuilder::new(LineKind::Scenario, Normal, "expecting consumption to stop")
         }
         Event::ExitExpected { role, instance } => {
-            let which = instance.map_or(String::new(), |instance| format!("-{instance}"));
+            let instance_suffix = instance.map_or(String::new(), |instance| format!("-{instance}"));
             LineBuilder::new(
                 LineKind::Scenario,
                 Normal,
-                format!("expecting {role}{which} to exit"),
+                format!("expecting {role}{instance_suffix} to exit"),
             )
         }
         Event::LeftSuspended { incarnation } => {
@@ -838,15 +838,15 @@ fn describe_scenario(event: &Event) -> LineBuilder {
         }
         Event::PartitionHealed { role, instance } => {
             LineBuilder::new(LineKind::Fault, Critical, "partition healed")
-                .by(format!("{role}-{instance}"))
+                .with_actor(format!("{role}-{instance}"))
         }
         Event::Redriven { from, to, message } => LineBuilder::new(
             LineKind::Sent,
             Notable,
             format!("redrove message {from} as {to}"),
         )
-        .by("harness")
-        .about(message),
+        .with_actor("harness")
+        .with_messages(message),
         Event::Concluded { verdict, .. } => LineBuilder::new(
             LineKind::Scenario,
             Notable,

@@ -249,9 +249,9 @@ impl Record {
     pub fn with_output(mut self, processes: &Path) -> Self {
         const LINES: usize = 15;
         let logged: HashSet<String> = self.logs.iter().map(|log| log.process.clone()).collect();
-        let mut ended: HashMap<&str, u64> = HashMap::new();
+        let mut exited_at: HashMap<&str, u64> = HashMap::new();
         for mark in self.marks.iter().filter(|mark| mark.3 == LineKind::Exited) {
-            ended.entry(&self.lanes[mark.2].name).or_insert(mark.0);
+            exited_at.entry(&self.lanes[mark.2].name).or_insert(mark.0);
         }
         for lane in self
             .lanes
@@ -269,7 +269,7 @@ impl Record {
             let mut lines: Vec<String> = output.lines().rev().take(LINES).map(printable).collect();
             lines.reverse();
             self.logs.push(Log {
-                seq: ended.get(lane.name.as_str()).copied().unwrap_or(0),
+                seq: exited_at.get(lane.name.as_str()).copied().unwrap_or(0),
                 process: lane.name.clone(),
                 path: path.display().to_string(),
                 lines,
@@ -400,17 +400,17 @@ fn logs(evidence: Evidence<'_>) -> Vec<Log> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, Story};
+    use crate::check::story::{MANIFEST, HistoryBuilder};
 
     #[test]
     fn draws_cited_and_first_messages_of_large_run() {
         let names = (0..=MAX_DRAWN_MESSAGES).map(|number| format!("M{number}"));
-        let story = names.fold(Story::new(), |story, name| {
-            story
+        let history = names.fold(HistoryBuilder::new(), |history, name| {
+            history
                 .accepted(&name)
                 .sent(&name, &format!("copy-of-{name}"))
         });
-        let entries = story.entries();
+        let entries = history.entries();
         let evidence = Evidence {
             manifest: &MANIFEST,
             entries: &entries,

@@ -53,7 +53,7 @@ pub(crate) struct Span(
 /// A span that has not ended yet.
 struct OpenSpan {
     lane: usize,
-    began: (u64, u64),
+    start: (u64, u64),
     kind: SpanKind,
     text: String,
     messages: Vec<usize>,
@@ -115,7 +115,7 @@ pub(super) fn build(
     }
     let end = evidence.entries.last().map_or(0, |entry| entry.at_us);
     let mut rest: Vec<OpenSpan> = builder.open.drain().map(|(_, open)| open).collect();
-    rest.sort_by_key(|open| open.began);
+    rest.sort_by_key(|open| open.start);
     for open in rest {
         builder.spans.push(span(open, (0, end)));
     }
@@ -126,12 +126,12 @@ pub(super) fn build(
 fn span(open: OpenSpan, ended: (u64, u64)) -> Span {
     Span(
         open.lane,
-        open.began.1,
+        open.start.1,
         ended.1,
         open.kind,
         open.text,
         open.messages,
-        open.began.0,
+        open.start.0,
         ended.0,
     )
 }
@@ -142,9 +142,9 @@ pub(super) fn dependency_lane(
     lanes: &mut Lanes,
     dependency: &DependencyName,
 ) -> usize {
-    let known = evidence.manifest.dependencies.get(dependency);
+    let declared = evidence.manifest.dependencies.get(dependency);
     let is_queue =
-        known.is_some_and(|known| known.protocol.receive_mode() == Some(ReceiveMode::Polled));
+        declared.is_some_and(|declared| declared.protocol.receive_mode() == Some(ReceiveMode::Polled));
     let kind = if is_queue {
         LaneKind::Queue
     } else {
@@ -174,7 +174,7 @@ impl SpanBuilder<'_, '_> {
         }
         let open = OpenSpan {
             lane,
-            began: (entry.seq, entry.at_us),
+            start: (entry.seq, entry.at_us),
             kind,
             text,
             messages,
@@ -277,7 +277,7 @@ impl SpanBuilder<'_, '_> {
         let (_, name) = server_queue_location(self.evidence.manifest, &delivery.queue);
         let open = OpenSpan {
             lane,
-            began: (entry.seq, entry.at_us),
+            start: (entry.seq, entry.at_us),
             kind: SpanKind::InFlight,
             text: format!("in flight in {holder}, received from {name}"),
             messages,

@@ -51,7 +51,7 @@ pub(super) fn analyze(
         entries.last().map(|entry| &entry.event),
         Some(Event::Ended { .. })
     ) {
-        unfinished = Model::replay(&manifest, &entries).unfinished();
+        unfinished = Model::replay(&manifest, &entries).describe_unfinished();
         check_result.inconclusive.push(Finding::new(
             FindingKind::HistoryTruncated,
             "the history is truncated: it stops before the end of the rehearsal",

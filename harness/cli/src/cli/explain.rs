@@ -116,9 +116,9 @@ fn find(id: &str) -> Result<Page, CommandError> {
 }
 
 /// Returns the most similar ID, preferring those that contain `written`.
-fn nearest_id(written: &str) -> &'static str {
-    let written = written.to_lowercase().replace('_', "-");
-    let rank = |id: &&str| (!id.contains(&written), strsim::osa_distance(id, &written));
+fn nearest_id(input: &str) -> &'static str {
+    let input = input.to_lowercase().replace('_', "-");
+    let rank = |id: &&str| (!id.contains(&input), strsim::osa_distance(id, &input));
     let ids = pages().map(|page| page.id);
     ids.min_by_key(rank).unwrap_or_default()
 }

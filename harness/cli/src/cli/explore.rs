@@ -14,15 +14,15 @@ use rehearsal::internal::suite::Suite;
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::report::command_line;
 use rehearsal_gherkin::{
-    Exit, Interrupt, Plan, Project as _, RunEvent, RunInfo, RunOptions, Selection, Selector, Shard,
+    Exit, Interrupt, Plan, Project as _, RunEvent, RunInfo, RunOptions, Selection, PathFilter, Shard,
     new_run_id,
 };
 use rehearsal_manifest::Manifest;
 
-use self::scope::{Scope, build_request};
-use super::options::{Gate, GateArguments, SystemArguments, report_regressions};
+use self::scope::{ScopeArguments, build_request};
+use super::options::{AcceptedFiles, AcceptArguments, SystemArguments, report_regressions};
 use super::{Application, CommandError, Console, with_environment};
-use crate::explore::gate::{self, PointKind};
+use crate::explore::gate::{self, TestCategory};
 use crate::explore::{
     Exploration, ExploreError, Outcome, Progress, Request, Rerun, Summary, collect_reruns,
     explore as run, save_report, write_counterexamples,
@@ -33,7 +33,7 @@ pub(super) struct ExploreArguments {
     #[command(flatten)]
     system: SystemArguments,
     #[command(flatten)]
-    scope: Scope,
+    scope: ScopeArguments,
     /// Number of tests to run in parallel [default: two per CPU core]
     #[arg(long, short, value_name = "N", value_parser = super::number::parse_positive)]
     jobs: Option<NonZeroUsize>,
@@ -44,7 +44,7 @@ pub(super) struct ExploreArguments {
     #[arg(long, value_name = "RUN")]
     resume: Option<PathBuf>,
     #[command(flatten)]
-    gate: GateArguments,
+    gate: AcceptArguments,
 }
 
 pub(super) fn explore<A: Application>(
@@ -161,7 +161,7 @@ fn rerun(
     interrupt: &Interrupt,
 ) -> Result<gherkin::RunResult, CommandError> {
     let selection = Selection {
-        selectors: vec![Selector::Path(directory.to_owned())],
+        paths: vec![PathFilter::Path(directory.to_owned())],
         ..Selection::default()
     };
     let scenarios = selection.select().map_err(CommandError::invalid)?;
@@ -251,14 +251,14 @@ fn describe_progress(progress: &Progress<'_>) -> String {
             outcome,
             done,
             total,
-            left,
+            remaining,
         } => format!(
             "[{done:>3}/{total}] {:<12}  {}: {}  {:.2} s, about {} s left\n",
             outcome.mark,
             outcome.point.fault,
             describe_location(outcome),
             outcome.duration.as_secs_f64(),
-            left.as_secs(),
+            remaining.as_secs(),
         ),
     }
 }
@@ -281,13 +281,13 @@ fn resume_command(arguments: &ExploreArguments, request: &Request) -> String {
 
 /// Applies `--check` and `--accept`, and returns the exit status.
 fn conclude(
-    gate: &Gate<PointKind>,
-    scope: &Scope,
+    gate: &AcceptedFiles<TestCategory>,
+    scope: &ScopeArguments,
     report: &Summary<'_>,
     shard: Option<Shard>,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
-    let found = gate::found(report.outcomes);
+    let found = gate::to_accepted(report.outcomes);
     let mut exit = report.exit(shard);
     if let Some(accepted) = &gate.accepted {
         let selected = scope.select(accepted)?;
@@ -312,7 +312,7 @@ fn conclude(
 /// Reports the combined results of the shards of an exploration.
 pub(super) fn merge(
     runs: &[&Path],
-    gate: &Gate<PointKind>,
+    gate: &AcceptedFiles<TestCategory>,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let merged = crate::explore::merge(runs).map_err(CommandError::invalid)?;
@@ -329,7 +329,7 @@ pub(super) fn merge(
         report.overview(merged.outcomes.len(), duration),
         report.limitations()
     ));
-    conclude(gate, &Scope::read(runs[0])?, &report, None, console)
+    conclude(gate, &ScopeArguments::read(runs[0])?, &report, None, console)
 }
 
 /// Describes the effective options at the start of a run.

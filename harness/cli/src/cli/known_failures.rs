@@ -6,18 +6,18 @@ use std::path::PathBuf;
 use rehearsal_gherkin::{Evidence, Exit, RunResult, ScenarioInfo};
 use serde::{Deserialize, Serialize};
 
-use super::options::{GateArguments, report_regressions};
+use super::options::{AcceptArguments, report_regressions};
 use super::{CommandError, Console, ManifestArgument};
-use crate::accepted::{Accepted, Entry, Subject};
+use crate::accepted::{Accepted, Entry, EntryKind};
 
 /// The only kind of entry in the accepted-results file of `run`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum RunSubject {
+enum RunEntryKind {
     Scenario,
 }
 
-impl Subject for RunSubject {
+impl EntryKind for RunEntryKind {
     type Mark = Exit;
 
     const DEFAULT_FILE: &'static str = "rehearsal-accepted.json";
@@ -33,16 +33,16 @@ impl Subject for RunSubject {
 /// The accepted-results files given to `--check` and `--accept`. Each entry is one cause of one
 /// scenario's failure, so a known failure with a new cause is still a regression.
 pub(super) struct KnownFailures {
-    accepted: Option<Accepted<RunSubject>>,
+    accepted: Option<Accepted<RunEntryKind>>,
     /// The file to update, and its current entries.
-    output: Option<(PathBuf, Accepted<RunSubject>)>,
+    output: Option<(PathBuf, Accepted<RunEntryKind>)>,
 }
 
 impl KnownFailures {
     /// Reads both files up front, so that `--accept` cannot overwrite the results of another
     /// command.
     pub(super) fn open(
-        gate: &GateArguments,
+        gate: &AcceptArguments,
         manifest: &ManifestArgument,
     ) -> Result<Self, CommandError> {
         let gate = gate.open(manifest)?;
@@ -108,12 +108,12 @@ impl KnownFailures {
 const SEPARATOR: &str = " -> ";
 
 /// Lists why each scenario did not pass.
-fn causes(result: &RunResult) -> Accepted<RunSubject> {
+fn causes(result: &RunResult) -> Accepted<RunEntryKind> {
     let mut causes = BTreeMap::new();
     for (info, outcome) in &result.scenarios {
         let mut add = |cause: String, verdict: Exit| {
             let name = format!("{}{SEPARATOR}{cause}", key(info));
-            causes.insert(name, Entry::new(RunSubject::Scenario, verdict));
+            causes.insert(name, Entry::new(RunEntryKind::Scenario, verdict));
         };
         // A scenario with both a failure and a harness error has the verdict `failed`. List both,
         // so that accepting the failure does not hide the error.

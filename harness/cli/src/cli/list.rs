@@ -35,7 +35,7 @@ pub(super) fn list(
 ) -> Result<Exit, CommandError> {
     if matches!(format, Format::Json) {
         let listed = scenarios.iter().map(|scenario| ListedScenario {
-            location: scenario.selector(),
+            location: scenario.location(),
             path: &scenario.text.path,
             line: scenario.line,
             feature: &scenario.feature,
@@ -50,7 +50,7 @@ pub(super) fn list(
     }
     let width = scenarios
         .iter()
-        .map(|scenario| scenario.selector().len())
+        .map(|scenario| scenario.location().len())
         .max()
         .unwrap_or(0);
     for scenario in scenarios {
@@ -61,7 +61,7 @@ pub(super) fn list(
             .collect();
         let line = format!(
             "{:width$}  {}{}",
-            scenario.selector(),
+            scenario.location(),
             scenario.name,
             tags.concat()
         );

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use clap::Args;
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_gherkin::report;
-use rehearsal_gherkin::report::{Recorded, RerunCommand};
+use rehearsal_gherkin::report::{RecordedResults, RerunCommand};
 use rehearsal_gherkin::{Exit, RunResult, ScenarioId};
 
 use super::known_failures::KnownFailures;
-use super::options::{GateArguments, SystemArguments};
+use super::options::{AcceptArguments, SystemArguments};
 use super::{CommandError, Console, explore, mutate};
 use crate::accepted::FileError;
 use crate::shards::{Command, Shards};
@@ -25,7 +25,7 @@ pub(super) struct MergeArguments {
     #[command(flatten)]
     system: SystemArguments,
     #[command(flatten)]
-    gate: GateArguments,
+    gate: AcceptArguments,
     /// Update the results table in this Markdown file (requires --accept and shards of `mutate`)
     #[arg(long, value_name = "FILE", requires = "accept")]
     results_page: Option<PathBuf>,
@@ -59,16 +59,16 @@ pub(super) fn merge(
 fn merge_runs(
     runs: &[&Path],
     system: &SystemArguments,
-    gate: &GateArguments,
+    gate: &AcceptArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let known_failures = KnownFailures::open(gate, &system.manifest)?;
-    let shards: Result<Vec<_>, _> = runs.iter().map(|run| Recorded::read(run)).collect();
+    let shards: Result<Vec<_>, _> = runs.iter().map(|run| RecordedResults::read(run)).collect();
     let shards = shards.map_err(CommandError::invalid)?;
     let run = system.new_run(&shards[0].run.system, shards[0].run.seed);
-    let unwritable =
+    let to_write_error =
         |error| CommandError::harness_error(FileError::new("write to", &run.directory, error));
-    create_output_dir(&run.directory).map_err(unwritable)?;
+    create_output_dir(&run.directory).map_err(to_write_error)?;
     let results = || shards.iter().map(|shard| &shard.result);
     let mut result = RunResult {
         exit: results().map(|it| it.exit).fold(Exit::Passed, Exit::max),
@@ -90,10 +90,10 @@ fn merge_runs(
                 && let (Some(name), Ok(target)) = (dir.file_name(), dir.canonicalize())
                 && !run.directory.join(name).exists()
             {
-                std::os::unix::fs::symlink(target, run.directory.join(name)).map_err(unwritable)?;
+                std::os::unix::fs::symlink(target, run.directory.join(name)).map_err(to_write_error)?;
             }
             if outcome.ran && outcome.verdict != Exit::Passed {
-                let (verdict, location) = (outcome.verdict, info.selector());
+                let (verdict, location) = (outcome.verdict, info.location());
                 let _ = writeln!(text, "{verdict}  {location}");
             }
             result.scenarios.push((info, Arc::clone(outcome)));
@@ -106,13 +106,13 @@ fn merge_runs(
         result.scenarios.len(),
         run.directory.display()
     );
-    let merged = Recorded {
+    let merged = RecordedResults {
         run: Arc::new(run),
         result: Arc::new(result),
         rerun: shards.into_iter().flat_map(|shard| shard.rerun).collect(),
     };
-    let repeat = RerunCommand::Recorded(Arc::new(merged.rerun.clone()));
-    let mut reports = report::files(&merged.run.directory, &repeat, true);
+    let rerun_command = RerunCommand::Recorded(Arc::new(merged.rerun.clone()));
+    let mut reports = report::standard_reports(&merged.run.directory, &rerun_command, true);
     merged.replay(&mut reports);
     console.print(&text);
     let mut exit = known_failures.apply(&merged.result, console)?;

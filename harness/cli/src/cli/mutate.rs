@@ -12,11 +12,11 @@ use clap::{Args, ValueEnum};
 use rehearsal::internal::suite::Suite;
 use rehearsal_gherkin::report::terminal::results::plural;
 use rehearsal_gherkin::{
-    Exit, Plan, Project as _, RunOptions, Scenario, Selection, SelectionError, Selector, Shard,
+    Exit, Plan, Project as _, RunOptions, Scenario, Selection, SelectionError, PathFilter, Shard,
 };
 
 use super::options::{
-    DEFAULT_FILE, Gate, GateArguments, SystemArguments, accepted_file, report_regressions,
+    DEFAULT_FILE, AcceptedFiles, AcceptArguments, SystemArguments, accepted_file, report_regressions,
 };
 use super::{Application, CommandError, Console, FEATURES, ManifestArgument};
 use crate::accepted::write_file;
@@ -87,7 +87,7 @@ pub(super) struct MutateArguments {
     #[arg(long, value_name = "K/N")]
     shard: Option<Shard>,
     #[command(flatten)]
-    gate: GateArguments,
+    gate: AcceptArguments,
     /// Test only mutants that are new, were not caught, or whose scenario or manifest has changed
     /// (requires --accept)
     #[arg(long, requires = "accept")]
@@ -111,7 +111,7 @@ pub(super) struct MutateArguments {
 
 impl MutateArguments {
     /// Returns whether all scenarios are selected.
-    fn is_whole_suite(&self) -> bool {
+    fn is_full_suite(&self) -> bool {
         let default_path = self.system.manifest.sibling(FEATURES);
         let is_default =
             |paths: &[String]| matches!(paths, [only] if Path::new(only) == default_path);
@@ -120,8 +120,8 @@ impl MutateArguments {
 }
 
 /// Applies `--check`, `--accept` and `--results-page` to the results.
-struct ResultsGate<'a> {
-    gate: Gate<MutantKind>,
+struct AcceptedResultsUpdater<'a> {
+    gate: AcceptedFiles<MutantKind>,
     manifest: &'a ManifestArgument,
     results_page: Option<&'a Path>,
 }
@@ -132,26 +132,26 @@ struct Coverage {
     complete_kinds: Vec<MutantKind>,
     /// The kinds for which the run listed every mutant, tested or not, and the names of those
     /// mutants.
-    known: Option<(Vec<MutantKind>, BTreeSet<String>)>,
+    generated: Option<(Vec<MutantKind>, BTreeSet<String>)>,
 }
 
-impl<'a> ResultsGate<'a> {
+impl<'a> AcceptedResultsUpdater<'a> {
     /// Validates the files up front, so that a long run is not wasted.
     fn new(
-        gate: &GateArguments,
+        gate: &AcceptArguments,
         manifest: &'a ManifestArgument,
         results_page: Option<&'a Path>,
         system: &str,
     ) -> Result<Self, CommandError> {
-        let results_gate = Self {
+        let updater = Self {
             gate: gate.open(manifest)?,
             manifest,
             results_page,
         };
-        if let (Some(list), Some(page)) = (results_gate.load_output()?, results_page) {
+        if let (Some(list), Some(page)) = (updater.load_output()?, results_page) {
             render_results_page(&list, system, page)?;
         }
-        Ok(results_gate)
+        Ok(updater)
     }
 
     /// Loads the results that `--accept` will update. They are empty if the file does not exist
@@ -165,7 +165,7 @@ impl<'a> ResultsGate<'a> {
             .then(|| AcceptedMutants::read(file))
             .transpose();
         let mut list = list.map_err(CommandError::invalid)?.unwrap_or_default();
-        gate::set_manifest(&mut list, &digest(self.manifest)?);
+        gate::set_manifest(&mut list, &manifest_digest(self.manifest)?);
         Ok(Some(list))
     }
 
@@ -175,11 +175,11 @@ impl<'a> ResultsGate<'a> {
         results: &Results,
         Coverage {
             complete_kinds,
-            known,
+            generated,
         }: &Coverage,
         console: &mut Console,
     ) -> Result<Exit, CommandError> {
-        let found = gate::found(results);
+        let found = gate::to_accepted(results);
         let exit = match &self.gate.accepted {
             Some(accepted) => {
                 let regressions =
@@ -190,7 +190,7 @@ impl<'a> ResultsGate<'a> {
         };
         if let (Some(mut list), Some(file)) = (self.load_output()?, &self.gate.output) {
             gate::update(&mut list, found, complete_kinds, results.duration);
-            if let Some((kinds, names)) = known {
+            if let Some((kinds, names)) = generated {
                 list.results
                     .retain(|name, entry| !kinds.contains(&entry.kind) || names.contains(name));
             }
@@ -205,7 +205,7 @@ impl<'a> ResultsGate<'a> {
     }
 }
 
-fn digest(manifest: &ManifestArgument) -> Result<String, CommandError> {
+fn manifest_digest(manifest: &ManifestArgument) -> Result<String, CommandError> {
     let path = manifest.path();
     let text = fs::read_to_string(&path).map_err(|error| {
         CommandError::invalid(miette::miette!("cannot read {}: {error}", path.display()))
@@ -227,10 +227,10 @@ fn report(results: &Results, run: &Path, console: &mut Console) -> Result<(), Co
 }
 
 fn parse_idle_timeout(text: &str) -> Result<Duration, String> {
-    let read = rehearsal_core::duration::parse(text)
+    let parsed = rehearsal_core::duration::parse(text)
         .ok()
         .filter(|duration| !duration.is_zero());
-    read.ok_or_else(|| "expected a positive duration with a unit, such as `15s`".to_owned())
+    parsed.ok_or_else(|| "expected a positive duration with a unit, such as `15s`".to_owned())
 }
 
 pub(super) fn mutate<A: Application>(
@@ -246,7 +246,7 @@ pub(super) fn mutate<A: Application>(
         .system
         .new_run(&suite.manifest().name, arguments.seed);
     let results_page = arguments.results_page.as_deref();
-    let results_gate = ResultsGate::new(&arguments.gate, manifest, results_page, &info.system)?;
+    let updater = AcceptedResultsUpdater::new(&arguments.gate, manifest, results_page, &info.system)?;
     let mut scenarios = selection(arguments)?
         .select()
         .map_err(CommandError::invalid)?;
@@ -259,12 +259,12 @@ pub(super) fn mutate<A: Application>(
         let list = accepted_file::<MutantKind>(list, manifest);
         return check_current(arguments, &suite, &scenarios, &list, console);
     }
-    let build_request = build_request(arguments, results_gate.load_output()?);
+    let request = build_request(arguments, updater.load_output()?);
     console.print(&format!(
         "mutation testing {}: {}, {} in parallel, seed {}\n",
         suite.manifest().name,
         plural(scenarios.len(), "scenario"),
-        build_request.jobs,
+        request.jobs,
         info.seed,
     ));
     let interrupt = console.interrupt.clone();
@@ -273,7 +273,7 @@ pub(super) fn mutate<A: Application>(
         &suite,
         &scenarios,
         &info,
-        &build_request,
+        &request,
         &interrupt,
         &mut on_progress,
     );
@@ -282,7 +282,7 @@ pub(super) fn mutate<A: Application>(
         system: suite.manifest().name.clone(),
         passing: mutation_run.passing.0,
         scenarios: mutation_run.passing.1,
-        unused: if arguments.is_whole_suite() {
+        unused: if arguments.is_full_suite() {
             unused(suite.manifest(), &scenarios, &library)
         } else {
             Vec::new()
@@ -297,7 +297,7 @@ pub(super) fn mutate<A: Application>(
         mutation_run
             .all_keys
             .iter()
-            .chain(&build_request.names)
+            .chain(&request.names)
             .cloned(),
     );
     let shard = ShardFile::new(Command::Mutate, &info.system, arguments.shard, work);
@@ -307,40 +307,40 @@ pub(super) fn mutate<A: Application>(
     if mutation_run.interrupted {
         return Ok(Exit::Interrupted);
     }
-    let is_whole_suite = arguments.is_whole_suite();
+    let is_full_suite = arguments.is_full_suite();
     let is_partial = arguments.shard.is_some() || !arguments.mutant.is_empty() || arguments.stale;
     let coverage = Coverage {
-        complete_kinds: if is_whole_suite && !is_partial {
-            build_request.kinds.clone()
+        complete_kinds: if is_full_suite && !is_partial {
+            request.kinds.clone()
         } else {
             Vec::new()
         },
-        known: is_whole_suite.then_some((build_request.kinds, mutation_run.all_keys)),
+        generated: is_full_suite.then_some((request.kinds, mutation_run.all_keys)),
     };
-    results_gate.apply(&results, &coverage, console)
+    updater.apply(&results, &coverage, console)
 }
 
 /// Reports the combined results of the shards of a mutation run.
 pub(super) fn merge(
     runs: &[&Path],
     system: &SystemArguments,
-    gate: &GateArguments,
+    gate: &AcceptArguments,
     results_page: Option<&Path>,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let results = Results::merge(runs).map_err(CommandError::invalid)?;
-    let results_gate = ResultsGate::new(gate, &system.manifest, results_page, &results.system)?;
+    let updater = AcceptedResultsUpdater::new(gate, &system.manifest, results_page, &results.system)?;
     let directory = system
         .reports()
         .join(rehearsal_gherkin::new_run_id().as_str());
     report(&results, &directory, console)?;
     let has_results = |kind: &MutantKind| results.mutants.iter().any(|one| one.kind == *kind);
     let complete_kinds = MutantKind::ALL.into_iter().filter(has_results).collect();
-    results_gate.apply(
+    updater.apply(
         &results,
         &Coverage {
             complete_kinds,
-            known: None,
+            generated: None,
         },
         console,
     )
@@ -369,7 +369,7 @@ fn selection(arguments: &MutateArguments) -> Result<Selection, CommandError> {
         &arguments.paths
     };
     Ok(Selection {
-        selectors: all::<Selector>(paths)?,
+        paths: all::<PathFilter>(paths)?,
         tags: all(&arguments.tags)?,
         ..Selection::default()
     })
@@ -406,7 +406,7 @@ fn describe_progress(progress: &Progress<'_>) -> String {
             format!(
                 "{}  skipping {} because it does not pass without mutations: {}\n",
                 outcome.verdict,
-                scenario.selector(),
+                scenario.location(),
                 cause.unwrap_or("it did not run"),
             )
         }
@@ -426,7 +426,7 @@ fn describe_progress(progress: &Progress<'_>) -> String {
             "[{done:>4}/{total}] {mark:<15} {}: {}  {}\n",
             mutant.kind,
             mutant.name,
-            scenario.selector()
+            scenario.location()
         ),
     }
 }
@@ -476,7 +476,7 @@ fn check_current(
     }
     let known = static_mutants(suite, scenarios).map_err(|error| to_command_error(&error))?;
     let mut stale = gate::stale(&list, &known, scenarios);
-    if gate::set_manifest(&mut list, &digest(&arguments.system.manifest)?) {
+    if gate::set_manifest(&mut list, &manifest_digest(&arguments.system.manifest)?) {
         stale.push("all results: the manifest has changed".to_owned());
     }
     if let Some(page) = page {

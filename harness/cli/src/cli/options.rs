@@ -7,7 +7,7 @@ use rehearsal_gherkin::{Exit, RunInfo, new_run_id};
 use rehearsal_process::DriverKind;
 
 use super::{CommandError, Console, ManifestArgument, REPORTS};
-use crate::accepted::{Accepted, Regression, Subject};
+use crate::accepted::{Accepted, Regression, EntryKind};
 
 /// The placeholder value of `--check`, `--accept` or `--current` when no file is given.
 pub(super) const DEFAULT_FILE: &str = "<default>";
@@ -68,7 +68,7 @@ impl SystemArguments {
 
 /// Options that compare results with an accepted-results file, or update that file.
 #[derive(Clone, Debug, Args)]
-pub(super) struct GateArguments {
+pub(super) struct AcceptArguments {
     /// Fail only if a result is worse than in this accepted-results file
     ///
     /// The default file is relative to the manifest: rehearsal-accepted.json for `run`,
@@ -80,15 +80,15 @@ pub(super) struct GateArguments {
     pub(super) accept: Option<PathBuf>,
 }
 
-impl GateArguments {
+impl AcceptArguments {
     /// Resolves both paths, and reads the `--check` file.
-    pub(super) fn open<S: Subject>(
+    pub(super) fn open<S: EntryKind>(
         &self,
         manifest: &ManifestArgument,
-    ) -> Result<Gate<S>, CommandError> {
+    ) -> Result<AcceptedFiles<S>, CommandError> {
         let file = |file: &PathBuf| accepted_file::<S>(file, manifest);
         let accepted = self.check.as_ref().map(|it| Accepted::read(&file(it)));
-        Ok(Gate {
+        Ok(AcceptedFiles {
             accepted: accepted.transpose().map_err(CommandError::invalid)?,
             output: self.accept.as_ref().map(file),
         })
@@ -96,14 +96,14 @@ impl GateArguments {
 }
 
 /// The resolved `--check` and `--accept` options.
-pub(super) struct Gate<S: Subject> {
+pub(super) struct AcceptedFiles<S: EntryKind> {
     /// The results to compare with.
     pub(super) accepted: Option<Accepted<S>>,
     /// Where to write the new accepted results.
     pub(super) output: Option<PathBuf>,
 }
 
-pub(super) fn accepted_file<S: Subject>(file: &Path, manifest: &ManifestArgument) -> PathBuf {
+pub(super) fn accepted_file<S: EntryKind>(file: &Path, manifest: &ManifestArgument) -> PathBuf {
     if file == Path::new(DEFAULT_FILE) {
         manifest.sibling(S::DEFAULT_FILE)
     } else {
@@ -112,10 +112,10 @@ pub(super) fn accepted_file<S: Subject>(file: &Path, manifest: &ManifestArgument
 }
 
 /// Prints the regressions and returns the resulting exit status.
-pub(super) fn report_regressions(all: &[Regression], console: &mut Console) -> Exit {
-    for regression in all {
+pub(super) fn report_regressions(regressions: &[Regression], console: &mut Console) -> Exit {
+    for regression in regressions {
         console.print(&format!("regression: {regression}\n"));
     }
-    let exits = all.iter().map(|regression| regression.exit);
+    let exits = regressions.iter().map(|regression| regression.exit);
     exits.max().unwrap_or(Exit::Passed)
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use clap::Args;
 use rehearsal_gherkin::Exit;
 use rehearsal_gherkin::report;
-use rehearsal_gherkin::report::{Destination, Recorded, ReportRequest, RerunCommand, Stream};
+use rehearsal_gherkin::report::{Destination, RecordedResults, ReportRequest, RerunCommand, Stream};
 
 use super::{CommandError, Console};
 
@@ -24,14 +24,14 @@ pub(super) fn report(
     arguments: &ReportArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
-    let requests = super::run::requests(&arguments.report)?;
-    let recorded = Recorded::read(&arguments.run).map_err(CommandError::invalid)?;
-    let repeat = RerunCommand::Recorded(Arc::new(recorded.rerun.clone()));
+    let requests = super::run::parse_report_requests(&arguments.report)?;
+    let recorded = RecordedResults::read(&arguments.run).map_err(CommandError::invalid)?;
+    let rerun_command = RerunCommand::Recorded(Arc::new(recorded.rerun.clone()));
     let out = std::mem::replace(&mut console.out, Box::new(std::io::sink()));
     let out = Stream::new(out);
     console.out = Box::new(out.clone());
     let mut reports = if requests.is_empty() {
-        report::files(&arguments.run, &repeat, false)
+        report::standard_reports(&arguments.run, &rerun_command, false)
     } else {
         report::Reports::new()
     };
@@ -41,7 +41,7 @@ pub(super) fn report(
             Some(path) => Destination::File(path),
             None => Destination::Stream(out.clone()),
         };
-        report::add(&mut reports, kind, destination, &repeat);
+        report::add(&mut reports, kind, destination, &rerun_command);
     }
     recorded.replay(&mut reports);
     for error in reports.errors() {

@@ -12,7 +12,7 @@ use rehearsal_gherkin::report::{
 use rehearsal_gherkin::{Exit, Plan, Project, RunInfo, RunOptions, Scenario, rehearse};
 
 use super::known_failures::KnownFailures;
-use super::options::{GateArguments, SystemArguments};
+use super::options::{AcceptArguments, SystemArguments};
 use super::selection::{Picked, SelectionArguments, report_empty_rerun_list};
 use super::{Application, CommandError, Console, REPORTS, list};
 
@@ -76,21 +76,21 @@ pub(super) struct RunArguments {
     #[arg(long, value_name = "N", value_parser = super::number::parse_unsigned, default_value_t = DEFAULT_SEED)]
     seed: u64,
     #[command(flatten)]
-    gate: GateArguments,
+    gate: AcceptArguments,
 }
 
 /// Parses the values of `--report`.
-pub(super) fn requests(texts: &[String]) -> Result<Vec<ReportRequest>, CommandError> {
-    let requests = texts.iter().map(|text| text.parse::<ReportRequest>());
-    requests
+pub(super) fn parse_report_requests(texts: &[String]) -> Result<Vec<ReportRequest>, CommandError> {
+    let parse_report_requests = texts.iter().map(|text| text.parse::<ReportRequest>());
+    parse_report_requests
         .collect::<Result<Vec<_>, _>>()
         .map_err(|error| CommandError::invalid(miette::miette!("{error}")))
 }
 
 /// Rejects report paths that are duplicated or unusable.
-fn check_report_paths(requests: &[ReportRequest], reports: &Path) -> Result<(), CommandError> {
-    for (index, request) in requests.iter().enumerate() {
-        if requests[..index]
+fn check_report_paths(report_requests: &[ReportRequest], reports: &Path) -> Result<(), CommandError> {
+    for (index, request) in report_requests.iter().enumerate() {
+        if report_requests[..index]
             .iter()
             .any(|other| other.path == request.path)
         {
@@ -104,7 +104,7 @@ fn check_report_paths(requests: &[ReportRequest], reports: &Path) -> Result<(), 
             )));
         }
     }
-    if let Some(path) = requests
+    if let Some(path) = report_requests
         .iter()
         .filter_map(|request| request.path.as_ref())
         .find(|path| path.is_dir())
@@ -145,9 +145,9 @@ pub(super) fn run<A: Application>(
     arguments: &RunArguments,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
-    let requests = requests(&arguments.report)?;
+    let report_requests = parse_report_requests(&arguments.report)?;
     let reports_directory = arguments.system.reports();
-    check_report_paths(&requests, &reports_directory)?;
+    check_report_paths(&report_requests, &reports_directory)?;
     let known_failures = KnownFailures::open(&arguments.gate, &arguments.system.manifest)?;
     let (scenarios, is_whole_suite) = match arguments.selection.pick(&arguments.system.manifest)? {
         Picked::Scenarios(scenarios, is_whole_suite) => (scenarios, is_whole_suite),
@@ -190,7 +190,7 @@ pub(super) fn run<A: Application>(
             .write(&run.directory)
             .map_err(CommandError::harness_error)?;
     }
-    let mut reports = reports(arguments, &run, (requests, is_whole_suite), console);
+    let mut reports = reports(arguments, &run, (report_requests, is_whole_suite), console);
     let interrupt = console.interrupt.clone();
     let result = rehearse(
         &Arc::new(project),
@@ -219,20 +219,20 @@ fn runnable<P: Project>(
     console: &mut Console,
 ) -> Result<Vec<Arc<Scenario>>, CommandError> {
     let mut runnable = Vec::with_capacity(scenarios.len());
-    let mut last = None;
+    let mut last_skip_reason = None;
     for scenario in scenarios {
         let Some(reason) = project.skip_reason(run, &scenario.tags) else {
             runnable.push(scenario);
             continue;
         };
-        let selector = scenario.selector();
+        let selector = scenario.location();
         console.print(&format!(
             "- skipped  {}  {selector}: {reason}\n",
             scenario.name
         ));
-        last = Some(reason);
+        last_skip_reason = Some(reason);
     }
-    match last {
+    match last_skip_reason {
         Some(reason) if runnable.is_empty() => Err(CommandError::invalid(miette::miette!(
             "all selected scenarios were skipped: {reason}"
         ))),
@@ -243,7 +243,7 @@ fn runnable<P: Project>(
 fn reports(
     arguments: &RunArguments,
     run: &RunInfo,
-    (requests, is_whole_suite): (Vec<ReportRequest>, bool),
+    (report_requests, is_whole_suite): (Vec<ReportRequest>, bool),
     console: &mut Console,
 ) -> Reports {
     let rerun = RerunCommand::Rehearse {
@@ -260,27 +260,27 @@ fn reports(
     let out = std::mem::replace(&mut console.out, Box::new(std::io::sink()));
     let out = Stream::new(out);
     // If a report goes to stdout, progress goes to stderr so that the two do not mix.
-    let piped = requests.iter().any(|request| request.path.is_none());
-    let wanted = ReportOptions {
+    let has_stdout_report = report_requests.iter().any(|request| request.path.is_none());
+    let report_options = ReportOptions {
         reports: arguments.system.reports(),
         rerun,
         keep: arguments.keep,
         ci: console.ci.clone(),
-        requests,
+        requests: report_requests,
         out: out.clone(),
     };
-    let progress = if piped {
+    let progress = if has_stdout_report {
         let err = std::mem::replace(&mut console.err, Box::new(std::io::sink()));
         Stream::new(err)
     } else {
         out
     };
     console.out = Box::new(progress.clone());
-    if piped {
+    if has_stdout_report {
         console.err = Box::new(progress.clone());
     }
     // The terminal report comes last, so that the files exist by the time it prints their paths.
-    wanted
+    report_options
         .into_reports(run)
         .with(Rerun::new(arguments.system.reports().join("rerun.txt")).partial(!is_whole_suite))
         .with(Terminal::new(progress, options))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use clap::{Args, CommandFactory as _};
 use regex::Regex;
-use rehearsal_gherkin::{Exit, Order, Scenario, Selection, SelectionError, Selector};
+use rehearsal_gherkin::{Exit, Order, Scenario, Selection, SelectionError, PathFilter};
 
 use super::{CommandError, Console, FEATURES, ManifestArgument};
 use crate::mutate::fingerprint;
@@ -51,10 +51,10 @@ impl SelectionArguments {
             )));
         }
         let selection = self.selection(&default_dir)?;
-        let is_whole_suite = !selection.has_filters()
-            && matches!(selection.selectors.as_slice(), [Selector::Path(path)] if *path == default_dir);
+        let is_full_suite = !selection.has_filters()
+            && matches!(selection.paths.as_slice(), [PathFilter::Path(path)] if *path == default_dir);
         match selection.select() {
-            Ok(scenarios) => Ok(Picked::Scenarios(scenarios, is_whole_suite)),
+            Ok(scenarios) => Ok(Picked::Scenarios(scenarios, is_full_suite)),
             Err(SelectionError::EmptyRerunList { path }) => Ok(Picked::EmptyRerunList(path)),
             Err(error) => Err(to_command_error(error)),
         }
@@ -103,13 +103,13 @@ impl SelectionArguments {
                 ))
             })
         });
-        let selectors = if self.paths.is_empty() {
-            vec![Selector::Path(default_dir.to_owned())]
+        let paths = if self.paths.is_empty() {
+            vec![PathFilter::Path(default_dir.to_owned())]
         } else {
-            all::<Selector>(&self.paths)?
+            all::<PathFilter>(&self.paths)?
         };
         Ok(Selection {
-            selectors,
+            paths,
             tags: all(&self.tags)?,
             names: names.collect::<Result<_, _>>()?,
             shard: self
@@ -170,6 +170,6 @@ fn similar_command(path: &Path) -> Option<String> {
         .collect();
     // Allow fewer typos in short names, which resemble many words.
     let max_distance = |name: &String| if name.len() > 3 { 2 } else { 1 };
-    let near = |name: &String| strsim::damerau_levenshtein(name, word) <= max_distance(name);
-    names.into_iter().find(near)
+    let is_similar = |name: &String| strsim::damerau_levenshtein(name, word) <= max_distance(name);
+    names.into_iter().find(is_similar)
 }

@@ -13,7 +13,7 @@ use rehearsal_checker::timeline;
 use rehearsal_checker::timeline::{Highlight, Importance, Line};
 use rehearsal_core::ids::MessageName;
 use rehearsal_core::redact::printable;
-use rehearsal_gherkin::report::Recorded;
+use rehearsal_gherkin::report::RecordedResults;
 use rehearsal_gherkin::report::terminal::color::Painter;
 use rehearsal_gherkin::{Exit, ScenarioOutcome};
 use rehearsal_manifest::{Manifest, nearest};
@@ -58,7 +58,7 @@ pub(super) fn show(arguments: &ShowArguments, console: &mut Console) -> Result<E
 
 enum Source {
     History(PathBuf),
-    Run(Recorded),
+    Run(RecordedResults),
 }
 
 /// Finds the history file in a scenario's directory.
@@ -76,7 +76,7 @@ fn open_source(path: &Path) -> Result<Source, CommandError> {
     if let Some(history) = find_history(path) {
         return Ok(Source::History(history));
     }
-    Recorded::read(path)
+    RecordedResults::read(path)
         .map(Source::Run)
         .map_err(CommandError::invalid)
 }
@@ -84,7 +84,7 @@ fn open_source(path: &Path) -> Result<Source, CommandError> {
 /// Renders the failures of a run: the full timeline if there is one failure, or else an excerpt of
 /// each.
 fn render_run(
-    recorded: &Recorded,
+    recorded: &RecordedResults,
     arguments: &ShowArguments,
     console: &mut Console,
 ) -> Result<String, CommandError> {
@@ -131,7 +131,7 @@ fn render_timeline(
         .map_err(|error| CommandError::invalid(miette::miette!("{error}")))?;
     let lines = timeline::lines(&entries);
     let cited = cited(path, &entries, &arguments.manifest.path());
-    let chosen = choose(&lines, &cited, arguments)?;
+    let chosen = select_lines(&lines, &cited, arguments)?;
     let paint = Painter {
         color: console.use_color_on_out(),
     };
@@ -146,9 +146,9 @@ fn render_timeline(
         let count = format!("{} of {} entries", chosen.len(), lines.len());
         text += &printable(&format!("{scenario} ({location}), run {run}, {count}\n"));
     }
-    let painted = |mark, line: &str| {
+    let painted = |highlight, line: &str| {
         let line = printable(line);
-        match mark {
+        match highlight {
             Highlight::Cited => paint.bold(&paint.failure(&line)),
             Highlight::Critical => paint.failure(&line),
             Highlight::Step => paint.bold(&line),
@@ -171,7 +171,7 @@ fn render_timeline(
 }
 
 /// Selects the lines to show. Lines cited as evidence are shown even if they are minor details.
-fn choose<'l>(
+fn select_lines<'l>(
     lines: &'l [Line],
     cited: &BTreeSet<u64>,
     arguments: &ShowArguments,
@@ -226,13 +226,13 @@ fn choose<'l>(
             .around
             .is_none_or(|seq| line.seq.abs_diff(seq) <= CONTEXT_ENTRIES);
         // When filtering by message or process, individual calls are useful too.
-        let min_weight = match (&arguments.message, &arguments.process) {
+        let min_importance = match (&arguments.message, &arguments.process) {
             (None, None) => Importance::Notable,
             _ => Importance::Normal,
         };
         let is_relevant = arguments.all
             || arguments.around.is_some()
-            || line.importance >= min_weight
+            || line.importance >= min_importance
             || cited.contains(&line.seq);
         matches_message && matches_process && around && is_relevant
     };
@@ -284,7 +284,7 @@ fn cited(path: &Path, entries: &[Entry], manifest: &Path) -> BTreeSet<u64> {
 
 fn cited_by_run(history: &Path) -> Option<BTreeSet<u64>> {
     let dir = history.parent()?;
-    let recorded = Recorded::read(dir.parent()?).ok()?;
+    let recorded = RecordedResults::read(dir.parent()?).ok()?;
     let is_in_dir = |outcome: &ScenarioOutcome| {
         let written = outcome.history.as_ref();
         written.and_then(|path| path.parent()?.file_name()) == dir.file_name()

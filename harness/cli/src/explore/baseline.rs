@@ -27,7 +27,7 @@ pub(super) struct Baseline {
     /// Tables that are compared in full, including rows that contain no message ID.
     whole_tables: BTreeSet<String>,
     /// The writes of the baseline run.
-    pub(super) written: WriteCounts,
+    pub(super) write_counts: WriteCounts,
     /// Tables that hold both message data and a process's own bookkeeping.
     pub(super) mixed_tables: BTreeSet<String>,
     /// Whether the durable state changed after the system first appeared idle.
@@ -51,13 +51,13 @@ impl Baseline {
             excluded: BTreeSet::new(),
             ignored: explore.ignore.iter().cloned().collect(),
             whole_tables,
-            written: WriteCounts::default(),
+            write_counts: WriteCounts::default(),
             mixed_tables: BTreeSet::new(),
             has_late_writes: false,
             idle_after: None,
         };
         for table in first.tables.union(&second.tables) {
-            let whole = baseline.is_whole(table);
+            let whole = baseline.compares_whole_table(table);
             let (one, other) = (rows(&first, table, whole), rows(second, table, whole));
             if one.len() != other.len() {
                 baseline.excluded.insert(Store::Table(table.clone()));
@@ -66,8 +66,8 @@ impl Baseline {
             // If no row contains a message ID, use all rows: a test may have to compare the whole
             // table (see `for_trial`).
             let row_values = |durable| values(&rows(durable, table, whole || one.is_empty()));
-            let wanted = |column: &str| !baseline.ignored.contains(&format!("{table}.{column}"));
-            let mask = Mask::common(&row_values(&first), &row_values(second), &wanted);
+            let is_compared = |column: &str| !baseline.ignored.contains(&format!("{table}.{column}"));
+            let mask = Mask::common(&row_values(&first), &row_values(second), &is_compared);
             baseline.columns.insert(table.clone(), mask);
         }
         let services: BTreeSet<String> = first
@@ -90,16 +90,16 @@ impl Baseline {
         baseline
     }
 
-    pub(super) fn is_whole(&self, table: &str) -> bool {
+    pub(super) fn compares_whole_table(&self, table: &str) -> bool {
         self.whole_tables.contains(table)
     }
 
     /// Returns the baseline for one test, extended with the tables that only that test wrote to.
-    pub(super) fn for_trial(&self, durable: &DurableState, survey: &[SurveyedCall]) -> Self {
-        let written = WriteCounts::from_sites(survey.iter().filter(|site| site.has_id));
+    pub(super) fn for_trial(&self, durable: &DurableState, calls: &[SurveyedCall]) -> Self {
+        let written = WriteCounts::from_calls(calls.iter().filter(|call| call.has_id));
         let extra_tables = durable.tables.iter().filter(|table| {
             written.writes_to(table)
-                && !self.written.writes_to(table)
+                && !self.write_counts.writes_to(table)
                 && rows(durable, table, false).is_empty()
         });
         let mut baseline = self.clone();
@@ -112,12 +112,12 @@ impl Baseline {
     pub(super) fn repetitions(
         &self,
         actual: &DurableState,
-        survey: &[SurveyedCall],
+        calls: &[SurveyedCall],
     ) -> Vec<Difference> {
-        let written = WriteCounts::from_sites(survey.iter());
+        let written = WriteCounts::from_calls(calls.iter());
         let mut differences = self.differences(actual, &[]);
         differences.retain(|difference| match &difference.store {
-            Store::Table(table) if self.is_whole(table) => written.repeats(&self.written, table),
+            Store::Table(table) if self.compares_whole_table(table) => written.repeats(&self.write_counts, table),
             store => self
                 .expected(store)
                 .iter()
@@ -249,9 +249,9 @@ impl Baseline {
     /// Returns the rows of a table as comparable lines.
     fn lines(&self, durable: &DurableState, table: &str, excused: &[MessageName]) -> Vec<String> {
         // If the baseline has no rows, every row is unexpected and is shown in full.
-        let whole = self.is_whole(table);
-        let known = !rows(&self.durable, table, whole).is_empty();
-        let compared = self.columns.get(table).filter(|_| known);
+        let whole = self.compares_whole_table(table);
+        let has_baseline_rows = !rows(&self.durable, table, whole).is_empty();
+        let compared = self.columns.get(table).filter(|_| has_baseline_rows);
         // A row without a message ID may belong to an excused message, so it cannot be compared.
         let mut rows = rows(durable, table, whole && excused.is_empty());
         rows.retain(|row| !excused.iter().any(|message| row.messages.contains(message)));

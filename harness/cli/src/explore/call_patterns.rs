@@ -51,18 +51,18 @@ pub(super) struct WriteCounts {
 }
 
 impl WriteCounts {
-    pub(super) fn from_sites<'s>(sites: impl Iterator<Item = &'s SurveyedCall>) -> Self {
+    pub(super) fn from_calls<'s>(calls: impl Iterator<Item = &'s SurveyedCall>) -> Self {
         let mut written = Self::default();
-        for site in sites.filter(|site| site.after.is_some()) {
-            if site.durable {
-                written.all_durable.insert(site.normalized.clone());
+        for call in calls.filter(|call| call.after.is_some()) {
+            if call.durable {
+                written.all_durable.insert(call.normalized.clone());
             }
             // Skip startup writes, because every restart repeats them.
-            if !site.messages().is_empty() {
-                *written.counts.entry(site.normalized.clone()).or_default() += 1;
+            if !call.messages().is_empty() {
+                *written.counts.entry(call.normalized.clone()).or_default() += 1;
                 written
                     .durable
-                    .extend(site.durable.then(|| site.normalized.clone()));
+                    .extend(call.durable.then(|| call.normalized.clone()));
             }
         }
         written
@@ -103,14 +103,14 @@ enum Phase {
 fn phases(table: &str, trial: &Trial) -> BTreeSet<Phase> {
     let mut working: BTreeSet<&Incarnation> = BTreeSet::new();
     let mut phases = BTreeSet::new();
-    for (index, site) in trial.sites.iter().enumerate() {
-        if site.has_id {
-            working.insert(&site.incarnation);
+    for (index, call) in trial.calls.iter().enumerate() {
+        if call.has_id {
+            working.insert(&call.incarnation);
         }
-        if site.durable && site.normalized.writes_to(table) {
-            phases.insert(if index >= trial.first_idle.calls && !site.has_id {
+        if call.durable && call.normalized.writes_to(table) {
+            phases.insert(if index >= trial.first_idle.calls && !call.has_id {
                 Phase::Idle
-            } else if working.contains(&site.incarnation) {
+            } else if working.contains(&call.incarnation) {
                 Phase::Working
             } else {
                 Phase::Starting
@@ -134,32 +134,32 @@ pub(super) fn aggregate_tables(trials: [&Trial; 2]) -> (BTreeSet<String>, BTreeS
         })
     });
     tables.cloned().partition(|table| {
-        let when: BTreeSet<Phase> = trials
+        let write_phases: BTreeSet<Phase> = trials
             .iter()
             .flat_map(|trial| phases(table, trial))
             .collect();
         let [one, other] =
             trials.map(|trial| Mask::Exact.lines(&values(&rows(&trial.durable, table, true))));
-        !when.contains(&Phase::Idle) && (!when.contains(&Phase::Starting) || one == other)
+        !write_phases.contains(&Phase::Idle) && (!write_phases.contains(&Phase::Starting) || one == other)
     })
 }
 
 /// Returns whether deleting a message is always the last write for it, ignoring timers. If so, a
 /// worker is assumed to do no further work after a delete, even with faults.
-pub(super) fn deletes_last(trial: &Trial) -> bool {
+pub(super) fn is_delete_last_write(trial: &Trial) -> bool {
     let QueueCalls {
         receives, deletes, ..
     } = QueueCalls::from_trial(trial);
-    let idle = trial.sites.iter().skip(trial.first_idle.calls);
-    let timers: BTreeSet<&NormalizedCall> = idle.map(|site| &site.normalized).collect();
+    let idle = trial.calls.iter().skip(trial.first_idle.calls);
+    let background_calls: BTreeSet<&NormalizedCall> = idle.map(|call| &call.normalized).collect();
     let mut done: BTreeSet<&Incarnation> = BTreeSet::new();
-    for site in &trial.sites {
-        let is_timer = !site.has_id && timers.contains(&site.normalized);
-        if deletes.contains(&site.call) {
-            done.insert(&site.incarnation);
-        } else if receives.contains(&site.call) {
-            done.remove(&site.incarnation);
-        } else if site.durable && !is_timer && done.contains(&site.incarnation) {
+    for call in &trial.calls {
+        let is_background_call = !call.has_id && background_calls.contains(&call.normalized);
+        if deletes.contains(&call.call) {
+            done.insert(&call.incarnation);
+        } else if receives.contains(&call.call) {
+            done.remove(&call.incarnation);
+        } else if call.durable && !is_background_call && done.contains(&call.incarnation) {
             return false;
         }
     }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::baseline::Baseline;
 use super::difference::{Difference, Store};
-use super::point::Point;
+use super::point::TestCase;
 use super::results::Outcome;
 
 /// The expected contents of a table, service or queue.
@@ -31,7 +31,7 @@ impl Expected {
         stores
             .map(|store| Self {
                 store: match store {
-                    Store::Table(name) if baseline.is_whole(name) => {
+                    Store::Table(name) if baseline.compares_whole_table(name) => {
                         format!("whole table {name}")
                     }
                     Store::Table(name) => format!("table {name}"),
@@ -168,7 +168,7 @@ fn feature(outcome: &Outcome) -> String {
 }
 
 /// Returns the steps that inject the fault of a test.
-fn fault_steps(point: &Point) -> Vec<String> {
+fn fault_steps(point: &TestCase) -> Vec<String> {
     let crash_point = &point.group.crash_point;
     let target = crash_point
         .message

@@ -13,7 +13,7 @@ use rehearsal_gherkin::{Interrupt, Shard};
 use super::explorer::Explorer;
 use super::fault_kind::FaultKind;
 use super::mark::Mark;
-use super::point::{Plan, Point};
+use super::point::{Plan, TestCase};
 use super::results::{Journal, Outcome};
 use crate::accepted::FileError;
 
@@ -107,7 +107,7 @@ pub enum Progress<'a> {
         /// The number of tests in this shard.
         total: usize,
         /// The estimated remaining time.
-        left: Duration,
+        remaining: Duration,
     },
 }
 
@@ -163,7 +163,7 @@ pub fn explore(
     });
     let baseline_time = started.elapsed();
     let started = Instant::now();
-    let (before, planned) = (outcomes.len(), pending.len());
+    let (reused, planned) = (outcomes.len(), pending.len());
     let deadline = request.until.map(|until| started + until);
     // Test pairs last, so that they can be skipped if one of their faults already fails alone.
     let (singles, pairs): (Vec<_>, Vec<_>) = pending
@@ -173,16 +173,16 @@ pub fn explore(
         if interrupt.is_raised() || deadline.is_some_and(|end| Instant::now() >= end) {
             break;
         }
-        let (known, points) = without_failed_parts(points, &outcomes);
+        let (skipped, points) = skip_pairs_with_failed_fault(points, &outcomes);
         let tested = explorer.test_points(&points, &baseline, request.jobs, deadline);
-        for (index, outcome) in known.into_iter().chain(tested) {
+        for (index, outcome) in skipped.into_iter().chain(tested) {
             journal.append(&outcome)?;
             let done = outcomes.len() + 1;
             on_progress(Progress::Tested {
                 outcome: &outcome,
                 done,
                 total: all,
-                left: time_left(done - before, planned, started.elapsed(), request.until),
+                remaining: time_left(done - reused, planned, started.elapsed(), request.until),
             });
             outcomes.insert(index, outcome);
         }
@@ -195,7 +195,7 @@ pub fn explore(
     }
     Ok(Exploration {
         interrupted,
-        tested: outcomes.len() - before,
+        tested: outcomes.len() - reused,
         outcomes,
         duration,
         baseline_time,
@@ -208,26 +208,26 @@ type Indexed<T> = Vec<(usize, T)>;
 
 /// Removes the pairs in which one fault already fails on its own. Returns a skipped outcome for
 /// each of them, and the remaining points.
-fn without_failed_parts<'a>(
-    mut points: Indexed<&'a Point>,
+fn skip_pairs_with_failed_fault<'a>(
+    mut points: Indexed<&'a TestCase>,
     outcomes: &BTreeMap<usize, Outcome>,
-) -> (Indexed<Outcome>, Indexed<&'a Point>) {
+) -> (Indexed<Outcome>, Indexed<&'a TestCase>) {
     let failed: BTreeSet<String> = outcomes
         .values()
         .filter(|outcome| !matches!(outcome.mark, Mark::Survived | Mark::Unreached))
         .map(|outcome| outcome.point.key())
         .collect();
-    let mut known = Vec::new();
+    let mut skipped = Vec::new();
     points.retain(|&(index, point)| {
         let mut parts = point.parts().into_iter();
         let part = parts.find(|part| point.then.is_some() && failed.contains(&part.key()));
-        known.extend(
+        skipped.extend(
             part.iter()
                 .map(|part| (index, Outcome::skipped(point, part))),
         );
         part.is_none()
     });
-    (known, points)
+    (skipped, points)
 }
 
 /// Estimates how long the remaining points take at the pace so far.

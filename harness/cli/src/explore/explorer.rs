@@ -13,12 +13,12 @@ use rehearsal_gherkin::{Interrupt, Scheduler, Slot};
 use rehearsal_manifest::Manifest;
 
 use super::baseline::Baseline;
-use super::call_patterns::{WriteCounts, aggregate_tables, deletes_last};
+use super::call_patterns::{WriteCounts, aggregate_tables, is_delete_last_write};
 use super::counterexample::Expected;
 use super::difference::Difference;
 use super::driver::{ExploreError, Request};
 use super::mark::Mark;
-use super::point::{Plan, PlanOptions, Point};
+use super::point::{Plan, PlanOptions, TestCase};
 use super::results::Outcome;
 use super::trial::{TerminalStates, Trial, TrialConfig, rehearse, rehearse_both};
 
@@ -59,21 +59,21 @@ impl Explorer {
         names.map(MessageName::new).collect()
     }
 
-    fn trial_config(&self, name: &str, offset: i64, point: Option<&Point>) -> TrialConfig {
+    fn trial_config(&self, name: &str, sequence_offset: i64, point: Option<&TestCase>) -> TrialConfig {
         TrialConfig {
-            title: RehearsalInfo {
+            info: RehearsalInfo {
                 run: self.request.run.clone(),
-                scenario: point.map_or_else(|| "baseline".to_owned(), Point::key),
+                scenario: point.map_or_else(|| "baseline".to_owned(), TestCase::key),
                 location: name.to_owned(),
                 seed: self.request.seed,
                 real_time: false,
             },
             messages: self.messages(),
-            faults: point.map(Point::faults).unwrap_or_default(),
+            faults: point.map(TestCase::faults).unwrap_or_default(),
             instances: self.instances_for(point.map_or(&[], std::slice::from_ref)),
-            offset,
+            sequence_offset,
             directory: self.request.directory.join("points").join(name),
-            recorded: false,
+            record_calls: false,
             idle_after: None,
             kinds: BTreeMap::new(),
             should_observe: Box::new(|_, _| true),
@@ -91,9 +91,9 @@ impl Explorer {
     }
 
     /// Returns instance counts that provide a second instance to receive a redelivered message.
-    fn instances_for(&self, points: &[Point]) -> Vec<(RoleName, u32)> {
+    fn instances_for(&self, points: &[TestCase]) -> Vec<(RoleName, u32)> {
         let mut roles: BTreeSet<RoleName> = BTreeSet::new();
-        for part in points.iter().flat_map(Point::parts) {
+        for part in points.iter().flat_map(TestCase::parts) {
             if part.fault.redelivers() {
                 roles.insert(part.group.crash_point.process);
             }
@@ -146,10 +146,10 @@ impl Explorer {
             let target = Some(self.request.target.clone());
             return Err(ExploreError::NoPoints { target });
         }
-        let is_done_at_delete = deletes_last(&first) && deletes_last(&second);
+        let is_done_at_delete = is_delete_last_write(&first) && is_delete_last_write(&second);
         let (whole, mixed) = aggregate_tables([&first, &second]);
         let mut baseline = Baseline::new(&manifest.explore, first.durable, &second.durable, whole);
-        baseline.written = WriteCounts::from_sites(first.sites.iter());
+        baseline.write_counts = WriteCounts::from_calls(first.calls.iter());
         baseline.mixed_tables = mixed;
         baseline.has_late_writes = [&first.first_idle, &second.first_idle]
             .iter()
@@ -199,7 +199,7 @@ impl Explorer {
     /// after `deadline` or an interrupt. An urgent interrupt also cancels running tests.
     pub(super) fn test_points(
         &self,
-        points: &[(usize, &Point)],
+        points: &[(usize, &TestCase)],
         baseline: &Arc<Baseline>,
         jobs: NonZeroUsize,
         deadline: Option<Instant>,
@@ -228,7 +228,7 @@ impl Explorer {
     fn test_point(
         &self,
         index: usize,
-        point: &Point,
+        point: &TestCase,
         baseline: &Arc<Baseline>,
         slot: &Slot,
     ) -> Outcome {
@@ -262,10 +262,10 @@ impl Explorer {
                     return Outcome::error(point, &error.to_string(), attempts, started.elapsed());
                 }
             };
-            let baseline = &baseline.for_trial(&trial.durable, &trial.sites);
+            let baseline = &baseline.for_trial(&trial.durable, &trial.calls);
             let mut differences = baseline.differences(&trial.durable, &self.excused(&trial));
             if differences.is_empty() {
-                differences = baseline.repetitions(&trial.durable, &trial.sites);
+                differences = baseline.repetitions(&trial.durable, &trial.calls);
             }
             let (mut mark, reasons) = Mark::classify(&trial, &differences);
             if matches!(mark, Mark::Survived | Mark::Inconclusive) && trial.unreached {
@@ -328,18 +328,18 @@ impl Explorer {
 fn allowed(manifest: &Manifest, terminal_states: &TerminalStates) -> Vec<MessageName> {
     let allowed = terminal_states
         .iter()
-        .filter(|(_, end)| manifest.explore.allowed.contains(end));
+        .filter(|(_, state)| manifest.explore.allowed.contains(state));
     allowed.map(|(message, _)| message.clone()).collect()
 }
 
 /// Returns the history lines that explain a failure.
 fn excerpt(trial: &Trial, differences: &[Difference]) -> Vec<String> {
-    let violated = trial
+    let violation_entries = trial
         .check_result
         .violations
         .iter()
         .flat_map(|one| &one.evidence);
-    let ambiguous = trial
+    let error_entries = trial
         .check_result
         .errors
         .iter()
@@ -350,8 +350,8 @@ fn excerpt(trial: &Trial, differences: &[Difference]) -> Vec<String> {
             .iter()
             .any(|one| one.is_explained_by(&entry.event))
     });
-    let cited: Vec<u64> = violated
-        .chain(ambiguous)
+    let cited: Vec<u64> = violation_entries
+        .chain(error_entries)
         .copied()
         .chain(causes.map(|entry| entry.seq))
         .collect();

@@ -102,7 +102,7 @@ impl FaultKind {
             Self::Terminate => Effect::Signal(Signal::SIGTERM),
             Self::LostRequest => Effect::LoseRequest,
             Self::LostReply => Effect::LoseReply,
-            Self::Rejected => Effect::ErrorReply(protocol.wording().transient_error.to_owned()),
+            Self::Rejected => Effect::ErrorReply(protocol.terms().transient_error.to_owned()),
             Self::Duplicated => Effect::Duplicate,
             Self::Redelivered => Effect::Redeliver,
             Self::Delayed => return vec![Effect::Redeliver, Effect::Delay(STALL_DURATION)],
@@ -112,18 +112,18 @@ impl FaultKind {
 
     /// Returns a step fragment for each effect of the fault, such as `is killed before`.
     pub(super) fn step_fragments(self, side: Side, protocol: &'static dyn Protocol) -> Vec<String> {
-        let at = match side {
+        let preposition = match side {
             Side::Before => "before",
             Side::After => "after",
         };
         let expire_visibility = || "exceeds the visibility timeout before".to_owned();
         let time = format!("{}ms", STALL_DURATION.as_millis());
         vec![match self {
-            Self::Kill => format!("is killed {at}"),
-            Self::Terminate => format!("gets SIGTERM {at}"),
+            Self::Kill => format!("is killed {preposition}"),
+            Self::Terminate => format!("gets SIGTERM {preposition}"),
             Self::LostRequest => "loses its request at".to_owned(),
             Self::LostReply => "loses the reply at".to_owned(),
-            Self::Rejected => format!("gets error {} at", protocol.wording().transient_error),
+            Self::Rejected => format!("gets error {} at", protocol.terms().transient_error),
             Self::Duplicated => "sends a duplicate request at".to_owned(),
             Self::Redelivered => expire_visibility(),
             Self::Delayed => return vec![expire_visibility(), format!("is delayed by {time} at")],

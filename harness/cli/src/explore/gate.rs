@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use super::fault_kind::FaultKind;
 use super::mark::Mark;
-use super::point::{Plan, Point};
+use super::point::{Plan, TestCase};
 use super::results::Outcome;
-use crate::accepted::{Accepted, Entry, Regression, Subject};
+use crate::accepted::{Accepted, Entry, Regression, EntryKind};
 
 /// The category of a test in the accepted-results file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct PointKind {
+pub struct TestCategory {
     fault: FaultKind,
     process: RoleName,
     /// Whether the test injects two faults. Pairs are sampled at random, so a later run may not
@@ -23,8 +23,8 @@ pub struct PointKind {
     pair: bool,
 }
 
-impl PointKind {
-    fn from_point(point: &Point) -> Self {
+impl TestCategory {
+    fn from_point(point: &TestCase) -> Self {
         Self {
             fault: point.fault,
             process: point.group.crash_point.process.clone(),
@@ -39,7 +39,7 @@ impl PointKind {
     }
 }
 
-impl Subject for PointKind {
+impl EntryKind for TestCategory {
     type Mark = Mark;
 
     const DEFAULT_FILE: &'static str = "rehearsal-explored.json";
@@ -55,25 +55,25 @@ impl Subject for PointKind {
 }
 
 /// Converts outcomes to accepted results. Pairs are included only if they failed.
-pub fn found(outcomes: &[Outcome]) -> Accepted<PointKind> {
+pub fn to_accepted(outcomes: &[Outcome]) -> Accepted<TestCategory> {
     let listed = outcomes
         .iter()
         .filter(|outcome| outcome.point.then.is_none() || outcome.mark.is_failure());
-    let entry = |it: &Outcome| Entry::new(PointKind::from_point(&it.point), it.mark);
+    let entry = |it: &Outcome| Entry::new(TestCategory::from_point(&it.point), it.mark);
     listed.map(|it| (it.point.key(), entry(it))).collect()
 }
 
 /// Lists worse results, tests that no longer exist, and tests of this shard that did not run.
 pub fn regressions(
-    accepted: &Accepted<PointKind>,
-    found: &Accepted<PointKind>,
+    accepted: &Accepted<TestCategory>,
+    current: &Accepted<TestCategory>,
     plan: &Plan,
     shard: Option<Shard>,
 ) -> Vec<Regression> {
-    let planned: BTreeSet<String> = plan.points.iter().map(Point::key).collect();
-    let mut all = accepted.regressions(found, |name, kind| !kind.pair && !planned.contains(name));
+    let planned: BTreeSet<String> = plan.points.iter().map(TestCase::key).collect();
+    let mut all = accepted.regressions(current, |name, kind| !kind.pair && !planned.contains(name));
     for (_, point) in plan.for_shard(shard) {
-        if point.then.is_none() && !found.results.contains_key(&point.key()) {
+        if point.then.is_none() && !current.results.contains_key(&point.key()) {
             all.push(accepted.regression(Exit::Failed, &point.key(), "not tested"));
         }
     }
@@ -86,7 +86,7 @@ mod tests {
     use crate::explore::{CrashPoint, CrashPointGroup};
     use rehearsal_core::call::Side;
 
-    fn point(call: &str) -> Point {
+    fn point(call: &str) -> TestCase {
         let crash_point = CrashPoint {
             process: "worker".into(),
             side: Side::Before,
@@ -94,7 +94,7 @@ mod tests {
             nth: 1,
             message: Some("M1".into()),
         };
-        Point {
+        TestCase {
             group: CrashPointGroup {
                 crash_point,
                 merged: Vec::new(),
@@ -106,27 +106,27 @@ mod tests {
         }
     }
 
-    fn list(points: &[(&Point, Mark)]) -> Accepted<PointKind> {
+    fn list(points: &[(&TestCase, Mark)]) -> Accepted<TestCategory> {
         let entry =
-            |&(it, mark): &(&Point, Mark)| (it.key(), Entry::new(PointKind::from_point(it), mark));
+            |&(it, mark): &(&TestCase, Mark)| (it.key(), Entry::new(TestCategory::from_point(it), mark));
         points.iter().map(entry).collect()
     }
 
-    fn exits(accepted: &[(&Point, Mark)], found: &[(&Point, Mark)]) -> Vec<Exit> {
-        let all = regressions(&list(accepted), &list(found), &Plan::default(), None);
+    fn exits(accepted: &[(&TestCase, Mark)], current: &[(&TestCase, Mark)]) -> Vec<Exit> {
+        let all = regressions(&list(accepted), &list(current), &Plan::default(), None);
         all.iter().map(|regression| regression.exit).collect()
     }
 
     #[test]
     fn only_worse_results_are_regressions() {
         let a = &point("a");
-        for (accepted, found, expected) in [
+        for (accepted, current, expected) in [
             (Mark::Lost, Mark::Lost, &[][..]),
             (Mark::Lost, Mark::Survived, &[]),
             (Mark::Survived, Mark::Duplicated, &[Exit::Failed]),
             (Mark::Error, Mark::Error, &[Exit::HarnessError]),
         ] {
-            assert_eq!(exits(&[(a, accepted)], &[(a, found)]), expected);
+            assert_eq!(exits(&[(a, accepted)], &[(a, current)]), expected);
         }
         assert_eq!(exits(&[], &[(a, Mark::Inconclusive)]), [Exit::Failed]);
     }
@@ -135,7 +135,7 @@ mod tests {
     fn a_missing_point_is_a_regression_unless_it_is_a_pair() {
         let single = point("SELECT ', and '");
         assert_eq!(exits(&[(&single, Mark::Survived)], &[]), [Exit::Failed]);
-        let pair = Point {
+        let pair = TestCase {
             then: Some(Box::new(point("b"))),
             ..point("a")
         };
@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn selects_by_fault_and_process() {
-        let kind = PointKind::from_point(&point("a"));
+        let kind = TestCategory::from_point(&point("a"));
         assert!(kind.is_selected(&FaultKind::ALL, &[]));
         assert!(kind.is_selected(&[FaultKind::Kill], &["worker".into()]));
         assert!(!kind.is_selected(&[FaultKind::LostReply], &[]));

@@ -122,7 +122,7 @@ impl Mark {
             };
             return (mark, reasons);
         }
-        let mut marks: Vec<Self> = violations().map(by_rule).collect();
+        let mut marks: Vec<Self> = violations().map(mark_for_violation).collect();
         marks.extend(differences.iter().map(Difference::mark));
         (
             Self::most_serious(&marks).unwrap_or(Self::Survived),
@@ -141,7 +141,7 @@ fn texts(findings: &[Finding]) -> Vec<String> {
     findings.iter().map(ToString::to_string).collect()
 }
 
-fn by_rule(violation: &Violation) -> Mark {
+fn mark_for_violation(violation: &Violation) -> Mark {
     match violation.rule {
         Rule::MessageLost | Rule::EarlyDelete => Mark::Lost,
         Rule::DuplicateWrite => Mark::Duplicated,

@@ -32,7 +32,7 @@ pub use difference::Difference;
 pub use driver::{Exploration, ExploreError, Progress, Request, explore};
 pub use fault_kind::FaultKind;
 pub use mark::Mark;
-pub use point::{CrashPoint, CrashPointGroup, Plan, Point};
+pub use point::{CrashPoint, CrashPointGroup, Plan, TestCase};
 pub use results::{Outcome, merge, read_outcomes, save_report};
 pub use summary::Summary;
 pub(crate) use trial::{Trial, TrialConfig, rehearse_both};

@@ -4,28 +4,28 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 
-use super::point::Point;
+use super::point::TestCase;
 
 /// Returns all pairs of these tests.
 ///
 /// After the first fault, the process starts over, so it reaches that crash point and all earlier
 /// ones a second time. Other processes reach their crash points only once.
-pub(super) fn all_pairs(points: &[Point]) -> Vec<Point> {
+pub(super) fn all_pairs(points: &[TestCase]) -> Vec<TestCase> {
     let mut pairs = Vec::new();
     for (first, one) in points.iter().enumerate() {
         for (second, other) in points.iter().enumerate() {
             let same_process = one.group.crash_point.process == other.group.crash_point.process;
-            let named = other.group.crash_point.message.is_some();
-            let earlier = second <= first;
+            let has_message = other.group.crash_point.message.is_some();
+            let is_retry = second <= first;
             // Without a message ID, a retried call cannot be distinguished from the original.
-            if earlier && !(same_process && named) {
+            if is_retry && !(same_process && has_message) {
                 continue;
             }
             let mut then = other.clone();
-            if earlier {
+            if is_retry {
                 then.group.crash_point.nth += 1;
             }
-            pairs.push(Point {
+            pairs.push(TestCase {
                 then: Some(Box::new(then)),
                 ..one.clone()
             });
@@ -35,8 +35,8 @@ pub(super) fn all_pairs(points: &[Point]) -> Vec<Point> {
 }
 
 /// Returns a random sample in random order, so that a run that stops early is still unbiased.
-pub(super) fn sample(mut pairs: Vec<Point>, max_pairs: usize, seed: u64) -> Vec<Point> {
-    pairs.sort_by_cached_key(Point::key);
+pub(super) fn sample(mut pairs: Vec<TestCase>, max_pairs: usize, seed: u64) -> Vec<TestCase> {
+    pairs.sort_by_cached_key(TestCase::key);
     pairs.shuffle(&mut StdRng::seed_from_u64(seed));
     pairs.truncate(max_pairs);
     pairs
@@ -48,8 +48,8 @@ mod tests {
     use crate::explore::{CrashPoint, CrashPointGroup, FaultKind};
     use rehearsal_core::call::Side;
 
-    fn point(process: &str, call: &str, message: Option<&str>) -> Point {
-        Point {
+    fn point(process: &str, call: &str, message: Option<&str>) -> TestCase {
+        TestCase {
             group: CrashPointGroup {
                 crash_point: CrashPoint {
                     process: process.into(),
@@ -68,7 +68,7 @@ mod tests {
     }
 
     /// Formats each pair as `first, second`, adding `again` if the second fault is in a retry.
-    fn describe_pairs(points: &[Point]) -> Vec<String> {
+    fn describe_pairs(points: &[TestCase]) -> Vec<String> {
         let pairs = all_pairs(points).into_iter().map(|pair| {
             let then = pair.then.expect("a second fault").group.crash_point;
             let time = if then.nth > 1 { " again" } else { "" };
@@ -118,7 +118,7 @@ mod tests {
         let names: Vec<String> = (0..9)
             .map(|number| format!("insert into t{number}"))
             .collect();
-        let points: Vec<Point> = names
+        let points: Vec<TestCase> = names
             .iter()
             .map(|name| point("worker", name, Some("M1")))
             .collect();

@@ -17,7 +17,7 @@ use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::{CallPattern, Protocol};
 use serde::{Deserialize, Serialize};
 
-use self::calls::{calls_of, for_nonfatal_faults, in_flight, merged, unmerged};
+use self::calls::{process_calls, for_nonfatal_faults, in_flight_groups, merged_groups, unmerged_groups};
 use super::call_patterns::QueueCalls;
 use super::fault_kind::FaultKind;
 use super::pairs;
@@ -51,7 +51,7 @@ pub struct CrashPointGroup {
 
 /// One test: a fault to inject at a crash point.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Point {
+pub struct TestCase {
     pub group: CrashPointGroup,
     pub fault: FaultKind,
     /// Whether to inject the fault every time the message reaches the crash point.
@@ -59,13 +59,13 @@ pub struct Point {
     pub every: bool,
     /// The second fault of a pair.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub then: Option<Box<Point>>,
+    pub then: Option<Box<TestCase>>,
 }
 
 /// All tests of an exploration, ordered by process and call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    pub points: Vec<Point>,
+    pub points: Vec<TestCase>,
     /// All crash points, in call order.
     #[serde(default)]
     pub order: Vec<CrashPoint>,
@@ -111,7 +111,7 @@ impl fmt::Display for CrashPoint {
     }
 }
 
-impl Point {
+impl TestCase {
     /// Returns the name of the test in results: its fault, process and crash point.
     pub fn key(&self) -> String {
         let every = if self.every { " every time" } else { "" };
@@ -206,27 +206,27 @@ impl Plan {
             {
                 continue;
             }
-            let calls = calls_of(role, &trial.sites, options.target);
+            let calls = process_calls(role, &trial.calls, options.target);
             let can_redeliver = process.consumes.iter().all(|(dependency, queue)| {
                 manifest.dependencies[dependency]
                     .config
                     .has_visibility(queue)
             });
             plan.order
-                .extend(unmerged(&calls).into_iter().map(|group| group.crash_point));
+                .extend(unmerged_groups(&calls).into_iter().map(|group| group.crash_point));
             for fault in options.fault_kinds {
                 let groups = match (fault.stops_process(), options.unmerged) {
                     _ if fault.redelivers() && !can_redeliver => Vec::new(),
-                    _ if fault.redelivers() => in_flight(&calls, &queue_calls),
-                    (true, false) => merged(&calls),
-                    (true, true) => unmerged(&calls),
+                    _ if fault.redelivers() => in_flight_groups(&calls, &queue_calls),
+                    (true, false) => merged_groups(&calls),
+                    (true, true) => unmerged_groups(&calls),
                     (false, _) => for_nonfatal_faults(&calls),
                 };
                 let suitable = groups.into_iter().filter(|group| {
                     let side = group.crash_point.side;
-                    let wanted = CallPattern::parse(&group.crash_point.call);
+                    let pattern = CallPattern::parse(&group.crash_point.call);
                     if *fault == FaultKind::Duplicated
-                        && wanted.is_ok_and(|it| it.check_duplication().is_err())
+                        && pattern.is_ok_and(|it| it.check_duplication().is_err())
                     {
                         return false;
                     }
@@ -235,7 +235,7 @@ impl Plan {
                     fault.side().is_none_or(|only| only == side)
                         && (!options.every || group.crash_point.message.is_some())
                 });
-                let points = suitable.map(|group| Point {
+                let points = suitable.map(|group| TestCase {
                     group,
                     fault: *fault,
                     every: options.every,
@@ -255,20 +255,20 @@ impl Plan {
 
     /// Returns the position of a crash point in call order. Repeated polls get the position of the
     /// first poll.
-    pub(super) fn position(&self, wanted: &CrashPoint) -> Option<usize> {
-        let find = |wanted: &CrashPoint| self.order.iter().position(|one| one == wanted);
-        find(wanted).or_else(|| {
+    pub(super) fn position(&self, crash_point: &CrashPoint) -> Option<usize> {
+        let find = |crash_point: &CrashPoint| self.order.iter().position(|one| one == crash_point);
+        find(crash_point).or_else(|| {
             find(&CrashPoint {
                 nth: 1,
-                ..wanted.clone()
+                ..crash_point.clone()
             })
         })
     }
 
     /// Returns the tests of a shard with their indexes. Tests are assigned by name, because the
     /// order of timer calls differs between machines.
-    pub fn for_shard(&self, shard: Option<Shard>) -> Vec<(usize, &Point)> {
-        let mut points: Vec<(usize, &Point)> = self.points.iter().enumerate().collect();
+    pub fn for_shard(&self, shard: Option<Shard>) -> Vec<(usize, &TestCase)> {
+        let mut points: Vec<(usize, &TestCase)> = self.points.iter().enumerate().collect();
         if let Some(shard) = shard {
             points.sort_by_cached_key(|(_, point)| (point.then.is_some(), point.key()));
             let assigned = points.into_iter().skip(shard.number - 1).step_by(shard.of);
@@ -279,7 +279,7 @@ impl Plan {
     }
 
     /// Counts the crash points that the single-fault tests cover, including merged ones.
-    pub fn covered(points: &[&Point]) -> usize {
+    pub fn covered(points: &[&TestCase]) -> usize {
         let single = points.iter().filter(|point| point.then.is_none());
         single.map(|point| 1 + point.group.merged.len()).sum()
     }

@@ -14,7 +14,7 @@ use rehearsal_gherkin::{Exit, Shard};
 use super::counterexample::{Rerun, RerunResult};
 use super::fault_kind::FaultKind;
 use super::mark::Mark;
-use super::point::{Plan, Point};
+use super::point::{Plan, TestCase};
 use super::results::Outcome;
 
 /// The maximum width of a crash point in a table, in characters.
@@ -46,7 +46,7 @@ impl Summary<'_> {
     }
 
     /// Returns the tests that inject a single fault.
-    fn single_fault_points(&self) -> impl Iterator<Item = &Point> {
+    fn single_fault_points(&self) -> impl Iterator<Item = &TestCase> {
         let points = self.plan.points.iter();
         points.filter(|point| point.then.is_none())
     }
@@ -93,7 +93,7 @@ impl Summary<'_> {
         let own = self
             .single_fault_points()
             .filter(|point| point.group.crash_point.process == *role);
-        let mut points: Vec<&Point> = own.collect();
+        let mut points: Vec<&TestCase> = own.collect();
         points.sort_by_cached_key(|point| self.plan.position(&point.group.crash_point));
         for point in points {
             let location = point.group.crash_point.location();
@@ -153,8 +153,8 @@ impl Summary<'_> {
             for reason in &first.reasons {
                 let _ = writeln!(text, "    {}", reason.replace('\n', "\n    "));
             }
-            if let Some(rule) = first.mark.hint() {
-                let _ = writeln!(text, "    hint: {rule}");
+            if let Some(hint) = first.mark.hint() {
+                let _ = writeln!(text, "    hint: {hint}");
             }
             for hint in explain_hints(first.ids()) {
                 let _ = writeln!(text, "    {hint}");
@@ -195,9 +195,9 @@ impl Summary<'_> {
     /// assumed to have the same cause.
     fn groups(&self) -> Vec<Vec<&Outcome>> {
         let mut groups: Vec<Vec<&Outcome>> = Vec::new();
-        let bad = self.outcomes.iter();
+        let outcomes = self.outcomes.iter();
         let passing = [Mark::Survived, Mark::Unreached];
-        for outcome in bad.filter(|outcome| !passing.contains(&outcome.mark)) {
+        for outcome in outcomes.filter(|outcome| !passing.contains(&outcome.mark)) {
             let same = |group: &&mut Vec<&Outcome>| {
                 group.first().is_some_and(|first| {
                     first.mark == outcome.mark
@@ -272,8 +272,8 @@ impl Summary<'_> {
             .filter(|outcome| outcome.point.then.is_none())
             .filter(|outcome| !matches!(outcome.mark, Mark::Inconclusive | Mark::Error))
             .collect();
-        let all: Vec<&Point> = self.single_fault_points().collect();
-        let covered: Vec<&Point> = conclusive.iter().map(|outcome| &outcome.point).collect();
+        let all: Vec<&TestCase> = self.single_fault_points().collect();
+        let covered: Vec<&TestCase> = conclusive.iter().map(|outcome| &outcome.point).collect();
         let per_minute = tests_per_minute(tested, duration);
         let pairs = self.pairs();
         format!(

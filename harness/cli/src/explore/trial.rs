@@ -12,7 +12,7 @@ use rehearsal_checker::history::{Conclusion, Entry};
 use rehearsal_core::ids::{MessageName, RoleName};
 use rehearsal_engine::fault::{Fault, Times};
 use rehearsal_engine::rehearsal::{
-    Blame, DurableState, Environment, PendingWork, Plan, RecordedCall, Rehearsal, RehearsalError,
+    Blame, DurableState, Environment, IdleError, Plan, RecordedCall, Rehearsal, RehearsalError,
     RehearsalInfo, RejectionCause, Submission, SurveyedCall,
 };
 use rehearsal_gherkin::{Interrupt, Scheduler, Slot};
@@ -23,16 +23,16 @@ const SUBMIT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The configuration of one rehearsal.
 pub(crate) struct TrialConfig {
-    pub(crate) title: RehearsalInfo,
+    pub(crate) info: RehearsalInfo,
     pub(crate) messages: Vec<MessageName>,
     pub(crate) faults: Vec<Fault>,
     /// The starting offset of database sequences.
-    pub(crate) offset: i64,
+    pub(crate) sequence_offset: i64,
     pub(crate) directory: PathBuf,
     /// Instance counts that override the manifest.
     pub(crate) instances: Vec<(RoleName, u32)>,
     /// Whether to keep the full contents of each call.
-    pub(crate) recorded: bool,
+    pub(crate) record_calls: bool,
     /// After deleting a message, a worker counts as idle once it has done nothing but poll for this
     /// long. `None` uses the default.
     pub(crate) idle_after: Option<Duration>,
@@ -61,7 +61,7 @@ pub(crate) struct Trial {
     pub(crate) check_result: CheckResult,
     pub(crate) durable: DurableState,
     /// Every call that the processes made, in order.
-    pub(crate) sites: Vec<SurveyedCall>,
+    pub(crate) calls: Vec<SurveyedCall>,
     /// The state before the observation period. Empty if that period was skipped.
     pub(crate) first_idle: FirstIdle,
     pub(crate) terminal_states: TerminalStates,
@@ -129,7 +129,7 @@ async fn rehearse_async(
             config.kinds.get(message).map_or(kind, String::as_str),
         );
     }
-    plan.enable_survey(config.offset);
+    plan.enable_survey(config.sequence_offset);
     for (role, instances) in config.instances {
         plan.set_instances(role, instances);
     }
@@ -141,7 +141,7 @@ async fn rehearse_async(
     if let Some(idle_after) = config.idle_after {
         plan.set_idle_after(idle_after);
     }
-    if config.recorded {
+    if config.record_calls {
         plan.enable_recording();
     }
     for fault in config.faults {
@@ -149,7 +149,7 @@ async fn rehearse_async(
             .expect("faults only target declared messages");
     }
     let directory = config.directory;
-    let mut rehearsal = Rehearsal::start(environment, &plan, &config.title, directory).await?;
+    let mut rehearsal = Rehearsal::start(environment, &plan, &config.info, directory).await?;
     let mut done = drive(&mut rehearsal, &config.messages).await;
     let mut first_idle = FirstIdle::default();
     if let Ok((durable, None)) = &mut done
@@ -169,7 +169,7 @@ async fn rehearse_async(
         Err(error) => (Conclusion::Error, vec![error.to_string()]),
     };
     rehearsal.conclude(concluded.0, concluded.1);
-    let sites = rehearsal.survey();
+    let calls = rehearsal.survey();
     rehearsal.end().await;
     let recording = rehearsal.recording();
     let (durable, not_idle) = done?;
@@ -178,7 +178,7 @@ async fn rehearse_async(
         first_idle,
         entries,
         durable,
-        sites,
+        calls,
         terminal_states: terminal_states(&rehearsal),
         not_idle,
         history: rehearsal.history().path().to_owned(),
@@ -250,8 +250,8 @@ async fn submit_and_wait(
     let snapshot = rehearsal.snapshot().await?;
     Ok(snapshot.err().map(|not_idle| IdleFailure {
         blame: match &not_idle {
-            PendingWork::NotIdle(timeout) => timeout.blame(),
-            PendingWork::Stopped(_) => Blame::System,
+            IdleError::NotIdle(timeout) => timeout.blame(),
+            IdleError::Stopped(_) => Blame::System,
         },
         text: not_idle.to_string(),
     }))

@@ -187,7 +187,7 @@ impl Compose {
             Some(Value::Object(services)) => services.keys().cloned().collect(),
             other => strings(other),
         };
-        let read = Service {
+        let parsed = Service {
             image: service
                 .get("image")
                 .and_then(Value::as_str)
@@ -205,13 +205,13 @@ impl Compose {
                 .and_then(Value::as_u64)
                 .and_then(|count| u32::try_from(count).ok()),
         };
-        self.services.insert(name.to_owned(), read);
+        self.services.insert(name.to_owned(), parsed);
         // A service is one-shot if another service waits for it to complete, or if it has `restart:
         // no` and a name that suggests a setup job.
         if let Some(Value::Object(services)) = service.get("depends_on") {
             for (other, condition) in services {
-                let waits = condition.get("condition").and_then(Value::as_str);
-                if waits == Some("service_completed_successfully")
+                let wait_condition = condition.get("condition").and_then(Value::as_str);
+                if wait_condition == Some("service_completed_successfully")
                     && let Some(other) = self.services.get_mut(other)
                 {
                     other.is_one_shot = true;

@@ -108,7 +108,7 @@ pub fn from_flags(flags: &Flags) -> Result<Draft, InitError> {
 /// processes, adds a note for the user instead, because `record` cannot reliably detect these
 /// consumers.
 fn assign_consumers(draft: &mut Draft) {
-    let named = |one: &Dependency| match &one.kind {
+    let queue_names = |one: &Dependency| match &one.kind {
         DependencyKind::Amqp(queues) => queues
             .iter()
             .map(|it| format!("{}/{it}", one.name))
@@ -121,7 +121,7 @@ fn assign_consumers(draft: &mut Draft) {
         }
         _ => Vec::new(),
     };
-    let queues: Vec<String> = draft.dependencies.iter().flat_map(named).collect();
+    let queues: Vec<String> = draft.dependencies.iter().flat_map(queue_names).collect();
     if queues.is_empty() {
         return;
     }
@@ -173,10 +173,10 @@ fn add_default_database_url(draft: &Draft, environment: &mut Vec<(String, String
         .dependencies
         .iter()
         .any(|one| one.kind == DependencyKind::Postgres);
-    let named = environment
+    let is_set = environment
         .iter()
         .any(|(_, value)| value.contains("${database."));
-    if has_database && !named {
+    if has_database && !is_set {
         environment.push(("DATABASE_URL".to_owned(), "${database.url}".to_owned()));
     }
 }
@@ -387,7 +387,7 @@ fn guess_queue_value(draft: &mut Draft, upper: &str, words: &[&str]) -> Option<S
     if (mentions_queue && words.contains(&"ENDPOINT")) || upper.starts_with("AWS_ENDPOINT_URL") {
         return Some(format!("${{{name}.url}}"));
     }
-    let named = |queue: &String| queue.to_uppercase().replace('-', "_");
+    let to_variable_name = |queue: &String| queue.to_uppercase().replace('-', "_");
     let filler = ["QUEUE", "SQS", "URL", "NAME", "AWS"];
     let rest: Vec<&str> = words
         .iter()
@@ -395,7 +395,7 @@ fn guess_queue_value(draft: &mut Draft, upper: &str, words: &[&str]) -> Option<S
         .filter(|word| !filler.contains(word))
         .collect();
     let rest = rest.join("_");
-    let known = queues.iter().find(|queue| named(queue) == rest).cloned();
+    let known = queues.iter().find(|queue| to_variable_name(queue) == rest).cloned();
     let queue = match known {
         Some(queue) => queue,
         None if !mentions_queue => return None,

@@ -41,18 +41,18 @@ pub(super) fn inspect(image: &str) -> Option<ImageCommand> {
 pub(super) fn from_dockerfile(build: &Build) -> Option<ImageCommand> {
     let file = build.dockerfile.as_deref().unwrap_or("Dockerfile");
     let text = fs::read_to_string(Path::new(&build.context).join(file)).ok()?;
-    let mut start = ImageCommand::default();
+    let mut image_command = ImageCommand::default();
     let joined = text.replace("\\\r\n", " ").replace("\\\n", " ");
     for line in joined.lines().map(str::trim) {
         let (instruction, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
         match instruction.to_ascii_uppercase().as_str() {
-            "FROM" => start = ImageCommand::default(),
-            "ENTRYPOINT" => start.entrypoint = words(rest),
-            "CMD" => start.command = words(rest),
+            "FROM" => image_command = ImageCommand::default(),
+            "ENTRYPOINT" => image_command.entrypoint = words(rest),
+            "CMD" => image_command.command = words(rest),
             _ => {}
         }
     }
-    Some(start)
+    Some(image_command)
 }
 
 /// Parses the exec form (a JSON array) or the shell form of an instruction.

@@ -73,7 +73,7 @@ pub(super) fn variables(root: &Path, words: &[String]) -> BTreeSet<String> {
         let extension = file.extension().map(ToOwned::to_owned);
         let is_shell = extension
             .as_deref()
-            .is_none_or(|end| end == "sh" || end == "bash");
+            .is_none_or(|suffix| suffix == "sh" || suffix == "bash");
         if let (false, Some(dir)) = (is_shell, file.parent()) {
             let siblings = fs::read_dir(dir).into_iter().flatten().flatten();
             let same_language = siblings
@@ -99,7 +99,7 @@ fn variables_in(file: &Path, text: &str) -> Vec<String> {
     let first = text.lines().next().unwrap_or_default();
     let is_shell = file
         .extension()
-        .is_some_and(|end| end == "sh" || end == "bash")
+        .is_some_and(|suffix| suffix == "sh" || suffix == "bash")
         || (first.starts_with("#!") && first.ends_with("sh"));
     let names = |pattern: &Regex| -> BTreeSet<String> {
         let found = pattern.captures_iter(text);

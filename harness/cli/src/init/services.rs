@@ -15,7 +15,7 @@ use super::{InitError, submit};
 const INITDB_DIR: &str = "/docker-entrypoint-initdb.d";
 
 /// The role of a service in a rehearsal.
-enum ServiceRole {
+enum ServiceUsage {
     Dependency(DependencyKind),
     /// A job that runs once before the processes start.
     Preparation,
@@ -32,10 +32,10 @@ pub fn from_compose(compose: &Compose, submit_spec: Option<&str>) -> Result<Draf
     let mut converter = Converter::new(compose)?;
     for name in dependency_order(&compose.services) {
         let service = &compose.services[&name];
-        match role_of(service) {
-            ServiceRole::Process => converter.add_process(&name, service)?,
-            ServiceRole::Preparation => converter.add_preparation(&name, service)?,
-            ServiceRole::Dependency(_) | ServiceRole::Unsupported(_) => {}
+        match classify_service(service) {
+            ServiceUsage::Process => converter.add_process(&name, service)?,
+            ServiceUsage::Preparation => converter.add_preparation(&name, service)?,
+            ServiceUsage::Dependency(_) | ServiceUsage::Unsupported(_) => {}
         }
     }
     let Converter {
@@ -86,17 +86,17 @@ impl<'c> Converter<'c> {
             ..Draft::default()
         };
         for (name, service) in &compose.services {
-            match role_of(service) {
-                ServiceRole::Process => known.processes.push(name.clone()),
-                ServiceRole::Preparation => {}
-                ServiceRole::Unsupported(protocol_name) => {
+            match classify_service(service) {
+                ServiceUsage::Process => known.processes.push(name.clone()),
+                ServiceUsage::Preparation => {}
+                ServiceUsage::Unsupported(protocol_name) => {
                     return Err(InitError::new(
                         format!("cannot test service `{name}`: {protocol_name} is not supported"),
                         "the harness has no proxy for it; see docs/reference/queues.md for the \
                          supported servers",
                     ));
                 }
-                ServiceRole::Dependency(kind) => {
+                ServiceUsage::Dependency(kind) => {
                     draft.prepare.extend(initdb_commands(name, &kind, service));
                     let dependency = dependency(name, kind, service);
                     known.hosts.insert(name.clone(), dependency);
@@ -234,8 +234,8 @@ impl<'c> Converter<'c> {
             Some(build) => from_dockerfile(build),
             None => inspect(&image),
         };
-        let start = match (image_command, &service.entrypoint, &service.command) {
-            (Some(start), ..) => start,
+        let defaults = match (image_command, &service.entrypoint, &service.command) {
+            (Some(defaults), ..) => defaults,
             (None, Some(_), _) => ImageCommand::default(),
             (None, None, Some(_) | None) => {
                 return Err(InitError::new(
@@ -251,8 +251,8 @@ impl<'c> Converter<'c> {
             (Some(entrypoint), command) => {
                 [entrypoint.clone(), command.clone().unwrap_or_default()].concat()
             }
-            (None, Some(command)) => [start.entrypoint, command.clone()].concat(),
-            (None, None) => [start.entrypoint, start.command].concat(),
+            (None, Some(command)) => [defaults.entrypoint, command.clone()].concat(),
+            (None, None) => [defaults.entrypoint, defaults.command].concat(),
         };
         let Some(program) = words.first().cloned() else {
             return Err(InitError::new(
@@ -290,8 +290,8 @@ fn listen_placeholder(variable: &str, value: &str, ports: &[String]) -> Option<&
     };
     let is_port = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_digit());
     if is_port(value) {
-        let own = upper == "PORT" || upper == "HTTP_PORT" || upper == "LISTEN_PORT";
-        return (ports.iter().any(|port| port == value) || own).then_some("${port}");
+        let is_own = upper == "PORT" || upper == "HTTP_PORT" || upper == "LISTEN_PORT";
+        return (ports.iter().any(|port| port == value) || is_own).then_some("${port}");
     }
     let bare = value.strip_prefix(':').filter(|port| is_port(port));
     let address = Address::parse(value).filter(|_| !value.contains("://"));
@@ -300,9 +300,9 @@ fn listen_placeholder(variable: &str, value: &str, ports: &[String]) -> Option<&
         (None, Some(address)) => (address.host, address.port?),
         (None, None) => return None,
     };
-    let own = ["", "0.0.0.0", "127.0.0.1", "localhost"].contains(&host);
-    let named = has_suffix(&["LISTEN", "BIND", "ADDR", "ADDRESS"]);
-    (own && (named || ports.iter().any(|known| known == port))).then_some("${listen}")
+    let is_own = ["", "0.0.0.0", "127.0.0.1", "localhost"].contains(&host);
+    let has_listen_name = has_suffix(&["LISTEN", "BIND", "ADDR", "ADDRESS"]);
+    (is_own && (has_listen_name || ports.iter().any(|exposed| exposed == port))).then_some("${listen}")
 }
 
 fn build_command(build: &Build, image: &str) -> Vec<String> {
@@ -339,7 +339,7 @@ fn initdb_commands(name: &str, kind: &DependencyKind, service: &Service) -> Vec<
     files.retain(|file| {
         std::path::Path::new(file)
             .extension()
-            .is_some_and(|end| end == "sql")
+            .is_some_and(|suffix| suffix == "sql")
     });
     let programs = files.into_iter().map(|file| Program {
         args: vec![
@@ -381,7 +381,7 @@ fn dependency(name: &str, kind: DependencyKind, service: &Service) -> Dependency
     }
 }
 
-fn role_of(service: &Service) -> ServiceRole {
+fn classify_service(service: &Service) -> ServiceUsage {
     let image = service.image.clone().unwrap_or_default();
     let stem = image.rsplit('/').next().unwrap_or_default();
     let stem = stem
@@ -389,21 +389,21 @@ fn role_of(service: &Service) -> ServiceRole {
         .next()
         .unwrap_or_default()
         .to_lowercase();
-    let is = |words: &[&str]| words.iter().any(|word| stem.starts_with(word));
+    let image_starts_with = |words: &[&str]| words.iter().any(|word| stem.starts_with(word));
     if service.build.is_some() {
-    } else if let Some(protocol) = protocol::all().find(|protocol| is(protocol.images())) {
-        return ServiceRole::Dependency(DependencyKind::from_protocol(protocol));
-    } else if is(&["kafka", "cp-kafka", "redpanda"]) {
-        return ServiceRole::Unsupported("Kafka");
-    } else if is(&["mysql", "mariadb"]) {
-        return ServiceRole::Unsupported("MySQL");
-    } else if is(&["mongo", "nats", "cassandra", "elasticsearch", "memcached"]) {
-        return ServiceRole::Unsupported("its protocol");
+    } else if let Some(protocol) = protocol::all().find(|protocol| image_starts_with(protocol.images())) {
+        return ServiceUsage::Dependency(DependencyKind::from_protocol(protocol));
+    } else if image_starts_with(&["kafka", "cp-kafka", "redpanda"]) {
+        return ServiceUsage::Unsupported("Kafka");
+    } else if image_starts_with(&["mysql", "mariadb"]) {
+        return ServiceUsage::Unsupported("MySQL");
+    } else if image_starts_with(&["mongo", "nats", "cassandra", "elasticsearch", "memcached"]) {
+        return ServiceUsage::Unsupported("its protocol");
     }
     if service.is_one_shot {
-        ServiceRole::Preparation
+        ServiceUsage::Preparation
     } else {
-        ServiceRole::Process
+        ServiceUsage::Process
     }
 }
 
@@ -418,13 +418,13 @@ fn dependency_order(services: &IndexMap<String, Service>) -> Vec<String> {
         let Some(service) = services.get(name) else {
             return;
         };
-        if order.iter().any(|known| known == name) || depth > services.len() {
+        if order.iter().any(|visited| visited == name) || depth > services.len() {
             return;
         }
         for other in &service.depends_on {
             visit(other, services, order, depth + 1);
         }
-        if !order.iter().any(|known| known == name) {
+        if !order.iter().any(|visited| visited == name) {
             order.push(name.to_owned());
         }
     }

@@ -84,7 +84,7 @@ pub(super) fn parse(
                 ));
             };
             let body = body.unwrap_or_else(|| serde_json::json!({ "id": "${message.key}" }));
-            let body = flow(&body);
+            let body = to_flow_yaml(&body);
             let submit = format!("{{ queue: {dependency}/{queue}, body: {body} }}");
             Ok((submit, None))
         }
@@ -120,7 +120,7 @@ fn ambiguous(listeners: &[&String]) -> InitError {
 }
 
 fn request(process: &str, method: &str, path: &str, body: Option<Value>) -> String {
-    let body = body.map_or_else(String::new, |body| format!(", body: {}", flow(&body)));
+    let body = body.map_or_else(String::new, |body| format!(", body: {}", to_flow_yaml(&body)));
     format!(
         "{{ process: {process}, request: {}, headers: {{ Idempotency-Key: \"${{message.key}}\" }}{body} }}",
         quoted(&format!("{method} {path}")),
@@ -142,17 +142,17 @@ fn queues(draft: &Draft) -> Vec<(String, String)> {
 }
 
 /// Formats JSON in YAML flow style.
-fn flow(value: &Value) -> String {
+fn to_flow_yaml(value: &Value) -> String {
     match value {
         Value::Object(members) => {
             let members: Vec<String> = members
                 .iter()
-                .map(|(name, member)| format!("{}: {}", quoted(name), flow(member)))
+                .map(|(name, member)| format!("{}: {}", quoted(name), to_flow_yaml(member)))
                 .collect();
             format!("{{ {} }}", members.join(", "))
         }
         Value::Array(items) => {
-            let items: Vec<String> = items.iter().map(flow).collect();
+            let items: Vec<String> = items.iter().map(to_flow_yaml).collect();
             format!("[{}]", items.join(", "))
         }
         Value::String(text) => quoted(text),

@@ -38,10 +38,10 @@ pub(super) fn substitute(text: &str, variables: &Variables) -> Result<String, St
 
 /// Returns the length of the variable name at the start of `text`.
 fn name_end(text: &str) -> usize {
-    let begins = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
-    let inside = |c: char| !(c.is_ascii_alphanumeric() || c == '_');
-    if begins {
-        text.find(inside).unwrap_or(text.len())
+    let has_valid_start = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
+    let is_terminator = |c: char| !(c.is_ascii_alphanumeric() || c == '_');
+    if has_valid_start {
+        text.find(is_terminator).unwrap_or(text.len())
     } else {
         0
     }
@@ -65,22 +65,22 @@ fn closing_brace(text: &str) -> Option<usize> {
 
 fn expression(text: &str, variables: &Variables) -> Result<String, String> {
     let end = name_end(text);
-    let (name, rule) = text.split_at(end);
+    let (name, modifier) = text.split_at(end);
     if name.is_empty() {
         return Err(format!("missing variable name in `${{{text}}}`"));
     }
     let value = variables.get(name);
-    let (empty_counts, rule) = match rule.strip_prefix(':') {
-        Some(rule) => (true, rule),
-        None => (false, rule),
+    let (empty_is_unset, modifier) = match modifier.strip_prefix(':') {
+        Some(modifier) => (true, modifier),
+        None => (false, modifier),
     };
-    let set = value.filter(|value| !(empty_counts && value.is_empty()));
-    match (rule.chars().next(), set) {
+    let set = value.filter(|value| !(empty_is_unset && value.is_empty()));
+    match (modifier.chars().next(), set) {
         (None, _) => Ok(value.cloned().unwrap_or_default()),
         (Some('-' | '?'), Some(value)) => Ok(value.clone()),
-        (Some('-'), None) | (Some('+'), Some(_)) => substitute(&rule[1..], variables),
+        (Some('-'), None) | (Some('+'), Some(_)) => substitute(&modifier[1..], variables),
         (Some('+'), None) => Ok(String::new()),
-        (Some('?'), None) => Err(format!("${name} must be set: {}", &rule[1..])),
+        (Some('?'), None) => Err(format!("${name} must be set: {}", &modifier[1..])),
         _ => Err(format!("unsupported variable syntax `${{{text}}}`")),
     }
 }

@@ -63,9 +63,9 @@ impl Services {
         let scheme = value.split_once("://").map(|(scheme, _)| scheme);
         if let Some(dependency) = self.hosts.get_mut(url.host) {
             let name = dependency.name.clone();
-            let at = format!("${{{name}.host}}:${{{name}.port}}");
+            let host_port = format!("${{{name}.host}}:${{{name}.port}}");
             let Some(scheme) = scheme else {
-                return Some(Converted::Value(at));
+                return Some(Converted::Value(host_port));
             };
             // Keep the scheme: it selects the driver, and SQLAlchemy rejects `postgres://`.
             if dependency.kind == DependencyKind::Postgres && scheme != "postgres" {
@@ -76,7 +76,7 @@ impl Services {
                     ""
                 };
                 return Some(Converted::Value(format!(
-                    "{scheme}://{login}{at}/${{{name}.name}}"
+                    "{scheme}://{login}{host_port}/${{{name}.name}}"
                 )));
             }
             if let DependencyKind::Sqs(queues) = &mut dependency.kind {

@@ -50,7 +50,7 @@ pub(super) fn code_mutant(
         given,
         changes: variables.keys().cloned().collect(),
         removed_steps: Vec::new(),
-        others: (0..scenarios.len())
+        fallback_scenarios: (0..scenarios.len())
             .filter(|index| !indexes.contains(index))
             .collect(),
         targeted: indexes,

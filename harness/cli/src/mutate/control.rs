@@ -22,10 +22,10 @@ pub(super) fn controls<W>(
             continue;
         }
         let fault_steps = FaultSteps::new(scenario, library);
-        let Some(all_faults) = fault_steps.without(&fault_steps.faults) else {
+        let Some(all_faults) = fault_steps.steps_to_remove(&fault_steps.faults) else {
             continue;
         };
-        let title = format!("{}: {}", stem(scenario), scenario.name);
+        let title = format!("{}: {}", feature_stem(scenario), scenario.name);
         let mutant = |kind, name: String, description: String, removed_steps| Mutant {
             name,
             description,
@@ -48,7 +48,7 @@ pub(super) fn controls<W>(
             let step = &scenario.steps[*fault];
             let description = format!("{location} without the step on line {}", step.line);
             let name = format!("{title}: {} {}", step.keyword.trim(), step.text);
-            let removed_steps = fault_steps.without(&[*fault]).unwrap_or_default();
+            let removed_steps = fault_steps.steps_to_remove(&[*fault]).unwrap_or_default();
             mutants.push(mutant(MutantKind::Line, name, description, removed_steps));
         }
     }
@@ -77,7 +77,7 @@ impl FaultSteps {
 
     /// Returns the indexes of these fault steps and of their follow-up steps, such as `the worker
     /// resumes`. Returns `None` if `faults` is empty.
-    fn without(&self, faults: &[usize]) -> Option<Vec<usize>> {
+    fn steps_to_remove(&self, faults: &[usize]) -> Option<Vec<usize>> {
         if faults.is_empty() {
             return None;
         }
@@ -104,7 +104,7 @@ impl FaultSteps {
 }
 
 /// Returns the scenario's file name without the `.feature` extension.
-pub(super) fn stem(scenario: &Scenario) -> &str {
+pub(super) fn feature_stem(scenario: &Scenario) -> &str {
     let file = scenario.text.path.rsplit('/').next().unwrap_or_default();
     file.trim_end_matches(".feature")
 }

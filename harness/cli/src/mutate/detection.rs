@@ -111,7 +111,7 @@ mod tests {
     use super::*;
     use rehearsal_gherkin::Evidence;
 
-    fn found(evidence: &[Evidence]) -> RunOutcome {
+    fn outcome_with(evidence: &[Evidence]) -> RunOutcome {
         let mut outcome = ScenarioOutcome {
             ran: true,
             ..ScenarioOutcome::skipped()
@@ -131,24 +131,24 @@ mod tests {
 
     #[test]
     fn prefers_rule_then_expectation_then_timeout() {
-        let differs = Evidence::new(Exit::Failed, "the totals differ");
-        let broken = Evidence::new(Exit::Failed, "twice").with_rule("once");
-        assert_eq!(found(&[timeout()]).mark(), Mark::TimedOut);
-        assert_eq!(found(&[timeout(), differs.clone()]).mark(), Mark::Caught);
-        let all = found(&[timeout(), differs, broken]);
+        let mismatch = Evidence::new(Exit::Failed, "the totals differ");
+        let violation = Evidence::new(Exit::Failed, "twice").with_rule("once");
+        assert_eq!(outcome_with(&[timeout()]).mark(), Mark::TimedOut);
+        assert_eq!(outcome_with(&[timeout(), mismatch.clone()]).mark(), Mark::Caught);
+        let all = outcome_with(&[timeout(), mismatch, violation]);
         assert_eq!(all.mark(), Mark::CaughtByRule);
         assert!(matches!(all.detection, Some(Detection::Rule { rule, .. }) if rule == "once"));
     }
 
     #[test]
     fn passing_and_inconclusive_runs_miss_the_mutant() {
-        assert_eq!(found(&[]).mark(), Mark::Missed);
+        assert_eq!(outcome_with(&[]).mark(), Mark::Missed);
         let inconclusive = Evidence::new(Exit::Inconclusive, "not confirmed");
-        assert_eq!(found(&[inconclusive]).mark(), Mark::Missed);
-        let broken = Evidence::new(Exit::HarnessError, "no disk");
-        assert_eq!(found(std::slice::from_ref(&broken)).mark(), Mark::Missed);
-        assert_eq!(found(&[broken]).control_mark(), Mark::Untested);
-        assert_eq!(found(&[]).control_mark(), Mark::Vacuous);
-        assert_eq!(found(&[timeout()]).control_mark(), Mark::Effective);
+        assert_eq!(outcome_with(&[inconclusive]).mark(), Mark::Missed);
+        let harness_error = Evidence::new(Exit::HarnessError, "no disk");
+        assert_eq!(outcome_with(std::slice::from_ref(&harness_error)).mark(), Mark::Missed);
+        assert_eq!(outcome_with(&[harness_error]).control_mark(), Mark::Untested);
+        assert_eq!(outcome_with(&[]).control_mark(), Mark::Vacuous);
+        assert_eq!(outcome_with(&[timeout()]).control_mark(), Mark::Effective);
     }
 }

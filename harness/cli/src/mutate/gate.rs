@@ -11,12 +11,12 @@ use super::fingerprint::fingerprint;
 use super::mutant::{Mark, Mutant, MutantKind};
 use super::protocol;
 use super::results::{MutantResult, Results};
-use crate::accepted::{Accepted, Entry, Subject, Timing};
+use crate::accepted::{Accepted, Entry, EntryKind, Timing};
 
 /// The accepted mutation results.
 pub type AcceptedMutants = Accepted<MutantKind>;
 
-impl Subject for MutantKind {
+impl EntryKind for MutantKind {
     type Mark = Mark;
 
     const DEFAULT_FILE: &'static str = "features/rehearsal-mutants.json";
@@ -27,7 +27,7 @@ impl Subject for MutantKind {
 }
 
 /// Converts the results of a run to accepted results.
-pub fn found(results: &Results) -> AcceptedMutants {
+pub fn to_accepted(results: &Results) -> AcceptedMutants {
     let entry = |mutant: &MutantResult| Entry {
         kind: mutant.kind,
         mark: mutant.mark,
@@ -45,13 +45,13 @@ pub fn found(results: &Results) -> AcceptedMutants {
 /// results are dropped. All other old results are kept.
 pub fn update(
     list: &mut AcceptedMutants,
-    found: AcceptedMutants,
+    current: AcceptedMutants,
     complete_kinds: &[MutantKind],
     duration: Duration,
 ) {
     list.results
         .retain(|_, entry| !complete_kinds.contains(&entry.kind));
-    list.results.extend(found.results);
+    list.results.extend(current.results);
     if !complete_kinds.is_empty() {
         list.timings.retain(|timing| {
             !timing
@@ -148,17 +148,17 @@ mod tests {
             (Code, "gone", Mark::Caught),
             (Protocol, "b", Mark::TimedOut),
         ]);
-        let found = list(&[(Code, "a", Mark::CaughtByRule)]);
+        let current = list(&[(Code, "a", Mark::CaughtByRule)]);
         let minute = Duration::from_mins(1);
-        update(&mut known, found.clone(), &[], minute);
+        update(&mut known, current.clone(), &[], minute);
         assert_eq!((known.results.len(), known.timings.len()), (3, 0));
         let table = render_table(&known);
         assert!(table.contains("| code mutants | 2 | 1 | 1 | 0 | 0 | 0 | 0 |"));
         assert!(table.contains("| protocol mutants | 1 | 0 | 0 | 0 | 1 | 0 | 0 |"));
-        update(&mut known, found.clone(), &[Code], minute);
+        update(&mut known, current.clone(), &[Code], minute);
         assert!(known.results.keys().eq(["code: a", "protocol: b"]));
         assert!(render_table(&known).ends_with("\nRun time: code mutants 60 s.\n"));
-        update(&mut known, found, &[Code, Protocol], 2 * minute);
+        update(&mut known, current, &[Code, Protocol], 2 * minute);
         assert!(
             render_table(&known).ends_with("\nRun time: code mutants, protocol mutants 120 s.\n")
         );
@@ -167,17 +167,17 @@ mod tests {
     #[test]
     fn new_gaps_and_missing_mutants_are_regressions() {
         let accepted = list(&[(Protocol, "a", Mark::Caught), (Protocol, "b", Mark::Missed)]);
-        let names = |found: &AcceptedMutants, required: MutantKind| -> Vec<String> {
-            let all = accepted.regressions(found, |_, kind| *kind == required);
+        let names = |current: &AcceptedMutants, required: MutantKind| -> Vec<String> {
+            let all = accepted.regressions(current, |_, kind| *kind == required);
             all.into_iter().map(|regression| regression.name).collect()
         };
         assert!(names(&accepted, Protocol).is_empty());
-        let found = list(&[
+        let current = list(&[
             (Protocol, "a", Mark::TimedOut),
             (Protocol, "b", Mark::CaughtByRule),
             (Protocol, "c", Mark::Untested),
         ]);
-        assert_eq!(names(&found, Protocol), ["protocol: a", "protocol: c"]);
+        assert_eq!(names(&current, Protocol), ["protocol: a", "protocol: c"]);
         assert_eq!(names(&list(&[]), Protocol), ["protocol: a", "protocol: b"]);
         assert!(names(&list(&[]), Code).is_empty());
     }

@@ -22,13 +22,13 @@ max-width:28rem;overflow:hidden;text-overflow:ellipsis}\
 
 pub(super) fn page(results: &Results) -> String {
     let system = escape(&results.system);
-    let answer = Summary { results };
+    let summary = Summary { results };
     let mut page = format!(
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\">\
          <meta name=\"viewport\" content=\"width=device-width\">\
          <title>Mutation test results for {system}</title><style>{STYLE}</style>\
          <h1>Mutation test results for {system}</h1><p>{}</p>",
-        escape(answer.score().trim())
+        escape(summary.score().trim())
     );
     page += "<p>";
     for mark in Mark::ALL {
@@ -39,11 +39,11 @@ pub(super) fn page(results: &Results) -> String {
         );
     }
     page += "</p>";
-    let columns = columns(results);
+    let scenario_names = scenario_names(results);
     score(&mut page, results);
-    scenario_table(&mut page, results, &columns);
+    scenario_table(&mut page, results, &scenario_names);
     for kind in MutantKind::ALL {
-        matrix(&mut page, results, kind, &columns);
+        matrix(&mut page, results, kind, &scenario_names);
     }
     if !results.unused.is_empty() {
         page += "<h2>Manifest entries that no scenario uses</h2><ul>";
@@ -67,7 +67,7 @@ fn escape(text: &str) -> String {
 }
 
 /// Returns the names of all scenarios that ran, by location.
-fn columns(results: &Results) -> BTreeMap<&str, &str> {
+fn scenario_names(results: &Results) -> BTreeMap<&str, &str> {
     let runs = results.mutants.iter().flat_map(|one| &one.runs);
     runs.map(|one| (one.scenario.as_str(), one.name.as_str()))
         .collect()
@@ -77,22 +77,22 @@ fn score(page: &mut String, results: &Results) {
     *page += "<h2>Score</h2><table><tr><th><th>tested<th>caught by rule<th>caught by scenario\
         <th>timed out<th>missed or vacuous<th>untested<th>seconds</tr>";
     for kind in MutantKind::ALL {
-        let of_kind: Vec<&MutantResult> = results_of_kind(results, kind).collect();
-        if of_kind.is_empty() {
+        let mutants: Vec<&MutantResult> = results_of_kind(results, kind).collect();
+        if mutants.is_empty() {
             continue;
         }
         let count = |marks: &[Mark]| {
-            of_kind
+            mutants
                 .iter()
                 .filter(|one| marks.contains(&one.mark))
                 .count()
         };
-        let duration: f64 = of_kind.iter().map(|one| seconds(one)).sum();
+        let duration: f64 = mutants.iter().map(|one| seconds(one)).sum();
         let _ = write!(
             page,
             "<tr><th>{}<td>{}<td>{}<td>{}<td>{}<td>{}<td>{}<td>{duration:.1}</tr>",
             kind.plural(),
-            of_kind.len(),
+            mutants.len(),
             count(&[Mark::CaughtByRule]),
             count(&[Mark::Caught, Mark::Effective]),
             count(&[Mark::TimedOut]),
@@ -104,7 +104,7 @@ fn score(page: &mut String, results: &Results) {
 }
 
 /// Renders how many mutants each scenario caught, and how many no other scenario caught.
-fn scenario_table(page: &mut String, results: &Results, columns: &BTreeMap<&str, &str>) {
+fn scenario_table(page: &mut String, results: &Results, scenario_names: &BTreeMap<&str, &str>) {
     let mut counts: BTreeMap<&str, (usize, usize, usize)> = BTreeMap::new();
     let mutants_only = results.mutants.iter().filter(|one| !one.kind.is_control());
     for mutant in mutants_only {
@@ -125,13 +125,13 @@ fn scenario_table(page: &mut String, results: &Results, columns: &BTreeMap<&str,
         return;
     }
     *page += "<h2>Mutants caught by each scenario</h2><table><tr><th>#<th>scenario<th>tested<th>caught<th>caught only here</tr>";
-    for (number, (scenario, name)) in columns.iter().enumerate() {
-        let Some((tested, found, unique)) = counts.get(scenario) else {
+    for (number, (scenario, name)) in scenario_names.iter().enumerate() {
+        let Some((tested, caught, unique)) = counts.get(scenario) else {
             continue;
         };
         let _ = write!(
             page,
-            "<tr><td>{}<td>{} <small>{}</small><td>{tested}<td>{found}<td>{unique}</tr>",
+            "<tr><td>{}<td>{} <small>{}</small><td>{tested}<td>{caught}<td>{unique}</tr>",
             number + 1,
             escape(name),
             escape(scenario)
@@ -140,17 +140,17 @@ fn scenario_table(page: &mut String, results: &Results, columns: &BTreeMap<&str,
     *page += "</table>";
 }
 
-fn matrix(page: &mut String, results: &Results, kind: MutantKind, columns: &BTreeMap<&str, &str>) {
-    let of_kind: Vec<&MutantResult> = results_of_kind(results, kind).collect();
-    if of_kind.is_empty() {
+fn matrix(page: &mut String, results: &Results, kind: MutantKind, scenario_names: &BTreeMap<&str, &str>) {
+    let mutants: Vec<&MutantResult> = results_of_kind(results, kind).collect();
+    if mutants.is_empty() {
         return;
     }
     // Show only the scenarios that ran with a mutant of this kind.
-    let used: Vec<(usize, &&str)> = columns
+    let used: Vec<(usize, &&str)> = scenario_names
         .keys()
         .enumerate()
         .filter(|(_, scenario)| {
-            of_kind
+            mutants
                 .iter()
                 .any(|one| one.runs.iter().any(|run| run.scenario == ***scenario))
         })
@@ -167,7 +167,7 @@ fn matrix(page: &mut String, results: &Results, kind: MutantKind, columns: &BTre
             );
         }
         *page += "</tr>";
-        for mutant in &of_kind {
+        for mutant in &mutants {
             let _ = write!(page, "<tr><td class=\"n\">{}", escape(&mutant.name));
             for (_, scenario) in &used {
                 let run = mutant.runs.iter().find(|one| one.scenario == ***scenario);
@@ -189,8 +189,8 @@ fn matrix(page: &mut String, results: &Results, kind: MutantKind, columns: &BTre
         *page += "</table></div>";
     }
     *page += "<table><tr><th><th>mutant<th>scenario and result<th>seconds</tr>";
-    for mutant in of_kind {
-        let found = match (&mutant.untested_reason, mutant.best()) {
+    for mutant in mutants {
+        let result_html = match (&mutant.untested_reason, mutant.best()) {
             (Some(reason), _) => escape(reason),
             (None, Some(best)) => format!(
                 "{} <small>{}</small>",
@@ -201,7 +201,7 @@ fn matrix(page: &mut String, results: &Results, kind: MutantKind, columns: &BTre
         };
         let _ = write!(
             page,
-            "<tr><td><span class=\"c {}\" title=\"{}\"></span><td>{}<br><small>{}</small><td>{found}\
+            "<tr><td><span class=\"c {}\" title=\"{}\"></span><td>{}<br><small>{}</small><td>{result_html}\
              <td>{:.1}</tr>",
             class(mutant.mark),
             mutant.mark,
@@ -214,8 +214,8 @@ fn matrix(page: &mut String, results: &Results, kind: MutantKind, columns: &BTre
 }
 
 fn results_of_kind(results: &Results, kind: MutantKind) -> impl Iterator<Item = &MutantResult> {
-    let variants = results.mutants.iter();
-    variants.filter(move |one| one.kind == kind)
+    let mutants = results.mutants.iter();
+    mutants.filter(move |one| one.kind == kind)
 }
 
 fn seconds(mutant: &MutantResult) -> f64 {

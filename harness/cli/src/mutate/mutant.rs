@@ -70,7 +70,7 @@ pub struct Mutant {
     /// The indexes of the scenarios that are expected to catch the mutant.
     pub targeted: Vec<usize>,
     /// The scenarios to try if the targeted ones miss it.
-    pub others: Vec<usize>,
+    pub fallback_scenarios: Vec<usize>,
     /// The change to the build or manifest, if the mutant needs one.
     pub build_change: Option<BuildChange>,
     /// Whether the mutant corrupts text in a call, and so does not apply to a call without text.
@@ -102,7 +102,7 @@ impl Mutant {
             changes: Vec::new(),
             removed_steps: Vec::new(),
             targeted: Vec::new(),
-            others: Vec::new(),
+            fallback_scenarios: Vec::new(),
             build_change: None,
             needs_text: false,
         }

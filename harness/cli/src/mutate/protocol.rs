@@ -33,59 +33,59 @@ pub(super) fn discovery_scenario() -> Arc<Scenario> {
 
 /// Returns all scenario indexes, ordered by how likely they are to catch a mutant. Scenarios that
 /// mention one of `keywords` come first, and shorter ones come before longer ones.
-fn likeliest_first(scenarios: &[Arc<Scenario>], words: &[&str]) -> Vec<usize> {
-    let has_one = |step: &StepText| step.text.split(' ').any(|word| words.contains(&word));
+fn likeliest_first(scenarios: &[Arc<Scenario>], keywords: &[&str]) -> Vec<usize> {
+    let has_keyword = |step: &StepText| step.text.split(' ').any(|word| keywords.contains(&word));
     let mut indexes: Vec<usize> = (0..scenarios.len()).collect();
     indexes.sort_by_cached_key(|index| {
         let steps = &scenarios[*index].steps;
-        (!steps.iter().any(has_one), steps.len())
+        (!steps.iter().any(has_keyword), steps.len())
     });
     indexes
 }
 
 /// The text that describes a protocol mutation in steps and in mutant names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Wording {
+struct MutationText {
     /// The step text between the process and the call.
     step: &'static str,
     /// The text between the process and the call in the mutant's name.
     name_part: &'static str,
 }
 
-const DUPLICATE: Wording = Wording {
+const DUPLICATE: MutationText = MutationText {
     step: "sends a duplicate request at",
     name_part: "immediately repeats",
 };
-const REPLAY: Wording = Wording {
+const REPLAY: MutationText = MutationText {
     step: "replays its request 2s after",
     name_part: "waits 2s and repeats",
 };
-const FAKE_SUCCESS: Wording = Wording {
+const FAKE_SUCCESS: MutationText = MutationText {
     step: "gets a fake success reply to",
     name_part: "skips",
 };
-const CORRUPT: Wording = Wording {
+const CORRUPT: MutationText = MutationText {
     step: "sends a corrupted request at",
     name_part: "corrupts",
 };
-const LONG_VISIBILITY: Wording = Wording {
+const LONG_VISIBILITY: MutationText = MutationText {
     step: "sets an excessive visibility timeout at",
     name_part: "sets a 12h visibility timeout in",
 };
-const EARLY_REPLY: Wording = Wording {
+const EARLY_REPLY: MutationText = MutationText {
     step: "gets a success reply 1s before",
     name_part: "does not wait for",
 };
-const KEEP_POLLING: Wording = Wording {
+const KEEP_POLLING: MutationText = MutationText {
     step: "keeps polling at",
     name_part: "ignores pauses and SIGTERM and keeps calling",
 };
 
 /// Call sites by process and normalized call.
-type Sites = BTreeMap<(RoleName, NormalizedCall), Site>;
+type CallSites = BTreeMap<(RoleName, NormalizedCall), CallSite>;
 
 #[derive(Clone, Debug, Default)]
-struct Site {
+struct CallSite {
     /// Whether any call from this site belonged to a message.
     has_message: bool,
     /// The stages that this call reaches.
@@ -104,13 +104,13 @@ pub(super) fn protocol_mutants(
     let mut mutants = Vec::new();
     for ((role, normalized), site) in sites(manifest, entries) {
         for mutation in mutations(manifest, &normalized, &site) {
-            let Wording { step, name_part } = mutation;
+            let MutationText { step, name_part } = mutation;
             let given =
                 format!("the {role} {step} \"{normalized}\" of any message every time, if reached");
             // The discovery scenario never stops or pauses a process, so it cannot catch
             // `KEEP_POLLING`.
             let applies_without_faults = mutation != KEEP_POLLING;
-            let words = match mutation {
+            let keywords = match mutation {
                 KEEP_POLLING => vec!["stop", "pause"],
                 // A long visibility timeout only matters after the consumer crashes.
                 LONG_VISIBILITY => vec!["killed", "crashed"],
@@ -127,7 +127,7 @@ pub(super) fn protocol_mutants(
                     .then_some(scenarios.len())
                     .into_iter()
                     .collect(),
-                others: likeliest_first(scenarios, &words),
+                fallback_scenarios: likeliest_first(scenarios, &keywords),
                 needs_text: mutation == CORRUPT,
                 build_change: None,
             });
@@ -136,8 +136,8 @@ pub(super) fn protocol_mutants(
     mutants
 }
 
-fn sites(manifest: &Manifest, entries: &[Entry]) -> Sites {
-    let mut sites = Sites::new();
+fn sites(manifest: &Manifest, entries: &[Entry]) -> CallSites {
+    let mut sites = CallSites::new();
     let mut calls: HashMap<CallId, (RoleName, NormalizedCall)> = HashMap::new();
     let accepted = manifest.messages.submit.durable();
     let terminal_stages: BTreeSet<&StageName> =
@@ -175,10 +175,10 @@ fn sites(manifest: &Manifest, entries: &[Entry]) -> Sites {
 }
 
 /// Returns the mutations of this call that would break a correct system.
-fn mutations(manifest: &Manifest, normalized: &NormalizedCall, site: &Site) -> Vec<Wording> {
+fn mutations(manifest: &Manifest, normalized: &NormalizedCall, site: &CallSite) -> Vec<MutationText> {
     let dependency = manifest.dependencies.get(&normalized.dependency);
     let possible = dependency.map_or(&[][..], |one| one.protocol.mutations(&normalized.signature));
-    let wordings = possible.iter().filter_map(|mutation| {
+    let mutation_texts = possible.iter().filter_map(|mutation| {
         Some(match mutation {
             ProtocolMutation::Duplicate => DUPLICATE,
             ProtocolMutation::Replay => REPLAY,
@@ -190,7 +190,7 @@ fn mutations(manifest: &Manifest, normalized: &NormalizedCall, site: &Site) -> V
             ProtocolMutation::EarlyReply | ProtocolMutation::Corrupt => return None,
         })
     });
-    wordings.collect()
+    mutation_texts.collect()
 }
 
 /// Returns whether each fault in a run was confirmed, in the order in which they were armed.
@@ -214,7 +214,7 @@ pub(super) fn entries(history: &Path) -> Option<Vec<Entry>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_checker::check::story::{MANIFEST, Story, packer};
+    use rehearsal_checker::check::story::{MANIFEST, HistoryBuilder, packer};
     use rehearsal_core::normalized::Signature;
 
     fn database_call(operation: Signature) -> NormalizedCall {
@@ -225,10 +225,10 @@ mod tests {
     }
 
     fn steps(normalized: &NormalizedCall, commits_state: bool) -> Vec<&'static str> {
-        let site = Site {
+        let site = CallSite {
             commits_state,
             has_message: true,
-            ..Site::default()
+            ..CallSite::default()
         };
         let mutations = mutations(&MANIFEST, normalized, &site);
         mutations.into_iter().map(|one| one.step).collect()
@@ -263,7 +263,7 @@ mod tests {
 
     #[test]
     fn creates_each_mutant_once_per_call_site() {
-        let story = Story::new()
+        let story = HistoryBuilder::new()
             .called(&packer(1), "DeleteMessage orders")
             .called(&packer(1), "DeleteMessage orders")
             .called(&packer(1), "GetQueueUrl orders");

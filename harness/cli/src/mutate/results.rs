@@ -137,8 +137,8 @@ impl MutantResult {
         if self.mark == Mark::Untested && self.untested_reason.is_none() {
             let message = self.runs.iter().find_map(|one| one.error.clone());
             self.untested_reason = message.or_else(|| {
-                let none = "no passing scenario was available to test it";
-                self.runs.is_empty().then(|| none.to_owned())
+                let reason = "no passing scenario was available to test it";
+                self.runs.is_empty().then(|| reason.to_owned())
             });
         }
     }

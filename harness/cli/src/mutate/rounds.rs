@@ -23,7 +23,7 @@ const RETRY_TIMEOUT_FACTOR: u32 = 3;
 pub(super) fn test_all(
     runner: &mut Runner<'_>,
     mutants: &[Mutant],
-    others: bool,
+    try_other_scenarios: bool,
 ) -> Result<Vec<MutantResult>, MutateError> {
     let mut state = Rounds {
         runner,
@@ -40,8 +40,8 @@ pub(super) fn test_all(
     }
     state.run_all()?;
     for (index, mutant) in mutants.iter().enumerate() {
-        if others || mutant.targeted.is_empty() {
-            state.schedule.add(index, mutant.others.iter().copied());
+        if try_other_scenarios || mutant.targeted.is_empty() {
+            state.schedule.add(index, mutant.fallback_scenarios.iter().copied());
         }
     }
     state.run_all()?;
@@ -64,12 +64,12 @@ impl Rounds<'_, '_> {
     fn run_all(&mut self) -> Result<(), MutateError> {
         while !self.runner.interrupt.is_raised() {
             let results = &self.results;
-            let mut round = self.schedule.round(|index| !results[index].is_settled());
+            let mut round = self.schedule.next_round(|index| !results[index].is_settled());
             if round.is_empty() {
                 break;
             }
-            let wanted = round.iter().map(|batch| batch.scenario).collect();
-            let passing = match self.runner.passing(&wanted) {
+            let needed = round.iter().map(|batch| batch.scenario).collect();
+            let passing = match self.runner.passing(&needed) {
                 Err(MutateError::Interrupted) => break,
                 passing => passing?,
             };
@@ -152,8 +152,8 @@ impl Rounds<'_, '_> {
                 // The discovery scenario is known to make this call. If the mutation was not
                 // applied there, it cannot be applied in any scenario.
                 let Mutant { kind, targeted, .. } = &mutants[mutant];
-                let is_plain = *kind == MutantKind::Protocol && targeted.contains(&batch.scenario);
-                if is_plain && run.mark == Mark::Untested {
+                let is_discovery_run = *kind == MutantKind::Protocol && targeted.contains(&batch.scenario);
+                if is_discovery_run && run.mark == Mark::Untested {
                     self.results[mutant]
                         .mark_untested("this mutation cannot be applied to this call");
                 }
@@ -175,7 +175,7 @@ impl Rounds<'_, '_> {
         let indexes: Vec<String> = batch.mutants.iter().map(usize::to_string).collect();
         let kind = self.mutants[batch.mutants[0]].kind;
         let given: Vec<String> = changes().flat_map(|it| it.given.clone()).collect();
-        self.runner.scenarios[batch.scenario].altered(
+        self.runner.scenarios[batch.scenario].with_modified_steps(
             &format!("{kind}{}", indexes.join("+")),
             |step, _| changes().all(|it| !it.removed_steps.contains(&step)),
             &given,
@@ -207,7 +207,7 @@ fn classify_run(
             result.mark()
         };
         let run = MutantRun {
-            scenario: scenario.selector(),
+            scenario: scenario.location(),
             name: scenario.name.clone(),
             fingerprint: fingerprint(scenario),
             mark,

@@ -13,7 +13,7 @@ use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_gherkin as gherkin;
 use rehearsal_gherkin::{
     CompiledLibrary, Exit, Interrupt, Limits, Plan, Project as _, RunEvent, RunInfo, RunOptions,
-    Scenario, ScenarioOutcome, Selection, Selector, new_run_id,
+    Scenario, ScenarioOutcome, Selection, PathFilter, new_run_id,
 };
 use rehearsal_manifest::{Command, Manifest, Template};
 
@@ -52,7 +52,7 @@ impl Runner<'_> {
         let file = directory.join("protocol.feature");
         fs::write(&file, protocol::DISCOVERY_FEATURE).map_err(to_error)?;
         let selection = Selection {
-            selectors: vec![Selector::Path(file)],
+            paths: vec![PathFilter::Path(file)],
             ..Selection::default()
         };
         let picked = selection.select();
@@ -76,7 +76,7 @@ impl Runner<'_> {
         let unknown = wanted.iter().filter(|it| !self.baseline.contains_key(it));
         let unknown: Vec<usize> = unknown.copied().collect();
         if !unknown.is_empty() {
-            self.run_unchanged(&unknown)?;
+            self.run_baseline(&unknown)?;
         }
         let duration = |index: &usize| Some((self.baseline[index]?, *index));
         let mut passing: Vec<(Duration, usize)> = wanted.iter().filter_map(duration).collect();
@@ -84,15 +84,15 @@ impl Runner<'_> {
         Ok(passing.into_iter().map(|(_, index)| index).collect())
     }
 
-    fn run_unchanged(&mut self, indexes: &[usize]) -> Result<(), MutateError> {
+    fn run_baseline(&mut self, indexes: &[usize]) -> Result<(), MutateError> {
         let scenarios = indexes.len();
         (self.on_progress)(Progress::Baseline { scenarios });
-        let plain: Vec<Arc<Scenario>> = indexes
+        let unmutated: Vec<Arc<Scenario>> = indexes
             .iter()
             .map(|index| Arc::clone(&self.scenarios[*index]))
             .collect();
         let name = self.next_name("suite");
-        let outcomes = self.run(&name, &plain, None, None, &mut |_, _, _| {})?;
+        let outcomes = self.run(&name, &unmutated, None, None, &mut |_, _, _| {})?;
         if self.interrupt.is_raised() {
             return Err(MutateError::Interrupted);
         }

@@ -29,7 +29,7 @@ pub(super) struct Schedule<'a> {
 struct Waiting {
     scenarios: VecDeque<usize>,
     /// The number of scenarios in the mutant's last round. Zero before its first round.
-    last: usize,
+    last_round_size: usize,
 }
 
 impl<'a> Schedule<'a> {
@@ -57,29 +57,29 @@ impl<'a> Schedule<'a> {
 
     /// Returns the next round for the mutants that still need runs. It is empty when no work is
     /// left.
-    pub(super) fn round(&mut self, is_open: impl Fn(usize) -> bool) -> Vec<Batch> {
+    pub(super) fn next_round(&mut self, needs_runs: impl Fn(usize) -> bool) -> Vec<Batch> {
         let mut round = std::mem::take(&mut self.halves);
         for half in &mut round {
-            half.mutants.retain(|mutant| is_open(*mutant));
+            half.mutants.retain(|mutant| needs_runs(*mutant));
         }
         round.retain(|half| !half.mutants.is_empty());
         let mut shared: BTreeMap<usize, Vec<Vec<usize>>> = BTreeMap::new();
         for (index, waiting) in self.waiting.iter_mut().enumerate() {
             let is_halved = round.iter().any(|half| half.mutants.contains(&index));
-            if is_halved || !is_open(index) || waiting.scenarios.is_empty() {
+            if is_halved || !needs_runs(index) || waiting.scenarios.is_empty() {
                 continue;
             }
             let mutant = &self.mutants[index];
-            let is_first = waiting.last == 0;
-            waiting.last = match (is_first, mutant.kind) {
+            let is_first = waiting.last_round_size == 0;
+            waiting.last_round_size = match (is_first, mutant.kind) {
                 // Run all scenarios listed for a code mutant in the manifest, so that each gets a
                 // result.
                 (true, MutantKind::Code) => mutant.targeted.len().max(1),
                 (true, _) => 1,
-                (false, _) => waiting.last.saturating_mul(GROWTH),
+                (false, _) => waiting.last_round_size.saturating_mul(GROWTH),
             };
-            let now = waiting.last.min(waiting.scenarios.len());
-            for scenario in waiting.scenarios.drain(..now) {
+            let count = waiting.last_round_size.min(waiting.scenarios.len());
+            for scenario in waiting.scenarios.drain(..count) {
                 if is_first {
                     let mutants = vec![index];
                     round.push(Batch { mutants, scenario });
@@ -132,11 +132,11 @@ mod tests {
     fn rounds_grow_until_settled_or_exhausted() {
         let mutants = [setting("limit")];
         let mut all = schedule(&mutants, 30);
-        let sizes: Vec<usize> = (0..5).map(|_| all.round(|_| true).len()).collect();
+        let sizes: Vec<usize> = (0..5).map(|_| all.next_round(|_| true).len()).collect();
         assert_eq!(sizes, [1, 4, 16, 9, 0]);
         let mut caught = schedule(&mutants, 30);
-        caught.round(|_| true);
-        assert!(caught.round(|_| false).is_empty());
+        caught.next_round(|_| true);
+        assert!(caught.next_round(|_| false).is_empty());
     }
 
     #[test]
@@ -145,28 +145,28 @@ mod tests {
             targeted: vec![0, 1, 2],
             ..Mutant::new(MutantKind::Code)
         }];
-        assert_eq!(schedule(&mutants, 3).round(|_| true).len(), 3);
+        assert_eq!(schedule(&mutants, 3).next_round(|_| true).len(), 3);
     }
 
     #[test]
     fn survivors_share_a_run_unless_they_conflict() {
         let mutants = [setting("limit"), setting("limit"), setting("batch")];
         let mut schedule = schedule(&mutants, 2);
-        assert_eq!(members(&schedule.round(|_| true)), [[0], [1], [2]]);
-        assert_eq!(members(&schedule.round(|_| true)), [&[0, 2][..], &[1]]);
+        assert_eq!(members(&schedule.next_round(|_| true)), [[0], [1], [2]]);
+        assert_eq!(members(&schedule.next_round(|_| true)), [&[0, 2][..], &[1]]);
     }
 
     #[test]
     fn failed_batch_is_split_before_next_round() {
         let mutants = [setting("a"), setting("b"), setting("c")];
         let mut schedule = schedule(&mutants, 9);
-        schedule.round(|_| true);
-        let together = schedule.round(|_| true);
+        schedule.next_round(|_| true);
+        let together = schedule.next_round(|_| true);
         schedule.split(&together[0]);
-        let halves = schedule.round(|_| true);
+        let halves = schedule.next_round(|_| true);
         assert_eq!(members(&halves), [&[0, 1][..], &[2]]);
         assert!(halves.iter().all(|it| it.scenario == together[0].scenario));
         schedule.split(&halves[0]);
-        assert_eq!(members(&schedule.round(|index| index == 1)), [[1]]);
+        assert_eq!(members(&schedule.next_round(|index| index == 1)), [[1]]);
     }
 }

@@ -16,7 +16,7 @@ pub(super) fn setting_mutants(manifest: &Manifest, scenarios: &[Arc<Scenario>]) 
         let Ok(default) = definition.default.parse::<i64>() else {
             continue;
         };
-        let roles = users(manifest, setting);
+        let roles = roles_using(manifest, setting);
         if roles.is_empty() {
             continue;
         }
@@ -67,7 +67,7 @@ pub(super) fn setting_mutants(manifest: &Manifest, scenarios: &[Arc<Scenario>]) 
                     given: given.collect(),
                     changes: vec![setting.clone()],
                     removed_steps: Vec::new(),
-                    others: if value == default {
+                    fallback_scenarios: if value == default {
                         others.clone()
                     } else {
                         Vec::new()
@@ -82,14 +82,14 @@ pub(super) fn setting_mutants(manifest: &Manifest, scenarios: &[Arc<Scenario>]) 
 }
 
 /// Returns the processes whose command or environment uses a setting.
-fn users(manifest: &Manifest, setting: &str) -> Vec<RoleName> {
-    let wanted = format!("setting.{setting}");
+fn roles_using(manifest: &Manifest, setting: &str) -> Vec<RoleName> {
+    let placeholder = format!("setting.{setting}");
     let processes = manifest.processes.iter();
     processes
         .filter(|(_, process)| {
             let words = process.command.words.iter();
             let mut templates = words.chain(process.command.environment.values());
-            templates.any(|template| template.placeholders().any(|name| name == wanted))
+            templates.any(|template| template.placeholders().any(|name| name == placeholder))
         })
         .map(|(role, _)| role.clone())
         .collect()

@@ -12,7 +12,7 @@ use super::mutant::{Mark, MutantKind};
 use super::results::{MutantResult, Results};
 
 /// Mutants that take longer than this to catch are listed.
-const SLOW: Duration = Duration::from_secs(10);
+const SLOW_THRESHOLD: Duration = Duration::from_secs(10);
 
 /// The results of a mutation run, ready to be printed.
 pub struct Summary<'a> {
@@ -20,7 +20,7 @@ pub struct Summary<'a> {
 }
 
 impl Summary<'_> {
-    fn of_kind(&self, kind: MutantKind) -> impl Iterator<Item = &MutantResult> {
+    fn results_of_kind(&self, kind: MutantKind) -> impl Iterator<Item = &MutantResult> {
         let mutants = self.results.mutants.iter();
         mutants.filter(move |one| one.kind == kind)
     }
@@ -40,10 +40,10 @@ impl Summary<'_> {
         ]);
         for kind in MutantKind::ALL {
             let count = |marks: &[Mark]| {
-                let matching = self.of_kind(kind).filter(|one| marks.contains(&one.mark));
+                let matching = self.results_of_kind(kind).filter(|one| marks.contains(&one.mark));
                 matching.count()
             };
-            let all = self.of_kind(kind).count();
+            let all = self.results_of_kind(kind).count();
             if all == 0 {
                 continue;
             }
@@ -95,7 +95,7 @@ impl Summary<'_> {
         for one in &self.results.mutants {
             let catches = one.runs.iter().filter(|run| run.mark.is_caught());
             let fastest = catches.min_by_key(|run| run.duration);
-            if let Some(run) = fastest.filter(|run| run.duration > SLOW) {
+            if let Some(run) = fastest.filter(|run| run.duration > SLOW_THRESHOLD) {
                 let (seconds, scenario) = (run.duration.as_secs_f64(), &run.scenario);
                 let _ = writeln!(
                     text,

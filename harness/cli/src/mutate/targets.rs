@@ -5,20 +5,20 @@ use std::sync::Arc;
 use regex::Regex;
 use rehearsal_gherkin::Scenario;
 
-use super::control::stem;
+use super::control::feature_stem;
 
 /// Returns the indexes of the scenarios that match a selector: `features/a.feature`,
 /// `features/a.feature:12`, or `a: PATTERN`. The pattern is a regular expression, as for `--name`.
 pub(super) fn matching_scenarios(selector: &str, scenarios: &[Arc<Scenario>]) -> Vec<usize> {
     let is_match = |scenario: &Scenario| {
         if let Some((feature, name)) = selector.split_once(": ") {
-            let named = || match Regex::new(name) {
+            let name_matches = || match Regex::new(name) {
                 Ok(name) => name.is_match(&scenario.name),
                 Err(_) => scenario.name.contains(name),
             };
-            return stem(scenario) == feature && named();
+            return feature_stem(scenario) == feature && name_matches();
         }
-        scenario.text.path == selector || scenario.selector() == selector
+        scenario.text.path == selector || scenario.location() == selector
     };
     let scenarios = scenarios.iter().enumerate();
     scenarios

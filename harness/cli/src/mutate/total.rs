@@ -30,20 +30,20 @@ pub(super) fn total_mutants(manifest: &Manifest, scenarios: &[Arc<Scenario>]) ->
 fn mutant(name: &str, is_checked_by_rule: bool, scenarios: &[Arc<Scenario>]) -> Mutant {
     let mentions_total =
         |index: &usize| scenarios[*index].steps.iter().any(|it| mentions(it, name));
-    let mut others: Vec<usize> = (0..scenarios.len())
+    let mut fallback_scenarios: Vec<usize> = (0..scenarios.len())
         .filter(|index| is_checked_by_rule || mentions_total(index))
         .collect();
-    if others.is_empty() {
+    if fallback_scenarios.is_empty() {
         // No scenario can catch this mutant. Run one anyway, so that it is reported as missed
         // rather than untested.
-        others.extend((0..scenarios.len()).next());
+        fallback_scenarios.extend((0..scenarios.len()).next());
     }
-    others.sort_by_key(|index| (!mentions_total(index), scenarios[*index].steps.len()));
+    fallback_scenarios.sort_by_key(|index| (!mentions_total(index), scenarios[*index].steps.len()));
     Mutant {
         name: format!("{name} is 1 too high"),
         description: format!("the system reports a value for `{name}` that is 1 too high"),
-        targeted: others.drain(..others.len().min(1)).collect(),
-        others,
+        targeted: fallback_scenarios.drain(..fallback_scenarios.len().min(1)).collect(),
+        fallback_scenarios,
         build_change: Some(BuildChange::Total(name.to_owned())),
         ..Mutant::new(MutantKind::Total)
     }

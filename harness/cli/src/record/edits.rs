@@ -16,19 +16,19 @@ const COMMENTED_TERMINAL: &str = "# terminal:";
 
 /// Returns a copy of the manifest with placeholders for required entries that are missing.
 pub(super) fn with_placeholders(editor: &Editor) -> Editor {
-    let mut text = editor.clone();
+    let mut completed = editor.clone();
     let submits_by_request = editor.has(&["messages", "submit", "process"]);
     if submits_by_request && !editor.has(&["messages", "submit", "job"]) {
         let whole_body = NewValue::Line("{ body: $ }".to_owned());
-        let _ = text.insert(&["messages", "submit"], "job", &whole_body, &[]);
+        let _ = completed.insert(&["messages", "submit"], "job", &whole_body, &[]);
     }
     for service in stubs(editor) {
         let path = ["dependencies", &service];
         let list = ["dependencies", service.as_str(), "routes"];
         if editor.is_empty_list(&list) {
-            let _ = text.append(&list, PLACEHOLDER_ROUTE);
+            let _ = completed.append(&list, PLACEHOLDER_ROUTE);
         } else if !editor.has(&list) {
-            let _ = text.insert(
+            let _ = completed.insert(
                 &path,
                 "routes",
                 &NewValue::Line(format!("[{PLACEHOLDER_ROUTE}]")),
@@ -36,7 +36,7 @@ pub(super) fn with_placeholders(editor: &Editor) -> Editor {
             );
         }
     }
-    text
+    completed
 }
 
 fn stubs(editor: &Editor) -> Vec<String> {
@@ -52,24 +52,24 @@ fn stubs(editor: &Editor) -> Vec<String> {
 
 /// Adds ID selectors, stub routes, consumers and background polls. Returns descriptions of the
 /// additions.
-pub(super) fn put_correlation(
+pub(super) fn add_correlation(
     editor: &mut Editor,
     manifest: &Manifest,
     runs: &[ObservedRun],
 ) -> Vec<String> {
     let mut added = Vec::new();
-    put_job(editor, manifest, runs, &mut added);
+    add_job_selector(editor, manifest, runs, &mut added);
     if !added.is_empty() {
         // The other entries need the job IDs, which are only known after another round.
         return added;
     }
-    put_routes(editor, manifest, runs, &mut added);
-    put_selectors(editor, manifest, runs, &mut added);
-    put_timers(editor, manifest, runs, &mut added);
+    add_routes(editor, manifest, runs, &mut added);
+    add_selectors(editor, manifest, runs, &mut added);
+    add_consumers_and_polls(editor, manifest, runs, &mut added);
     added
 }
 
-fn put_job(
+fn add_job_selector(
     editor: &mut Editor,
     manifest: &Manifest,
     runs: &[ObservedRun],
@@ -84,7 +84,7 @@ fn put_job(
     let Some(selector) = jobs::job_id_selector(manifest, runs) else {
         return;
     };
-    let value = format!("{{ body: {} }}", names::yaml(&selector));
+    let value = format!("{{ body: {} }}", names::yaml_string(&selector));
     let comment = "The job ID in the response. This field differed for each submission.".to_owned();
     if editor
         .insert(&submit, "job", &NewValue::Line(value.clone()), &[comment])
@@ -94,7 +94,7 @@ fn put_job(
     }
 }
 
-fn put_routes(
+fn add_routes(
     editor: &mut Editor,
     manifest: &Manifest,
     runs: &[ObservedRun],
@@ -103,7 +103,7 @@ fn put_routes(
     for (service, elements) in routes::missing(manifest, runs) {
         let list = ["dependencies", service.as_str(), "routes"];
         for element in elements {
-            let put = if editor.has(&list) {
+            let result = if editor.has(&list) {
                 editor.append(&list, &element)
             } else {
                 let path = ["dependencies", service.as_str()];
@@ -114,14 +114,14 @@ fn put_routes(
                     &[],
                 )
             };
-            if put.is_ok() {
+            if result.is_ok() {
                 added.push(format!("dependencies.{service}.routes: {element}"));
             }
         }
     }
 }
 
-fn put_selectors(
+fn add_selectors(
     editor: &mut Editor,
     manifest: &Manifest,
     runs: &[ObservedRun],
@@ -134,7 +134,7 @@ fn put_selectors(
         let Some(proposal) = selectors::propose(manifest, dependency, runs) else {
             continue;
         };
-        let put = if editor.has(&["messages", "correlate"]) {
+        let result = if editor.has(&["messages", "correlate"]) {
             let line = NewValue::Line(proposal.value.clone());
             let path = ["messages", "correlate"];
             editor.insert(&path, dependency.as_str(), &line, &[proposal.comment])
@@ -151,7 +151,7 @@ fn put_selectors(
                 &[],
             )
         };
-        if put.is_ok() {
+        if result.is_ok() {
             added.push(format!(
                 "messages.correlate.{dependency}: {}",
                 proposal.value
@@ -160,7 +160,7 @@ fn put_selectors(
     }
 }
 
-fn put_timers(
+fn add_consumers_and_polls(
     editor: &mut Editor,
     manifest: &Manifest,
     runs: &[ObservedRun],
@@ -199,7 +199,7 @@ fn put_timers(
 
 /// Adds stages and a terminal state. Returns descriptions of the additions, and whether a terminal
 /// state was added.
-pub(super) fn put_stages(
+pub(super) fn add_stages(
     editor: &mut Editor,
     manifest: &Manifest,
     runs: &[ObservedRun],
@@ -208,7 +208,7 @@ pub(super) fn put_stages(
     let mut added = Vec::new();
     let proposed = stages::propose(manifest, runs, messages);
     let has_no_stages = !editor.has(&["stages"]);
-    if has_no_stages && !put_names(editor, &proposed, &mut added) {
+    if has_no_stages && !add_stage_entries(editor, &proposed, &mut added) {
         return (added, false);
     }
     if !has_no_stages || editor.has(&["terminal"]) || editor.text().contains(COMMENTED_TERMINAL) {
@@ -219,7 +219,7 @@ pub(super) fn put_stages(
     };
     if !proposed.is_reached_once {
         let comment = "a retry could reach this stage again, and a message must finish only once";
-        added.push(put_candidate(editor, &terminal, comment));
+        added.push(add_suggested_terminal(editor, &terminal, comment));
         return (added, false);
     }
     let comment =
@@ -252,22 +252,22 @@ pub(super) fn put_stages(
     (added, true)
 }
 
-fn put_names(editor: &mut Editor, proposed: &stages::Stages, added: &mut Vec<String>) -> bool {
-    if proposed.names.is_empty() {
+fn add_stage_entries(editor: &mut Editor, proposed: &stages::Stages, added: &mut Vec<String>) -> bool {
+    if proposed.entries.is_empty() {
         return false;
     }
     let comment = "Calls that were made for every message during the recording.".to_owned();
-    let put = NewValue::Table(proposed.names.clone());
-    if editor.insert(&[], "stages", &put, &[comment]).is_err() {
+    let table = NewValue::Table(proposed.entries.clone());
+    if editor.insert(&[], "stages", &table, &[comment]).is_err() {
         return false;
     }
-    let stages = proposed.names.iter();
+    let stages = proposed.entries.iter();
     added.extend(stages.map(|stage| format!("stages: {}: {}", stage.key, stage.value)));
     true
 }
 
 /// Like [`add_stages`], but adds the terminal state as a comment for the user to review.
-pub(super) fn put_candidates(
+pub(super) fn add_stages_with_suggestion(
     editor: &mut Editor,
     manifest: &Manifest,
     runs: &[ObservedRun],
@@ -275,19 +275,19 @@ pub(super) fn put_candidates(
 ) -> Vec<String> {
     let mut added = Vec::new();
     let proposed = stages::propose(manifest, runs, messages);
-    if !editor.has(&["stages"]) && !put_names(editor, &proposed, &mut added) {
+    if !editor.has(&["stages"]) && !add_stage_entries(editor, &proposed, &mut added) {
         return Vec::new();
     }
     // These stages were already reported in an earlier round.
     added.clear();
     if let Some(terminal) = proposed.terminal {
         let comment = "it failed a trial run without faults";
-        added.push(put_candidate(editor, &terminal, comment));
+        added.push(add_suggested_terminal(editor, &terminal, comment));
     }
     added
 }
 
-fn put_candidate(editor: &mut Editor, terminal: &Entry, reason: &str) -> String {
+fn add_suggested_terminal(editor: &mut Editor, terminal: &Entry, reason: &str) -> String {
     let line = format!("{}: {}", terminal.key, terminal.value);
     editor.add_lines(&format!(
         "\n# Suggested terminal state. It is disabled because {reason}.\n{COMMENTED_TERMINAL}\n#   {line}\n"
@@ -314,7 +314,7 @@ pub(super) fn problems(
     for dependency in manifest.dependencies.keys() {
         problems.extend(selectors::describe_uncorrelated(dependency, runs));
     }
-    let observed_stages = || stages::propose(manifest, runs, messages).names;
+    let observed_stages = || stages::propose(manifest, runs, messages).entries;
     if !editor.has(&["stages"]) && problems.is_empty() && !observed_stages().is_empty() {
         problems.insert(
             "cannot add the observed stages without changing existing text; add a `stages:` \

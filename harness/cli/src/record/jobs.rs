@@ -54,11 +54,11 @@ pub(super) fn job_id_selector(manifest: &Manifest, runs: &[ObservedRun]) -> Opti
             .filter_map(|response| response.iter().find(|other| other.path == leaf.path))
             .map(|leaf| &leaf.value)
             .collect();
-        let different: BTreeSet<&String> = values.iter().copied().collect();
-        if values.len() < responses.len() || different.len() < 2 {
+        let distinct: BTreeSet<&String> = values.iter().copied().collect();
+        if values.len() < responses.len() || distinct.len() < 2 {
             continue;
         }
-        let reuses = different
+        let reuses = distinct
             .iter()
             .filter(|value| later_texts.iter().any(|text| text.contains(value.as_str())))
             .count();

@@ -8,8 +8,8 @@ const MAX_WORDS: usize = 12;
 
 /// Returns the shortest pattern that matches this statement and none of the others, if there is
 /// one.
-pub(super) fn statement(own: &Statement, others: &[&Statement]) -> Option<String> {
-    let words = words(own.sql.original());
+pub(super) fn statement(target: &Statement, others: &[&Statement]) -> Option<String> {
+    let words = words(target.sql.original());
     let min_words = match words.first().map(String::as_str) {
         Some("insert" | "delete") => 3,
         Some("select") => words_through_table(&words)?,
@@ -22,35 +22,35 @@ pub(super) fn statement(own: &Statement, others: &[&Statement]) -> Option<String
         .map(|words| words.join(" "));
     let prefixes = (min_words..=words.len()).map(|length| join_words(&words[..length]));
     let is_read = words.first().is_some_and(|word| word == "select");
-    let mut named = source.filter(|_| is_read).into_iter().chain(prefixes);
-    named.find(|name| {
+    let mut candidates = source.filter(|_| is_read).into_iter().chain(prefixes);
+    candidates.find(|name| {
         let part = Sql::from(name.as_str());
         let is_distinct = |other: &&Statement| other.sql.find(&part).is_none();
-        own.sql.find(&part).is_some() && others.iter().all(is_distinct)
+        target.sql.find(&part).is_some() && others.iter().all(is_distinct)
     })
 }
 
 /// Returns the statements in `all` that differ from `target` after normalization.
-pub(super) fn others<'s>(
-    own: &Statement,
+pub(super) fn other_statements<'s>(
+    target: &Statement,
     all: impl IntoIterator<Item = &'s Statement>,
 ) -> Vec<&'s Statement> {
-    let normalized = Statement::normalized(own);
+    let normalized = Statement::normalized(target);
     let all = all.into_iter();
     all.filter(|other| Statement::normalized(other) != normalized)
         .collect()
 }
 
 /// Returns the verb and table of a statement, such as `insert into parcels`.
-pub(super) fn head(statement: &Statement) -> Option<String> {
+pub(super) fn verb_and_table(statement: &Statement) -> Option<String> {
     let words = words(statement.sql.original());
     let length = match words.first()?.as_str() {
         "insert" | "delete" => 3,
         "update" => 2,
         _ => 2.min(words.len()),
     };
-    let named = words.get(..length)?;
-    Some(join_words(named))
+    let head_words = words.get(..length)?;
+    Some(join_words(head_words))
 }
 
 /// Returns the table of an `insert into` statement, including its schema.
@@ -112,7 +112,7 @@ fn words(sql: &str) -> Vec<String> {
 }
 
 /// Converts text to a valid stage name: letters, digits, `-`, `_`, `/` and single spaces.
-pub(super) fn stage(text: &str) -> String {
+pub(super) fn stage_name(text: &str) -> String {
     let mut name = String::new();
     for c in text.chars() {
         let c = if c.is_alphanumeric() || "-_/".contains(c) {
@@ -132,7 +132,7 @@ pub(super) fn stage(text: &str) -> String {
 }
 
 /// Quotes a string if YAML flow style requires it.
-pub(super) fn yaml(text: &str) -> String {
+pub(super) fn yaml_string(text: &str) -> String {
     let plain = |c: char| c.is_alphanumeric() || "_-./$ ".contains(c);
     let has_safe_start = text
         .chars()
@@ -158,7 +158,7 @@ mod tests {
     fn names_statement_by_verb_and_table() {
         let insert = parse("INSERT INTO parcels (id, state) VALUES ($1, 'packed')");
         assert_eq!(statement(&insert, &[]).unwrap(), "insert into parcels");
-        assert_eq!(head(&insert).unwrap(), "insert into parcels");
+        assert_eq!(verb_and_table(&insert).unwrap(), "insert into parcels");
         let select = parse("select id from outbox where not sent");
         assert_eq!(statement(&select, &[]).unwrap(), "from outbox");
         let another = parse("select id, at from outbox where sent");
@@ -181,15 +181,15 @@ mod tests {
 
     #[test]
     fn sanitizes_stage_names() {
-        assert_eq!(stage("POST /labels/{}/pages"), "POST /labels/pages");
-        assert_eq!(stage("insert into app.jobs"), "insert into app jobs");
+        assert_eq!(stage_name("POST /labels/{}/pages"), "POST /labels/pages");
+        assert_eq!(stage_name("insert into app.jobs"), "insert into app jobs");
     }
 
     #[test]
     fn quotes_ambiguous_yaml_strings() {
-        assert_eq!(yaml("insert into parcels"), "insert into parcels");
-        assert_eq!(yaml("insert into \"P\""), r#""insert into \"P\"""#);
-        assert_eq!(yaml("true"), r#""true""#);
-        assert_eq!(yaml("a: b"), r#""a: b""#);
+        assert_eq!(yaml_string("insert into parcels"), "insert into parcels");
+        assert_eq!(yaml_string("insert into \"P\""), r#""insert into \"P\"""#);
+        assert_eq!(yaml_string("true"), r#""true""#);
+        assert_eq!(yaml_string("a: b"), r#""a: b""#);
     }
 }

@@ -22,7 +22,7 @@ use crate::explore::Mark;
 /// The observations from one rehearsal without faults.
 pub struct ObservedRun {
     /// The message that each ID belongs to.
-    pub(super) known: KnownIds,
+    pub(super) known_ids: KnownIds,
     pub(super) calls: Vec<RecordedCall>,
     /// The messages that each receipt handle belongs to.
     receipts: BTreeMap<String, BTreeSet<MessageName>>,
@@ -59,12 +59,12 @@ pub(super) struct IdOccurrence {
 impl ObservedRun {
     pub(super) fn new(
         calls: Vec<RecordedCall>,
-        known: KnownIds,
+        known_ids: KnownIds,
         mark: Mark,
         reasons: Vec<String>,
     ) -> Self {
         let mut observed = Self {
-            known,
+            known_ids,
             calls,
             receipts: BTreeMap::new(),
             mark,
@@ -110,8 +110,8 @@ impl ObservedRun {
                 let Some(receipt) = message.get("ReceiptHandle").and_then(Value::as_str) else {
                     continue;
                 };
-                let owners = self.finds_in_message(message);
-                let owners = owners.into_iter().map(|find| find.message).collect();
+                let owners = self.ids_in_message(message);
+                let owners = owners.into_iter().map(|id_match| id_match.message).collect();
                 receipts.insert(receipt.to_owned(), owners);
             }
         }
@@ -119,24 +119,24 @@ impl ObservedRun {
     }
 
     /// Finds the known IDs in a queue message.
-    pub(super) fn finds_in_message(&self, message: &Value) -> Vec<IdMatch> {
+    pub(super) fn ids_in_message(&self, message: &Value) -> Vec<IdMatch> {
         let body = lookup::message_body(message).unwrap_or_default();
-        let mut finds = search::find(&self.known, &Root::Body, body.as_bytes());
+        let mut id_matches = search::find(&self.known_ids, &Root::Body, body.as_bytes());
         for (name, value) in lookup::attributes(message) {
             let root = Root::Named("attribute", name.to_owned());
-            finds.extend(search::find(&self.known, &root, &value));
+            id_matches.extend(search::find(&self.known_ids, &root, &value));
         }
-        finds
+        id_matches
     }
 
     /// Finds the known IDs in an HTTP request.
-    pub(super) fn finds_in_request(&self, request: &HttpRequest) -> Vec<IdMatch> {
-        let mut finds = search::find(&self.known, &Root::Body, &request.body);
+    pub(super) fn ids_in_request(&self, request: &HttpRequest) -> Vec<IdMatch> {
+        let mut id_matches = search::find(&self.known_ids, &Root::Body, &request.body);
         for (name, value) in request.headers.iter() {
             let root = Root::Named("header", name.clone());
-            finds.extend(search::find(&self.known, &root, value.as_bytes()));
+            id_matches.extend(search::find(&self.known_ids, &root, value.as_bytes()));
         }
-        finds
+        id_matches
     }
 
     /// Finds all known IDs in a call and its reply.
@@ -145,8 +145,8 @@ impl ObservedRun {
         let request = &recorded.call.request;
         if request.get::<SqsRequest>().is_some() {
             for message in sent(recorded).chain(delivered(recorded)) {
-                let finds = self.finds_in_message(message);
-                occurrences.extend(finds.into_iter().map(IdOccurrence::from));
+                let id_matches = self.ids_in_message(message);
+                occurrences.extend(id_matches.into_iter().map(IdOccurrence::from));
             }
             for receipt in receipts_of(recorded) {
                 for message in self.receipts.get(&receipt).into_iter().flatten() {
@@ -158,41 +158,41 @@ impl ObservedRun {
                 }
             }
         } else if let Some(request) = request.get::<HttpRequest>() {
-            let finds = self.finds_in_request(request);
-            occurrences.extend(finds.into_iter().map(IdOccurrence::from));
+            let id_matches = self.ids_in_request(request);
+            occurrences.extend(id_matches.into_iter().map(IdOccurrence::from));
             for (index, segment) in request.path.split('/').enumerate() {
                 let segment = decode(segment);
                 occurrences.extend(self.occurrence(IdLocation::Segment(index), &segment));
             }
         } else if let Some(request) = request.get::<PgRequest>() {
             for statement in &request.statements {
-                occurrences.extend(self.in_statement(statement));
+                occurrences.extend(self.ids_in_statement(statement));
             }
             // A commit belongs to all messages that its transaction touched.
             if recorded.durable {
                 for statement in request.transaction.in_order() {
-                    occurrences.extend(self.in_statement(statement));
+                    occurrences.extend(self.ids_in_statement(statement));
                 }
             }
         } else {
             let texts = request.inner().searchable_texts();
-            occurrences.extend(texts.iter().flat_map(|text| self.in_value(text)));
+            occurrences.extend(texts.iter().flat_map(|text| self.ids_in_value(text)));
         }
         occurrences
     }
 
-    fn in_value(&self, value: &[u8]) -> Vec<IdOccurrence> {
-        let finds = search::find(&self.known, &Root::Body, value).into_iter();
-        finds
-            .map(|find| IdOccurrence {
+    fn ids_in_value(&self, value: &[u8]) -> Vec<IdOccurrence> {
+        let id_matches = search::find(&self.known_ids, &Root::Body, value).into_iter();
+        id_matches
+            .map(|id_match| IdOccurrence {
                 location: IdLocation::Value,
-                message: find.message,
-                id: find.id,
+                message: id_match.message,
+                id: id_match.id,
             })
             .collect()
     }
 
-    pub(super) fn in_statement(&self, statement: &Statement) -> Vec<IdOccurrence> {
+    pub(super) fn ids_in_statement(&self, statement: &Statement) -> Vec<IdOccurrence> {
         let mut occurrences = Vec::new();
         for (index, bind) in statement.binds.iter().enumerate() {
             if let Bind::Text(text) = bind {
@@ -208,7 +208,7 @@ impl ObservedRun {
     }
 
     fn occurrence(&self, location: IdLocation, text: &str) -> Option<IdOccurrence> {
-        self.known.get(text).map(|message| IdOccurrence {
+        self.known_ids.get(text).map(|message| IdOccurrence {
             location,
             message: message.clone(),
             id: text.to_owned(),
@@ -232,11 +232,11 @@ impl ObservedRun {
 }
 
 impl From<IdMatch> for IdOccurrence {
-    fn from(find: IdMatch) -> Self {
+    fn from(id_match: IdMatch) -> Self {
         Self {
-            location: IdLocation::Selector(find.selector),
-            message: find.message,
-            id: find.id,
+            location: IdLocation::Selector(id_match.selector),
+            message: id_match.message,
+            id: id_match.id,
         }
     }
 }

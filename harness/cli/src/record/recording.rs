@@ -103,14 +103,14 @@ impl Recording {
     /// Extends the manifest with the observations of one round.
     pub fn learn(&mut self, manifest: &Manifest, runs: &[ObservedRun]) -> Step {
         self.rounds += 1;
-        if let Some(without) = self.without_terminal.take() {
-            return self.confirm_terminal(manifest, runs, without);
+        if let Some(without_terminal) = self.without_terminal.take() {
+            return self.confirm_terminal(manifest, runs, without_terminal);
         }
         let last_round = self.rounds >= MAX_ROUNDS;
         if !last_round {
             // Check in every round: on a slow machine, the first round may time out before some
             // calls are made.
-            let added = edits::put_correlation(&mut self.editor, manifest, runs);
+            let added = edits::add_correlation(&mut self.editor, manifest, runs);
             if !added.is_empty() {
                 self.added.extend(added);
                 return Step::Again;
@@ -123,7 +123,7 @@ impl Recording {
         }
         let before = self.editor.clone();
         let (added, added_terminal) =
-            edits::put_stages(&mut self.editor, manifest, runs, &Self::messages());
+            edits::add_stages(&mut self.editor, manifest, runs, &Self::messages());
         if added.is_empty() {
             return Step::Done;
         }
@@ -146,15 +146,15 @@ impl Recording {
         &mut self,
         manifest: &Manifest,
         runs: &[ObservedRun],
-        without: Editor,
+        without_terminal: Editor,
     ) -> Step {
         if runs.iter().all(|run| run.mark == Mark::Survived) {
             return Step::Done;
         }
-        self.editor = without;
+        self.editor = without_terminal;
         self.added
             .retain(|line| !line.starts_with("terminal") && !line.starts_with("totals"));
-        let added = edits::put_candidates(&mut self.editor, manifest, runs, &Self::messages());
+        let added = edits::add_stages_with_suggestion(&mut self.editor, manifest, runs, &Self::messages());
         self.added.extend(added);
         Step::Done
     }
@@ -185,7 +185,7 @@ pub fn record_round(
     interrupt: &Interrupt,
 ) -> Result<Option<Vec<ObservedRun>>, RehearsalError> {
     let config = |number: usize| TrialConfig {
-        title: RehearsalInfo {
+        info: RehearsalInfo {
             run: run.id.to_string(),
             scenario: "baseline".to_owned(),
             location: format!("recording {}", number + 1),
@@ -196,10 +196,10 @@ pub fn record_round(
         kinds: Recording::extra_messages(environment.manifest()),
         should_observe: Box::new(|_, _| false),
         faults: Vec::new(),
-        offset: SEQUENCE_OFFSETS[number],
+        sequence_offset: SEQUENCE_OFFSETS[number],
         directory: run.directory.join(format!("recording-{}", number + 1)),
         instances: Vec::new(),
-        recorded: true,
+        record_calls: true,
         idle_after: None,
     };
     let trials = rehearse_both(environment, [config(0), config(1)], interrupt)?;

@@ -11,7 +11,7 @@ use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_proxy::http;
 use rehearsal_proxy::http::HttpRequest;
 
-use super::names::yaml;
+use super::names::yaml_string;
 use super::observed::ObservedRun;
 
 /// Returns the missing routes of each stub, as YAML list items.
@@ -42,7 +42,7 @@ pub(super) fn missing(
                 let path = pattern(run, &request.path);
                 let method = request.method.to_ascii_uppercase();
                 let requests = requests.entry((method, path)).or_default();
-                requests.finds.extend(run.finds_in_request(request));
+                requests.id_matches.extend(run.ids_in_request(request));
                 requests.keys.push(idempotency_header(request));
             }
         }
@@ -60,7 +60,7 @@ pub(super) fn missing(
 /// The observed requests for one method and path pattern.
 #[derive(Default)]
 struct Requests {
-    finds: Vec<IdMatch>,
+    id_matches: Vec<IdMatch>,
     /// The name of each request's idempotency header, if it has one.
     keys: Vec<Option<String>>,
 }
@@ -70,7 +70,7 @@ struct Requests {
 fn pattern(run: &ObservedRun, path: &str) -> String {
     let segments = path.split('/').map(|segment| {
         let text = decode(segment);
-        match run.known.get(&text) {
+        match run.known_ids.get(&text) {
             Some(message) if text == message.as_str() => "{message}".to_owned(),
             Some(_) => "{job}".to_owned(),
             None => segment.to_owned(),
@@ -81,9 +81,9 @@ fn pattern(run: &ObservedRun, path: &str) -> String {
 
 fn route_yaml(method: &str, path: &str, requests: Requests) -> String {
     let mut parts = vec![format!("on: {}", request_yaml(method, path))];
-    let named = path.contains("{job}") || path.contains("{message}");
-    let reads = http::is_read_only(method);
-    if !reads {
+    let has_id_in_path = path.contains("{job}") || path.contains("{message}");
+    let is_read_only = http::is_read_only(method);
+    if !is_read_only {
         parts.push("write: true".to_owned());
         let all = requests
             .keys
@@ -91,10 +91,10 @@ fn route_yaml(method: &str, path: &str, requests: Requests) -> String {
             .cloned()
             .collect::<Option<Vec<String>>>();
         let key = all.and_then(|keys| keys.into_iter().next());
-        let job = search::rank(requests.finds)
+        let job = search::rank(requests.id_matches)
             .into_iter()
-            .find(|find| find.exact);
-        if let (false, Some(job)) = (named, job) {
+            .find(|id_match| id_match.exact);
+        if let (false, Some(job)) = (has_id_in_path, job) {
             parts.push(format!("job: {}", job.selector));
         }
         if let Some(header) = key {
@@ -121,5 +121,5 @@ fn idempotency_header(request: &HttpRequest) -> Option<String> {
 }
 
 fn request_yaml(method: &str, path: &str) -> String {
-    yaml(&format!("{method} {path}"))
+    yaml_string(&format!("{method} {path}"))
 }

@@ -32,38 +32,38 @@ pub(super) fn propose(
     runs: &[ObservedRun],
 ) -> Option<Proposal> {
     let protocol = manifest.dependencies.get(dependency)?.protocol;
-    match protocol.grammar().selector_target {
-        None => in_binds(dependency, runs),
-        Some(SelectorTarget::Request) => in_requests(manifest, dependency, runs),
-        Some(_) if protocol == sqs::SQS => in_messages(dependency, runs),
+    match protocol.syntax().selector_target {
+        None => propose_for_binds(dependency, runs),
+        Some(SelectorTarget::Request) => propose_for_requests(manifest, dependency, runs),
+        Some(_) if protocol == sqs::SQS => propose_for_messages(dependency, runs),
         Some(_) => {
-            let mut sightings = runs.iter().flat_map(|run| {
+            let mut occurrences = runs.iter().flat_map(|run| {
                 let calls = run.calls_to(dependency);
                 calls.flat_map(|recorded| run.occurrences(recorded))
             });
-            sightings.next().map(|sighting| Proposal {
+            occurrences.next().map(|occurrence| Proposal {
                 value: "any-value".to_owned(),
                 comment: format!(
                     "For example, {:?} identifies {}.",
-                    sighting.id, sighting.message
+                    occurrence.id, occurrence.message
                 ),
             })
         }
     }
 }
 
-fn in_messages(dependency: &DependencyName, runs: &[ObservedRun]) -> Option<Proposal> {
+fn propose_for_messages(dependency: &DependencyName, runs: &[ObservedRun]) -> Option<Proposal> {
     let mut payloads = Vec::new();
     for run in runs {
         for recorded in run.calls_to(dependency) {
             let messages = delivered(recorded).chain(sent(recorded));
-            payloads.extend(messages.map(|message| run.finds_in_message(message)));
+            payloads.extend(messages.map(|message| run.ids_in_message(message)));
         }
     }
     covering_selectors(payloads)
 }
 
-fn in_requests(
+fn propose_for_requests(
     manifest: &Manifest,
     dependency: &DependencyName,
     runs: &[ObservedRun],
@@ -75,22 +75,22 @@ fn in_requests(
             let Some(request) = recorded.call.request.get::<HttpRequest>() else {
                 continue;
             };
-            let mut finds = run.finds_in_request(request);
+            let mut id_matches = run.ids_in_request(request);
             for route in routes {
                 let Some(captures) = match_path(&route.path, &request.path) else {
                     continue;
                 };
-                finds.extend(["job", "message"].into_iter().filter_map(|name| {
+                id_matches.extend(["job", "message"].into_iter().filter_map(|name| {
                     let id = captures.get(name)?;
                     Some(IdMatch {
                         selector: format!("{{ path: {name} }}"),
                         id: id.to_owned(),
-                        message: run.known.get(id)?.clone(),
+                        message: run.known_ids.get(id)?.clone(),
                         exact: true,
                     })
                 }));
             }
-            payloads.push(finds);
+            payloads.push(id_matches);
         }
     }
     covering_selectors(payloads)
@@ -98,47 +98,47 @@ fn in_requests(
 
 /// Returns a small set of selectors that identifies a message in every payload that contains an ID.
 fn covering_selectors(mut payloads: Vec<Vec<IdMatch>>) -> Option<Proposal> {
-    payloads.retain(|finds| finds.iter().any(|find| find.exact));
+    payloads.retain(|id_matches| id_matches.iter().any(|id_match| id_match.exact));
     let mut selectors: Vec<IdMatch> = Vec::new();
     while !payloads.is_empty() {
         let best = best(payloads.iter().flatten())?;
-        payloads.retain(|finds| !finds.iter().any(|find| find.selector == best.selector));
+        payloads.retain(|id_matches| !id_matches.iter().any(|id_match| id_match.selector == best.selector));
         selectors.push(best);
     }
     let first = selectors.first()?;
-    let written: Vec<&str> = selectors
+    let entries: Vec<&str> = selectors
         .iter()
-        .map(|find| find.selector.as_str())
+        .map(|id_match| id_match.selector.as_str())
         .collect();
     Some(Proposal {
-        value: format!("[{}]", written.join(", ")),
+        value: format!("[{}]", entries.join(", ")),
         comment: format!("For example, {:?} identifies {}.", first.id, first.message),
     })
 }
 
 /// Returns the selector that identifies the most messages. Ties go to selectors that find an ID
 /// rather than a message name, and then to selectors that do not read a header.
-fn best<'f>(finds: impl Iterator<Item = &'f IdMatch>) -> Option<IdMatch> {
+fn best<'f>(id_matches: impl Iterator<Item = &'f IdMatch>) -> Option<IdMatch> {
     let mut selectors: BTreeMap<&str, (BTreeSet<&MessageName>, &IdMatch)> = BTreeMap::new();
-    for find in finds.filter(|find| find.exact) {
+    for id_match in id_matches.filter(|id_match| id_match.exact) {
         let selector = selectors
-            .entry(&find.selector)
-            .or_insert_with(|| (BTreeSet::new(), find));
-        selector.0.insert(&find.message);
+            .entry(&id_match.selector)
+            .or_insert_with(|| (BTreeSet::new(), id_match));
+        selector.0.insert(&id_match.message);
     }
-    let best = selectors.into_values().min_by_key(|(messages, find)| {
+    let best = selectors.into_values().min_by_key(|(messages, id_match)| {
         (
             std::cmp::Reverse(messages.len()),
-            find.id == find.message.as_str(),
-            find.selector.starts_with("{ header"),
-            std::cmp::Reverse(find.id.len()),
-            find.selector.len(),
+            id_match.id == id_match.message.as_str(),
+            id_match.selector.starts_with("{ header"),
+            std::cmp::Reverse(id_match.id.len()),
+            id_match.selector.len(),
         )
     });
-    best.map(|(_, find)| find.clone())
+    best.map(|(_, id_match)| id_match.clone())
 }
 
-fn in_binds(dependency: &DependencyName, runs: &[ObservedRun]) -> Option<Proposal> {
+fn propose_for_binds(dependency: &DependencyName, runs: &[ObservedRun]) -> Option<Proposal> {
     let mut statements: Vec<(&Statement, usize, String, MessageName)> = Vec::new();
     let mut literal = None;
     for run in runs {
@@ -147,12 +147,12 @@ fn in_binds(dependency: &DependencyName, runs: &[ObservedRun]) -> Option<Proposa
                 continue;
             };
             for statement in &request.statements {
-                for sighting in run.in_statement(statement) {
-                    match sighting.location {
+                for occurrence in run.ids_in_statement(statement) {
+                    match occurrence.location {
                         IdLocation::Bind(bind) => {
-                            statements.push((statement, bind, sighting.id, sighting.message));
+                            statements.push((statement, bind, occurrence.id, occurrence.message));
                         }
-                        _ => literal = Some((sighting.id, sighting.message)),
+                        _ => literal = Some((occurrence.id, occurrence.message)),
                     }
                 }
             }
@@ -202,7 +202,7 @@ fn list_binds(
         if any_id && !is_id(id, message) {
             continue;
         }
-        let others = names::others(statement, all.iter().copied());
+        let others = names::other_statements(statement, all.iter().copied());
         let Some(name) =
             names::statement(statement, &others).or_else(|| names::statement(statement, &[]))
         else {
@@ -211,12 +211,12 @@ fn list_binds(
         binds.entry((name, *bind)).or_default().insert(message);
     }
     let messages: BTreeSet<&MessageName> = binds.values().flatten().copied().collect();
-    let written: Vec<String> = binds
+    let entries: Vec<String> = binds
         .iter()
-        .filter(|(_, named)| named.len() == messages.len())
-        .map(|((name, bind), _)| format!("{{ statement: {}, bind: {bind} }}", names::yaml(name)))
+        .filter(|(_, matched)| matched.len() == messages.len())
+        .map(|((name, bind), _)| format!("{{ statement: {}, bind: {bind} }}", names::yaml_string(name)))
         .collect();
-    (!written.is_empty()).then(|| format!("[{}]", written.join(", ")))
+    (!entries.is_empty()).then(|| format!("[{}]", entries.join(", ")))
 }
 
 pub(super) fn all_statements<'s>(
@@ -236,7 +236,7 @@ pub(super) fn describe_uncorrelated(
     for run in runs {
         for recorded in run.calls_to(dependency) {
             let mut messages = delivered(recorded);
-            let unknown = messages.find(|message| run.finds_in_message(message).is_empty());
+            let unknown = messages.find(|message| run.ids_in_message(message).is_empty());
             if let Some(message) = unknown {
                 let body = rehearsal_manifest::lookup::message_body(message).unwrap_or_default();
                 let outline = search::describe_structure(&KnownIds::new(), body.as_bytes());

@@ -34,7 +34,7 @@ struct Candidate {
 /// The proposed manifest entries.
 #[derive(Default)]
 pub(super) struct Stages {
-    pub(super) names: Vec<Entry>,
+    pub(super) entries: Vec<Entry>,
     /// The terminal state and its stage.
     pub(super) terminal: Option<Entry>,
     /// Whether the terminal stage is reached only once, even if the system retries.
@@ -49,26 +49,26 @@ pub(super) fn propose(
     runs: &[ObservedRun],
     messages: &[MessageName],
 ) -> Stages {
-    let mut found: Vec<Candidate> = Vec::new();
+    let mut candidates: Vec<Candidate> = Vec::new();
     for role in manifest.processes.keys() {
-        found.extend(candidates_for_role(manifest, role, runs, messages));
+        candidates.extend(candidates_for_role(manifest, role, runs, messages));
     }
-    let names = unique_names(&found);
-    let stages = found.iter().zip(&names).map(|(one, name)| Entry {
-        key: names::yaml(name),
+    let names = unique_names(&candidates);
+    let stages = candidates.iter().zip(&names).map(|(one, name)| Entry {
+        key: names::yaml_string(name),
         value: format!("{{ process: {}, after: {} }}", one.role, one.call),
         comment: None,
     });
-    let terminal = last_effect(&found, runs, messages);
-    let terminal_name = terminal.map(|index| names::yaml(&names[index]));
+    let terminal = last_effect(&candidates, runs, messages);
+    let terminal_name = terminal.map(|index| names::yaml_string(&names[index]));
     let total = terminal.and_then(|index| {
-        found[index]
+        candidates[index]
             .inserts_into
             .as_ref()
             .map(|inserts_into| (index, inserts_into))
     });
     Stages {
-        names: stages.chain(checkpoint_stages(manifest, runs)).collect(),
+        entries: stages.chain(checkpoint_stages(manifest, runs)).collect(),
         is_reached_once: total.is_some(),
         terminal: terminal_name.map(|stage| Entry {
             key: "done".to_owned(),
@@ -76,8 +76,8 @@ pub(super) fn propose(
             comment: None,
         }),
         total: total.map(|(index, (dependency, table))| {
-            let query = names::yaml(&format!("select count(*) from {table}"));
-            let stage = names::yaml(&names[index]);
+            let query = names::yaml_string(&format!("select count(*) from {table}"));
+            let stage = names::yaml_string(&names[index]);
             Entry {
                 key: "done".to_owned(),
                 value: format!(
@@ -95,7 +95,7 @@ fn checkpoint_stages(manifest: &Manifest, runs: &[ObservedRun]) -> Vec<Entry> {
     let mut entries: Vec<Entry> = Vec::new();
     for role in manifest.processes.keys() {
         for stage in runs.iter().flat_map(|run| run.checkpoints(role)) {
-            let key = names::yaml(&stage);
+            let key = names::yaml_string(&stage);
             if !entries.iter().any(|entry| entry.key == key) {
                 entries.push(Entry {
                     value: format!("{{ process: {role}, checkpoint: {key} }}"),
@@ -114,31 +114,31 @@ fn candidates_for_role(
     runs: &[ObservedRun],
     messages: &[MessageName],
 ) -> Vec<Candidate> {
-    let own = |run: usize| {
+    let durable_calls = |run: usize| {
         let calls = runs[run].calls.iter();
         calls.filter(|recorded| {
             ObservedRun::role(recorded) == Some(role) && has_durable_effect(recorded)
         })
     };
-    let mut found: Vec<Candidate> = Vec::new();
-    for recorded in own(0) {
-        if found
+    let mut candidates: Vec<Candidate> = Vec::new();
+    for recorded in durable_calls(0) {
+        if candidates
             .iter()
             .any(|one| one.normalized == recorded.normalized)
         {
             continue;
         }
         let is_made_for_all = (0..runs.len()).all(|run| {
-            let same = own(run).filter(|other| other.normalized == recorded.normalized);
-            let named: BTreeSet<MessageName> =
+            let same = durable_calls(run).filter(|other| other.normalized == recorded.normalized);
+            let correlated: BTreeSet<MessageName> =
                 same.flat_map(|other| runs[run].messages(other)).collect();
-            messages.iter().all(|message| named.contains(message))
+            messages.iter().all(|message| correlated.contains(message))
         });
         if is_made_for_all {
-            found.extend(candidate_for_call(manifest, role, runs, recorded));
+            candidates.extend(candidate_for_call(manifest, role, runs, recorded));
         }
     }
-    found
+    candidates
 }
 
 /// Returns whether a call had a durable effect.
@@ -147,14 +147,14 @@ fn has_durable_effect(recorded: &RecordedCall) -> bool {
         return false;
     };
     if let (Some(request), Some(reply)) = (request.get::<SqsRequest>(), reply.get::<SqsReply>()) {
-        let moves = [
+        let queue_actions = [
             "SendMessage",
             "SendMessageBatch",
             "DeleteMessage",
             "DeleteMessageBatch",
         ];
         return reply.error.is_none()
-            && (moves.contains(&request.action.as_str()) || delivered(recorded).next().is_some());
+            && (queue_actions.contains(&request.action.as_str()) || delivered(recorded).next().is_some());
     }
     if let (Some(request), Some(reply)) = (request.get::<HttpRequest>(), reply.get::<HttpReply>()) {
         return (200..300).contains(&reply.status) && !http::is_read_only(&request.method);
@@ -171,11 +171,11 @@ fn candidate_for_call(
     let dependency = &recorded.call.dependency;
     // Skip calls between processes, because they do not go to a dependency.
     manifest.dependencies.get(dependency)?;
-    let found = |call: String, name: String, detail: Option<String>| Candidate {
+    let new_candidate = |call: String, name: String, detail: Option<String>| Candidate {
         role: role.clone(),
         normalized: recorded.normalized.clone(),
         call,
-        name: names::stage(&name),
+        name: names::stage_name(&name),
         detail,
         inserts_into: None,
         is_queue_call: false,
@@ -193,22 +193,22 @@ fn candidate_for_call(
             let call = format!("{{ dependency: {dependency}, action: {action}, queue: {queue} }}");
             Some(Candidate {
                 is_queue_call: true,
-                ..found(
+                ..new_candidate(
                     call,
                     name.to_owned(),
-                    Some(format!("{preposition} {}", names::stage(queue))),
+                    Some(format!("{preposition} {}", names::stage_name(queue))),
                 )
             })
         }
         Signature::Request { method, path } => {
             let path = as_pattern(manifest, dependency, path);
-            let request = names::yaml(&format!("{method} {path}"));
+            let request = names::yaml_string(&format!("{method} {path}"));
             let call = format!("{{ dependency: {dependency}, request: {request} }}");
             let fixed = path
                 .split('/')
                 .filter(|segment| !segment.starts_with(['{', '*']));
             let name = format!("{method} {}", fixed.collect::<Vec<_>>().join("/"));
-            Some(found(call, name, None))
+            Some(new_candidate(call, name, None))
         }
         Signature::Statements(_) | Signature::Commit(_) => {
             let statement = main_statement(runs, recorded)?;
@@ -216,17 +216,17 @@ fn candidate_for_call(
             let text = names::statement(statement, &others)?;
             let call = format!(
                 "{{ dependency: {dependency}, transaction: {} }}",
-                names::yaml(&text)
+                names::yaml_string(&text)
             );
             // An upsert can be repeated without adding a row.
             let is_upsert = statement.sql.find(&"do update".into()).is_some();
             let table = names::inserted_table(statement).filter(|_| !is_upsert);
             Some(Candidate {
                 inserts_into: table.map(|table| (dependency.clone(), table)),
-                ..found(
+                ..new_candidate(
                     call,
-                    names::head(statement)?,
-                    Some(names::stage(&text.to_lowercase())),
+                    names::verb_and_table(statement)?,
+                    Some(names::stage_name(&text.to_lowercase())),
                 )
             })
         }
@@ -241,7 +241,7 @@ fn candidate_for_call(
                 format!(", key: {key}")
             });
             let call = format!("{{ dependency: {dependency}, command: {name}{key_field} }}");
-            Some(found(call, command.clone(), None))
+            Some(new_candidate(call, command.clone(), None))
         }
     }
 }
@@ -259,7 +259,7 @@ fn main_statement<'s>(runs: &[ObservedRun], recorded: &'s RecordedCall) -> Optio
     let reply = recorded.reply.as_deref()?.get::<PgReply>()?;
     let has_id = |statement: &&Statement| {
         runs.iter()
-            .any(|run| !run.in_statement(statement).is_empty())
+            .any(|run| !run.ids_in_statement(statement).is_empty())
     };
     let wrote = || {
         reply
@@ -280,16 +280,16 @@ fn others<'s>(runs: &'s [ObservedRun], role: &RoleName, own: &Statement) -> Vec<
     let calls = runs.iter().flat_map(|run| &run.calls);
     let calls = calls.filter(|recorded| ObservedRun::role(recorded) == Some(role));
     let requests = calls.filter_map(|recorded| recorded.call.request.get::<PgRequest>());
-    names::others(own, requests.flat_map(|request| &request.statements))
+    names::other_statements(own, requests.flat_map(|request| &request.statements))
 }
 
 /// Returns a unique name for each stage, adding detail only when necessary.
-fn unique_names(found: &[Candidate]) -> Vec<String> {
-    let plain: Vec<String> = found.iter().map(|one| one.name.clone()).collect();
+fn unique_names(candidates: &[Candidate]) -> Vec<String> {
+    let plain: Vec<String> = candidates.iter().map(|one| one.name.clone()).collect();
     let is_unique = |names: &[String], index: usize| {
         names.iter().filter(|name| **name == names[index]).count() == 1
     };
-    let detailed: Vec<String> = found
+    let detailed: Vec<String> = candidates
         .iter()
         .enumerate()
         .map(|(index, one)| match &one.detail {
@@ -299,7 +299,7 @@ fn unique_names(found: &[Candidate]) -> Vec<String> {
             None => one.name.clone(),
         })
         .collect();
-    let by_role: Vec<String> = found
+    let by_role: Vec<String> = candidates
         .iter()
         .enumerate()
         .map(|(index, one)| {
@@ -329,7 +329,7 @@ fn unique_names(found: &[Candidate]) -> Vec<String> {
 /// if there is one. If a queue is involved, only calls by the process that deleted the last queue
 /// message are considered.
 fn last_effect(
-    found: &[Candidate],
+    candidates: &[Candidate],
     runs: &[ObservedRun],
     messages: &[MessageName],
 ) -> Option<usize> {
@@ -338,7 +338,7 @@ fn last_effect(
         for message in messages {
             let mut hits = Vec::new();
             for recorded in &run.calls {
-                let position = found.iter().position(|one| {
+                let position = candidates.iter().position(|one| {
                     ObservedRun::role(recorded) == Some(&one.role)
                         && recorded.normalized == one.normalized
                 });
@@ -350,18 +350,18 @@ fn last_effect(
                 }
             }
             let last_delete = hits.iter().rev().find(|index| {
-                let one = &found[**index];
+                let one = &candidates[**index];
                 one.is_queue_call && one.name == "deleted"
             });
-            let role = last_delete.map(|index| &found[*index].role);
-            let own = hits.iter().rev().find(|index| {
-                let one = &found[**index];
+            let role = last_delete.map(|index| &candidates[*index].role);
+            let last = hits.iter().rev().find(|index| {
+                let one = &candidates[**index];
                 !one.is_queue_call && role.is_none_or(|role| one.role == *role)
             })?;
-            if terminal.is_some_and(|terminal| terminal != *own) {
+            if terminal.is_some_and(|terminal| terminal != *last) {
                 return None;
             }
-            terminal = Some(*own);
+            terminal = Some(*last);
         }
     }
     terminal

@@ -45,8 +45,8 @@ pub(super) fn consumers(
             .queues()
             .any(|(owner, name)| owner == dependency && name == queue);
         if known {
-            let own = consumers.entry(role.clone()).or_default();
-            own.insert(format!("{dependency}/{queue}"));
+            let role_queues = consumers.entry(role.clone()).or_default();
+            role_queues.insert(format!("{dependency}/{queue}"));
         }
     }
     consumers
@@ -95,8 +95,8 @@ fn redis_consumers(
                     .iter()
                     .any(|key| key.as_ref() == queue.key().as_bytes())
                 {
-                    let own = consumers.entry(role.clone()).or_default();
-                    own.insert(format!("{dependency}/{name}"));
+                    let role_queues = consumers.entry(role.clone()).or_default();
+                    role_queues.insert(format!("{dependency}/{name}"));
                 }
             }
         }
@@ -128,7 +128,7 @@ fn is_pop(command: &str) -> bool {
 pub(super) fn polls(manifest: &Manifest, runs: &[ObservedRun]) -> Vec<String> {
     let mut polls = Vec::new();
     let redis_consumers = redis_consumers(manifest, runs);
-    let receiving = |role: &RoleName| {
+    let is_receiver = |role: &RoleName| {
         let is_consumer = redis_consumers.contains_key(role)
             || manifest
                 .processes
@@ -141,18 +141,18 @@ pub(super) fn polls(manifest: &Manifest, runs: &[ObservedRun]) -> Vec<String> {
         })
     };
     // Skip consumers, because their receive calls already show when they are idle.
-    for role in manifest.processes.keys().filter(|role| !receiving(role)) {
+    for role in manifest.processes.keys().filter(|role| !is_receiver(role)) {
         let Some((dependency, statement)) = polling_query(role, runs) else {
             continue;
         };
         let all = all_statements(runs, &dependency);
-        let others = names::others(statement, all);
+        let others = names::other_statements(statement, all);
         let name =
             names::statement(statement, &others).or_else(|| names::statement(statement, &[]));
         if let Some(name) = name {
             polls.push(format!(
                 "{{ process: {role}, dependency: {dependency}, statement: {} }}",
-                names::yaml(&name)
+                names::yaml_string(&name)
             ));
         }
     }
@@ -179,8 +179,8 @@ fn polling_query<'s>(
             let anonymous = run.messages(recorded).is_empty() && !recorded.durable;
             for statement in request.statements.iter().filter(|_| anonymous) {
                 let text = statement.sql.original();
-                let reads = text.trim_start().get(..6);
-                if reads.is_some_and(|verb| verb.eq_ignore_ascii_case("select")) {
+                let first_word = text.trim_start().get(..6);
+                if first_word.is_some_and(|verb| verb.eq_ignore_ascii_case("select")) {
                     let key = (&recorded.call.dependency, text);
                     counts.entry(key).or_insert((0, statement)).0 += 1;
                 }

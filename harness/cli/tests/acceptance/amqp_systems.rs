@@ -4,10 +4,10 @@ use serde_json::json;
 
 use crate::foreign::run;
 use crate::needs;
-use crate::python::Programs;
+use crate::python::PythonFixture;
 use crate::summary::assert_evidence;
 
-const AMQP: Programs = Programs {
+const AMQP: PythonFixture = PythonFixture {
     directory: "amqp",
     imports: "import pika",
 };

@@ -8,7 +8,7 @@ use std::process::Command;
 use serde_json::json;
 
 use crate::needs;
-use crate::python::{copy, output_text};
+use crate::python::{copy_dir, output_text};
 use crate::summary::counts;
 
 const FEATURE: &str = "Feature: five messages
@@ -46,7 +46,7 @@ fn manifest_from_compose_file_passes() {
         }
     }
     let project = tempfile::tempdir().unwrap();
-    copy(&crate_root.join("tests/compose"), project.path());
+    copy_dir(&crate_root.join("tests/compose"), project.path());
     let before = fs::read_to_string(project.path().join("compose.yaml")).unwrap();
     let rehearse = |arguments: &[&str]| {
         let output = Command::new(env!("CARGO_BIN_EXE_rehearse"))

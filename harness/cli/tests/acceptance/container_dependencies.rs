@@ -14,9 +14,9 @@ use crate::summary::counts;
 /// Creates a project like the repository, but with its dependencies in containers. The manifest has
 /// no build step, because the project is outside the Cargo workspace.
 fn containerized_project(root: &Path) -> tempfile::TempDir {
-    let copy = tempfile::tempdir().unwrap();
+    let project = tempfile::tempdir().unwrap();
     for name in ["features", "target"] {
-        symlink(root.join(name), copy.path().join(name)).unwrap();
+        symlink(root.join(name), project.path().join(name)).unwrap();
     }
     let manifest = std::fs::read_to_string(root.join("rehearsal.yaml")).unwrap();
     let build = "build:\n  - cargo build --quiet --bin document-service\n";
@@ -25,8 +25,8 @@ fn containerized_project(root: &Path) -> tempfile::TempDir {
     let manifest = manifest
         .replace(build, "")
         .replace("provide: embedded", "provide: container");
-    std::fs::write(copy.path().join("rehearsal.yaml"), manifest).unwrap();
-    copy
+    std::fs::write(project.path().join("rehearsal.yaml"), manifest).unwrap();
+    project
 }
 
 #[test]

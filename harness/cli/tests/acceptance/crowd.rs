@@ -6,9 +6,9 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::python::{Programs, copy, output_text};
+use crate::python::{PythonFixture, copy_dir, output_text};
 
-const CROWD: Programs = Programs {
+const CROWD: PythonFixture = PythonFixture {
     directory: "crowd",
     imports: "",
 };
@@ -16,7 +16,7 @@ const CROWD: Programs = Programs {
 #[test]
 fn serves_many_connections_with_default_file_limit() {
     let root = TempDir::new().unwrap();
-    copy(&CROWD.source(), root.path());
+    copy_dir(&CROWD.source(), root.path());
     if let Ok(size) = std::env::var("CROWD") {
         let manifest = root.path().join("rehearsal.yaml");
         let text = fs::read_to_string(&manifest).unwrap();

@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::mentions::mentions;
-use crate::python::{Programs, copy, output_text};
+use crate::python::{PythonFixture, copy_dir, output_text};
 use crate::summary::has_evidence;
 
-const DESK: Programs = Programs {
+const DESK: PythonFixture = PythonFixture {
     directory: "python_system",
     imports: "import boto3, psycopg",
 };
@@ -75,7 +75,7 @@ const INVOICE_OBSERVATION: &str = "observations:\n  invoice: { dependency: db, q
 fn run(forms: &[&str], confirmation: Confirmation) -> Option<(Value, String)> {
     let path = DESK.path()?;
     let root = TempDir::new().unwrap();
-    copy(&DESK.source(), root.path());
+    copy_dir(&DESK.source(), root.path());
     let forms_py = DESK.source().with_file_name("desk_forms").join("forms.py");
     fs::copy(forms_py, root.path().join("desk/forms.py")).unwrap();
     let change = |file: &str, changes: &[(&str, &str)]| {

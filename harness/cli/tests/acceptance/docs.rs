@@ -25,10 +25,10 @@ use std::process::Command;
 use regex::Regex;
 use tempfile::TempDir;
 
-use crate::python::Programs;
+use crate::python::PythonFixture;
 
 /// The pages need the same packages as this fixture, so they share its virtual environment.
-const PACKAGES: Programs = Programs {
+const PACKAGES: PythonFixture = PythonFixture {
     directory: "python_system",
     imports: "import boto3, psycopg",
 };

@@ -46,16 +46,16 @@ impl Fixture {
     async fn shell(
         &self,
         placement: &Arc<dyn Placement>,
-        room: &ContainerSettings,
+        settings: &ContainerSettings,
         script: &str,
     ) -> Child {
-        let start = shell(script, self.directory.path());
-        with_timeout(placement.start(start, room)).await.unwrap()
+        let spec = shell(script, self.directory.path());
+        with_timeout(placement.start(spec, settings)).await.unwrap()
     }
 
     /// Starts this test executable in a container, where it runs [`helper_process`].
     async fn start_helper(&self, placement: &Arc<dyn Placement>, command: &str) -> Child {
-        let start = ProcessSpec {
+        let spec = ProcessSpec {
             program: std::env::current_exe().unwrap(),
             arguments: [
                 "--exact",
@@ -68,7 +68,7 @@ impl Fixture {
             environment: Variables::from([("HELPER_COMMAND".into(), command.into())]),
             ..shell("", self.directory.path())
         };
-        with_timeout(placement.start(start, &ContainerSettings::default()))
+        with_timeout(placement.start(spec, &ContainerSettings::default()))
             .await
             .unwrap()
     }
@@ -222,16 +222,16 @@ async fn kills_process_over_memory_limit() {
         return;
     };
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
-    let room = ContainerSettings {
+    let settings = ContainerSettings {
         cpus: Some(0.5),
         ..ContainerSettings::default()
     };
     let script = "text=x; while :; do text=$text$text; done";
-    let start = ProcessSpec {
+    let spec = ProcessSpec {
         memory: Some(16 << 20),
         ..shell(script, fixture.directory.path())
     };
-    let child = with_timeout(placement.start(start, &room)).await.unwrap();
+    let child = with_timeout(placement.start(spec, &settings)).await.unwrap();
     let outcome = with_timeout(child.exited()).await;
     assert!(
         outcome.is_signal(Signal::SIGKILL),

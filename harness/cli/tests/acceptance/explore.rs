@@ -10,10 +10,10 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::mentions::{assert_mentions, mentions};
-use crate::python::{Programs, copy, output_text};
+use crate::python::{PythonFixture, copy_dir, output_text};
 use crate::summary::{confirmed_counterexamples, has_full_coverage, latest_report, outcomes};
 
-const SYSTEMS: Programs = Programs {
+const SYSTEMS: PythonFixture = PythonFixture {
     directory: "explore",
     imports: "import psycopg",
 };
@@ -29,7 +29,7 @@ impl System {
     fn new(fixture: &str, variant: &str) -> Option<Self> {
         let path = SYSTEMS.path()?;
         let root = TempDir::new().unwrap();
-        copy(&SYSTEMS.source().join(fixture), &root.path().join("system"));
+        copy_dir(&SYSTEMS.source().join(fixture), &root.path().join("system"));
         let kit = SYSTEMS.source().join("kit.py");
         fs::copy(kit, root.path().join("kit.py")).unwrap();
         let manifest = root.path().join("system/rehearsal.yaml");

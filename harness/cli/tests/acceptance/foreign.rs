@@ -11,10 +11,10 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::python::{Programs, copy, output_text};
+use crate::python::{PythonFixture, copy_dir, output_text};
 use crate::summary::{assert_evidence, has_evidence};
 
-const FOREIGN: Programs = Programs {
+const FOREIGN: PythonFixture = PythonFixture {
     directory: "foreign",
     imports: "import asyncpg, boto3, psycopg, celery",
 };
@@ -167,7 +167,7 @@ fn celery_envelope_requires_decoding() {
 }
 
 /// Asserts that `cases` lists exactly the fixtures of `programs`.
-pub(crate) fn assert_all_fixtures_listed(programs: &Programs, cases: &[&str]) {
+pub(crate) fn assert_all_fixtures_listed(programs: &PythonFixture, cases: &[&str]) {
     let tests: BTreeSet<String> = cases.iter().map(|case| (*case).to_owned()).collect();
     let entries = fs::read_dir(programs.source()).unwrap();
     let fixtures = entries
@@ -180,13 +180,13 @@ pub(crate) fn assert_all_fixtures_listed(programs: &Programs, cases: &[&str]) {
 /// Runs a fixture after applying the replacements to its manifest. Returns the scenarios from
 /// `summary.json`, or `None` if the test is skipped.
 pub(crate) fn run(
-    programs: &Programs,
+    programs: &PythonFixture,
     case: &str,
     replacements: &[(&str, &str)],
 ) -> Option<Vec<Value>> {
     let path = programs.path()?;
     let root = TempDir::new().unwrap();
-    copy(&programs.source().join(case), root.path());
+    copy_dir(&programs.source().join(case), root.path());
     for shared in ["base.py", "content.txt"] {
         let source = programs.source().join(shared);
         if source.exists() {
@@ -215,7 +215,7 @@ pub(crate) fn run(
     Some(scenarios)
 }
 
-pub(crate) fn assert_expected_verdicts(programs: &Programs, case: &str) {
+pub(crate) fn assert_expected_verdicts(programs: &PythonFixture, case: &str) {
     let Some(scenarios) = run(programs, case, &[]) else {
         return;
     };

@@ -9,9 +9,9 @@ use std::process::Command;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::python::{Programs, copy, output_text};
+use crate::python::{PythonFixture, copy_dir, output_text};
 
-const HOW_TO: Programs = Programs {
+const HOW_TO: PythonFixture = PythonFixture {
     directory: "how_to",
     imports: "import boto3, psycopg",
 };
@@ -59,7 +59,7 @@ fn assert_passes(subject: &str) {
     let all = documented_manifests();
     let (_, manifest) = all.iter().find(|(name, _)| name == subject).unwrap();
     let root = TempDir::new().unwrap();
-    copy(&HOW_TO.source().join(subject), root.path());
+    copy_dir(&HOW_TO.source().join(subject), root.path());
     let common = HOW_TO.source().join("common.py");
     fs::copy(common, root.path().join("common.py")).unwrap();
     fs::write(root.path().join("rehearsal.yaml"), manifest).unwrap();

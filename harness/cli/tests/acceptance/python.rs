@@ -9,16 +9,16 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use crate::needs::Need;
+use crate::needs::Requirement;
 
 /// A directory of Python programs under `tests/`, with its own `requirements.txt`.
-pub(crate) struct Programs {
+pub(crate) struct PythonFixture {
     pub(crate) directory: &'static str,
     /// A Python statement that succeeds only if the packages are installed.
     pub(crate) imports: &'static str,
 }
 
-impl Programs {
+impl PythonFixture {
     pub(crate) fn source(&self) -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("tests")
@@ -28,7 +28,7 @@ impl Programs {
     /// Returns a `PATH` whose `python3` has the packages, or `None` if they cannot be installed.
     pub(crate) fn path(&self) -> Option<OsString> {
         let missing =
-            |reason| Need::Packages.report_missing(format!("{}: {reason}", self.directory));
+            |reason| Requirement::Packages.report_missing(format!("{}: {reason}", self.directory));
         self.install_packages().map_err(missing).ok()
     }
 
@@ -78,14 +78,14 @@ impl Programs {
 }
 
 /// Copies a directory recursively, except for `__pycache__`.
-pub(crate) fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
         let target = to.join(entry.file_name());
         if entry.path().is_dir() {
             if entry.file_name() != "__pycache__" {
-                copy(&entry.path(), &target);
+                copy_dir(&entry.path(), &target);
             }
         } else {
             fs::copy(entry.path(), target).unwrap();

@@ -12,12 +12,12 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::mentions::{assert_mentions, mentions};
-use crate::python::{Programs, copy, output_text};
+use crate::python::{PythonFixture, copy_dir, output_text};
 use crate::summary::{
     assert_evidence, confirmed_counterexamples, counts, has_full_coverage, latest_json, outcomes,
 };
 
-const DESK: Programs = Programs {
+const DESK: PythonFixture = PythonFixture {
     directory: "python_system",
     imports: "import boto3, psycopg",
 };
@@ -33,7 +33,7 @@ impl Desk {
     fn new() -> Option<Self> {
         let path = DESK.path()?;
         let root = TempDir::new().unwrap();
-        copy(&DESK.source(), root.path());
+        copy_dir(&DESK.source(), root.path());
         Some(Self { root, path })
     }
 

@@ -8,10 +8,10 @@ use std::process::{Command, Output};
 use tempfile::TempDir;
 
 use crate::mentions::assert_mentions;
-use crate::python::{Programs, copy, output_text};
+use crate::python::{PythonFixture, copy_dir, output_text};
 use crate::summary::has_full_coverage;
 
-const SYSTEMS: Programs = Programs {
+const SYSTEMS: PythonFixture = PythonFixture {
     directory: "explore",
     imports: "import psycopg",
 };
@@ -45,7 +45,7 @@ impl System {
     fn new(fixture: &str) -> Option<Self> {
         let path = SYSTEMS.path()?;
         let root = TempDir::new().unwrap();
-        copy(&SYSTEMS.source().join(fixture), &root.path().join("system"));
+        copy_dir(&SYSTEMS.source().join(fixture), &root.path().join("system"));
         fs::copy(SYSTEMS.source().join("kit.py"), root.path().join("kit.py")).unwrap();
         Some(Self { root, path })
     }

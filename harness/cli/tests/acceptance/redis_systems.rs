@@ -2,9 +2,9 @@
 //! each fixture's `expected.json`.
 
 use crate::foreign::{assert_all_fixtures_listed, assert_expected_verdicts, run};
-use crate::python::Programs;
+use crate::python::PythonFixture;
 
-pub(crate) const REDIS: Programs = Programs {
+pub(crate) const REDIS: PythonFixture = PythonFixture {
     directory: "redis",
     imports: "import redis",
 };

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::gherkin_toy::command::Sandbox;
 use crate::mentions::assert_mentions;
-use crate::python::Programs;
+use crate::python::PythonFixture;
 
 const FEATURE: &str = "\
 Feature: Delivery
@@ -166,7 +166,7 @@ fn writes_github_annotations_and_step_summary() {
 fn official_library_parses_cucumber_messages() {
     let sandbox = sandbox();
     sandbox.run(&["DIR/features", "--report", "messages=DIR/messages.ndjson"]);
-    let programs = Programs {
+    let programs = PythonFixture {
         directory: "messages",
         imports: "import cucumber_messages",
     };

@@ -17,9 +17,9 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::needs;
-use crate::python::{Programs, copy, output_text};
+use crate::python::{PythonFixture, copy_dir, output_text};
 
-const FIXTURES: Programs = Programs {
+const FIXTURES: PythonFixture = PythonFixture {
     directory: "security",
     imports: "import pika, psycopg, redis",
 };
@@ -50,7 +50,7 @@ impl Drop for Image {
 impl Project {
     fn new(fixture: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        copy(&FIXTURES.source().join(fixture), directory.path());
+        copy_dir(&FIXTURES.source().join(fixture), directory.path());
         Self(directory)
     }
 

@@ -2,9 +2,9 @@
 //! verdicts with each fixture's `expected.json`.
 
 use crate::foreign::{assert_all_fixtures_listed, assert_expected_verdicts};
-use crate::python::Programs;
+use crate::python::PythonFixture;
 
-const TABLES: Programs = Programs {
+const TABLES: PythonFixture = PythonFixture {
     directory: "tables",
     imports: "import psycopg, asyncpg",
 };

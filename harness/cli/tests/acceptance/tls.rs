@@ -11,12 +11,12 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::mentions::assert_mentions;
-use crate::needs::{self, Need};
+use crate::needs::{self, Requirement};
 use crate::postgres_server as server;
-use crate::python::{Programs, copy, output_text};
+use crate::python::{PythonFixture, copy_dir, output_text};
 use crate::summary::counts;
 
-const TLS: Programs = Programs {
+const TLS: PythonFixture = PythonFixture {
     directory: "tls",
     imports: "import asyncpg, boto3, psycopg, redis",
 };
@@ -39,7 +39,7 @@ impl Project {
     fn new() -> Option<Self> {
         let path = TLS.path()?;
         let root = TempDir::new().unwrap();
-        copy(&TLS.source(), root.path());
+        copy_dir(&TLS.source(), root.path());
         Some(Self {
             root,
             path,
@@ -50,7 +50,7 @@ impl Project {
 
     fn with_servers() -> Option<Self> {
         let Some(postgres) = server::find() else {
-            Need::Postgres.report_missing("no server is installed");
+            Requirement::Postgres.report_missing("no server is installed");
             return None;
         };
         let mut project = Self::new()?;

@@ -57,14 +57,14 @@ pub(crate) fn scenario(steps: &str) -> String {
 /// `data` lists the locations and suggestions that the diagnostics must contain.
 fn assert_rejected(name: &str, steps: &str, data: &[&str]) {
     let feature = scenario(steps);
-    let [check_stderr, run] = [&["check"][..], &[]].map(|command| {
+    let [check_stderr, run_stderr] = [&["check"][..], &[]].map(|command| {
         let (output, started) = rehearse(command, &feature);
         let stderr = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(2), "{stderr}");
         assert!(!started, "no run should have started");
         stderr
     });
-    assert_eq!(check_stderr, run);
+    assert_eq!(check_stderr, run_stderr);
     assert_mentions(&check_stderr, data);
     assert_wording(&format!("check_{name}"), &check_stderr);
 }

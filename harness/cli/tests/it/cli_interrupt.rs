@@ -60,7 +60,7 @@ fn toy_process() {
         file: Some(Path::new(&directory).join("events.log")),
         ..EventLog::default()
     };
-    let mut terminal = Console::from_process().unwrap();
+    let mut console = Console::from_process().unwrap();
     let arguments = [
         "rehearse",
         &format!("{directory}/a.feature"),
@@ -70,7 +70,7 @@ fn toy_process() {
     let exit = cli::main(
         &NoTimeouts(Arc::new(log)),
         arguments.map(Into::into),
-        &mut terminal,
+        &mut console,
     );
     std::process::exit(exit.code().into());
 }

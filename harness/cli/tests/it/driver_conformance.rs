@@ -127,16 +127,16 @@ async fn memory(fixture: Fixture) {
              while [ $left -gt 0 ]; do text=$text$text; left=$((left - 1)); done; exit 7"
         )
     };
-    for (name, doublings, dies) in [("modest-1#1", 16, false), ("greedy-1#1", 27, true)] {
-        let start = ProcessSpec {
+    for (name, doublings, should_die) in [("modest-1#1", 16, false), ("greedy-1#1", 27, true)] {
+        let spec = ProcessSpec {
             memory: Some(32 << 20),
             ..fixture.shell(name, &script(doublings))
         };
-        let child = with_timeout(placement.start(start, &ContainerSettings::default()))
+        let child = with_timeout(placement.start(spec, &ContainerSettings::default()))
             .await
             .unwrap();
         let outcome = with_timeout(child.exited()).await;
-        assert_eq!(outcome != ExitOutcome::Code(7), dies, "{name} {outcome}");
+        assert_eq!(outcome != ExitOutcome::Code(7), should_die, "{name} {outcome}");
     }
     let child = fixture.start(&placement, "free-1#1", &script(26)).await;
     assert_eq!(with_timeout(child.exited()).await, ExitOutcome::Code(7));
@@ -190,9 +190,9 @@ async fn kills(fixture: Fixture) {
 /// Orphaned descendants are dead by the time the exit is reported.
 async fn descendants(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
-    let kind = fixture.kind.name.len();
-    let length = format!("98765.{}{kind}", std::process::id());
-    let script = format!("(sleep {length} &); echo started; sleep 1000");
+    let suffix = fixture.kind.name.len();
+    let seconds = format!("98765.{}{suffix}", std::process::id());
+    let script = format!("(sleep {seconds} &); echo started; sleep 1000");
     let child = fixture.start(&placement, "probe-1#1", &script).await;
     with_timeout(child.logs().line_containing("started"))
         .await
@@ -202,7 +202,7 @@ async fn descendants(fixture: Fixture) {
             .into_iter()
             .filter(|(_, stat)| !stat.is_dead())
             .filter_map(|(pid, _)| std::fs::read(format!("/proc/{pid}/cmdline")).ok())
-            .any(|line| line == format!("sleep\0{length}\0").as_bytes())
+            .any(|line| line == format!("sleep\0{seconds}\0").as_bytes())
     };
     with_timeout(async {
         while !alive() {
@@ -270,15 +270,15 @@ async fn restarts(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
     let log = Logs::combined(fixture.path().join("all.log"));
     for number in 1..=3 {
-        let mut start = fixture.shell(
+        let mut spec = fixture.shell(
             &format!("probe-1#{number}"),
             "echo up $NUMBER; exec sleep 1000",
         );
-        start
+        spec
             .environment
             .insert("NUMBER".into(), number.to_string().into());
-        start.logs = log.clone();
-        let child = with_timeout(placement.start(start, &ContainerSettings::default()))
+        spec.logs = log.clone();
+        let child = with_timeout(placement.start(spec, &ContainerSettings::default()))
             .await
             .unwrap();
         let expected = format!("up {number}");
@@ -302,9 +302,9 @@ async fn restarts(fixture: Fixture) {
 async fn failed_starts(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
     for program in ["target/debug/no-such-worker", "no-such-worker"] {
-        let mut start = fixture.shell("probe-1#1", "");
-        start.program = program.into();
-        let error = with_timeout(placement.start(start, &ContainerSettings::default()))
+        let mut spec = fixture.shell("probe-1#1", "");
+        spec.program = program.into();
+        let error = with_timeout(placement.start(spec, &ContainerSettings::default()))
             .await
             .unwrap_err();
         assert!(
@@ -340,11 +340,11 @@ async fn environments(fixture: Fixture) {
     let placement = with_timeout(fixture.driver.placement()).await.unwrap();
     let script =
         "echo listen=$LISTEN run=$REHEARSE_RUN_ID proxy=$HTTP_PROXY$http_proxy cargo=$CARGO";
-    let mut start = fixture.shell("probe-1#1", script);
-    start
+    let mut spec = fixture.shell("probe-1#1", script);
+    spec
         .environment
         .insert("LISTEN".into(), "127.0.0.1:1".into());
-    let child = with_timeout(placement.start(start, &ContainerSettings::default()))
+    let child = with_timeout(placement.start(spec, &ContainerSettings::default()))
         .await
         .unwrap();
     with_timeout(child.exited()).await;
@@ -423,20 +423,20 @@ async fn children(fixture: Fixture) {
     let (_parent_connection, parent_address) = with_timeout(listener.accept()).await.unwrap();
     let (_first, first_address) = with_timeout(listener.accept()).await.unwrap();
     let (_second, second_address) = with_timeout(listener.accept()).await.unwrap();
-    let holding = |from| Descendant::find_by_connection(&parent, (from, to));
+    let find_owner = |from| Descendant::find_by_connection(&parent, (from, to));
     assert_eq!(
-        holding(parent_address).unwrap_err(),
+        find_owner(parent_address).unwrap_err(),
         DescendantError::Parent
     );
-    let first = holding(first_address).unwrap();
+    let first = find_owner(first_address).unwrap();
     assert_eq!(first.connections, [(first_address, to)].into());
     first.kill().unwrap();
     assert!(procfs::stat(first.pid).is_none_or(|stat| stat.is_dead()));
     assert_eq!(
-        holding(first_address).unwrap_err(),
+        find_owner(first_address).unwrap_err(),
         DescendantError::NotFound
     );
-    assert_ne!(holding(second_address).unwrap().pid, first.pid);
+    assert_ne!(find_owner(second_address).unwrap().pid, first.pid);
     assert_eq!(parent.state(), ProcessState::Running);
     with_timeout(parent.kill()).await;
     drop(placement);
@@ -451,9 +451,9 @@ impl Fixture {
         name: &str,
         command: &[&str],
     ) -> Child {
-        let mut start = self.shell(name, "");
-        start.program = std::env::current_exe().unwrap();
-        start.arguments = [
+        let mut spec = self.shell(name, "");
+        spec.program = std::env::current_exe().unwrap();
+        spec.arguments = [
             "--exact",
             "driver_conformance::helper::helper_process",
             "--ignored",
@@ -461,10 +461,10 @@ impl Fixture {
         ]
         .map(Into::into)
         .to_vec();
-        start
+        spec
             .environment
             .insert("HELPER_COMMAND".into(), command.join(" ").into());
-        with_timeout(placement.start(start, &ContainerSettings::default()))
+        with_timeout(placement.start(spec, &ContainerSettings::default()))
             .await
             .unwrap()
     }

@@ -13,7 +13,7 @@ use rehearsal_process::{
 use crate::driver_support::{
     self, begin_run, shell, start_and_read_pid, wait_for_exit, with_timeout,
 };
-use crate::needs::Need;
+use crate::needs::Requirement;
 use crate::wording::assert_wording;
 
 struct Fixture {
@@ -215,12 +215,12 @@ fn is_forbidden(error: &std::io::Error) -> bool {
 #[tokio::test]
 async fn kill_ends_all_processes_in_namespace() {
     let fixture = fixture("namespace");
-    let mut start = shell("setsid sleep 4321 & sleep 100", fixture.path());
-    start.namespace = true;
-    let child = match Child::start(start, fixture.run.registry()).await {
+    let mut spec = shell("setsid sleep 4321 & sleep 100", fixture.path());
+    spec.namespace = true;
+    let child = match Child::start(spec, fixture.run.registry()).await {
         Ok(child) => child,
         Err(StartError::Launch { source, .. }) if is_forbidden(&source) => {
-            Need::Namespaces.report_missing(source);
+            Requirement::Namespaces.report_missing(source);
             return;
         }
         Err(error) => panic!("{error}"),
@@ -258,9 +258,9 @@ async fn dropping_last_handle_kills_process() {
 #[tokio::test]
 async fn reports_missing_program() {
     let fixture = fixture("missing");
-    let mut start = shell("", fixture.path());
-    start.program = "target/debug/no-such-worker".into();
-    let error = Child::start(start, fixture.run.registry())
+    let mut spec = shell("", fixture.path());
+    spec.program = "target/debug/no-such-worker".into();
+    let error = Child::start(spec, fixture.run.registry())
         .await
         .unwrap_err();
     assert!(matches!(error, StartError::Launch { .. }));
@@ -271,11 +271,11 @@ async fn reports_missing_program() {
 #[tokio::test]
 async fn passes_only_allowed_and_configured_variables() {
     let fixture = fixture("environment");
-    let mut start = shell("env; echo done", fixture.path());
-    start
+    let mut spec = shell("env; echo done", fixture.path());
+    spec
         .environment
         .insert("LISTEN".into(), "127.0.0.1:1".into());
-    let child = Child::start(start, fixture.run.registry()).await.unwrap();
+    let child = Child::start(spec, fixture.run.registry()).await.unwrap();
     with_timeout(child.exited()).await;
     let lines = child.logs().last_lines(100);
     assert!(lines.contains(&"LISTEN=127.0.0.1:1".to_owned()));

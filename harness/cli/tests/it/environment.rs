@@ -76,7 +76,7 @@ pub(crate) async fn start(
     environment: &Arc<Environment>,
     directory: &Path,
 ) -> Result<Rehearsal, RehearsalError> {
-    let title = RehearsalInfo {
+    let info = RehearsalInfo {
         run: run.to_owned(),
         scenario: "nothing happens".to_owned(),
         location: "nowhere:1".to_owned(),
@@ -84,7 +84,7 @@ pub(crate) async fn start(
         real_time: false,
     };
     let scenario_directory = directory.join("scenario");
-    Rehearsal::start(environment, &Plan::default(), &title, scenario_directory).await
+    Rehearsal::start(environment, &Plan::default(), &info, scenario_directory).await
 }
 
 /// A custom driver. It runs processes on the host, puts the proxies on another loopback address,

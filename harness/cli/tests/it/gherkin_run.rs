@@ -19,7 +19,7 @@ fn plan(project: &ToyProject, feature: &str) -> Plan<crate::gherkin_toy::Toy> {
     let file = directory.path().join("toy.feature");
     std::fs::write(&file, feature).unwrap();
     let selection = Selection {
-        selectors: vec![file.to_str().unwrap().parse().unwrap()],
+        paths: vec![file.to_str().unwrap().parse().unwrap()],
         ..Selection::default()
     };
     let scenarios = selection.select().unwrap();

@@ -8,7 +8,7 @@ use rehearsal_core::ids::{DependencyName, RoleName, StageName};
 use rehearsal_manifest::protocol::http::{HttpConfig, ReplyBody, Route};
 use rehearsal_manifest::protocol::sqs::SqsConfig;
 use rehearsal_manifest::{
-    Binding, CaptureSource, CorrelationRule, Manifest, ManifestErrorKind, Observation, Pattern,
+    StageTrigger, CaptureSource, CorrelationRule, Manifest, ManifestErrorKind, Observation, Pattern,
     Pipeline, Ready, Restart, Selector, Submit, Template, render_json,
 };
 use serde_json::json;
@@ -304,7 +304,7 @@ fn parses_messages_and_stages() {
     );
 
     let packed = &manifest.stages[&StageName::new("packed")];
-    let Binding::Call { side, pattern, .. } = &packed.binding else {
+    let StageTrigger::Call { side, pattern, .. } = &packed.trigger else {
         panic!("{packed:?}")
     };
     assert_eq!(*side, Side::After);

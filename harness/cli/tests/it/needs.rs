@@ -11,11 +11,11 @@ use rehearsal_process::container::EngineError;
 
 /// A requirement that some machines lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Need {
+pub(crate) enum Requirement {
     /// A container engine that the current user can access.
     Docker,
     Postgres,
-    Rabbit,
+    RabbitMq,
     Redis,
     /// A headless browser.
     Chromium,
@@ -25,12 +25,12 @@ pub(crate) enum Need {
     Packages,
 }
 
-impl Need {
+impl Requirement {
     fn name(self) -> &'static str {
         match self {
             Self::Docker => "docker",
             Self::Postgres => "postgres",
-            Self::Rabbit => "rabbitmq",
+            Self::RabbitMq => "rabbitmq",
             Self::Redis => "redis",
             Self::Chromium => "chromium",
             Self::Namespaces => "namespaces",
@@ -71,7 +71,7 @@ pub(crate) fn chromium() -> Option<&'static str> {
         result.is_ok_and(|output| output.status.success())
     });
     if found.is_none() {
-        Need::Chromium.report_missing(format!("none of {} was found", candidates.join(", ")));
+        Requirement::Chromium.report_missing(format!("none of {} was found", candidates.join(", ")));
     }
     found
 }
@@ -82,7 +82,7 @@ pub(crate) fn rabbitmq() -> bool {
     let mut directories = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
     let found = directories.any(|directory| directory.join("rabbitmq-server").exists());
     if !found {
-        Need::Rabbit.report_missing("rabbitmq-server was not found");
+        Requirement::RabbitMq.report_missing("rabbitmq-server was not found");
     }
     found
 }
@@ -91,7 +91,7 @@ pub(crate) fn rabbitmq() -> bool {
 pub(crate) fn redis() -> bool {
     let result = Command::new("redis-server").arg("--version").output();
     result
-        .map_err(|error| Need::Redis.report_missing(error))
+        .map_err(|error| Requirement::Redis.report_missing(error))
         .is_ok()
 }
 
@@ -103,7 +103,7 @@ pub(crate) fn docker() -> bool {
         Ok(output) => String::from_utf8_lossy(&output.stderr).into_owned(),
         Err(error) => error.to_string(),
     };
-    Need::Docker.report_missing(reason);
+    Requirement::Docker.report_missing(reason);
     false
 }
 
@@ -115,7 +115,7 @@ pub(crate) fn skip_without_engine<T>(result: Result<T, EngineError>) -> Option<T
     match result {
         Ok(value) => Some(value),
         Err(reason @ (EngineError::Unreachable { .. } | EngineError::PermissionDenied { .. })) => {
-            Need::Docker.report_missing(reason);
+            Requirement::Docker.report_missing(reason);
             None
         }
         Err(error) => panic!("{error}"),
@@ -125,11 +125,11 @@ pub(crate) fn skip_without_engine<T>(result: Result<T, EngineError>) -> Option<T
 #[test]
 #[should_panic(expected = "REHEARSE_REQUIRE lists docker, which is missing: not installed")]
 fn missing_requirement_fails_if_listed() {
-    Need::Docker.skip("postgres, docker", "not installed");
+    Requirement::Docker.skip("postgres, docker", "not installed");
 }
 
 #[test]
 fn missing_requirement_skips_if_not_listed() {
-    Need::Docker.skip("postgres", "expected output, not a real skip");
-    Need::Docker.skip("", "expected output, not a real skip");
+    Requirement::Docker.skip("postgres", "expected output, not a real skip");
+    Requirement::Docker.skip("", "expected output, not a real skip");
 }

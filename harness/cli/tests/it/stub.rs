@@ -294,8 +294,8 @@ async fn records_port_of_every_client() {
     let port = stream.local_addr().unwrap().port();
     let reply = reqwest::get(format!("http://{}/files/M3", stub.address())).await;
     assert_eq!(reply.unwrap().status(), 200);
-    let callers = stub.client_ports();
-    assert!(callers.contains(&port) && callers.len() == 2, "{callers:?}");
+    let ports = stub.client_ports();
+    assert!(ports.contains(&port) && ports.len() == 2, "{ports:?}");
 }
 
 async fn start_stub(routes: Vec<Route>) -> (Stub, Log) {

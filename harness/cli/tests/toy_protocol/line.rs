@@ -10,7 +10,7 @@ use rehearsal_core::call::Extent;
 use rehearsal_core::call::Payload;
 use rehearsal_core::ids::DependencyName;
 use rehearsal_core::normalized::Signature;
-use rehearsal_manifest::protocol::{Grammar, Protocol, Wording};
+use rehearsal_manifest::protocol::{ManifestSyntax, Protocol, ProtocolTerms};
 use rehearsal_manifest::{Manifest, Pattern, Stage};
 use rehearsal_proxy::call::{
     CallContext, Correlate, IdCandidate, ProtocolRequest, ProtocolResponse, Subject,
@@ -32,19 +32,19 @@ impl Protocol for Line {
         &["lined"]
     }
 
-    fn wording(&self) -> Wording {
-        Wording {
+    fn terms(&self) -> ProtocolTerms {
+        ProtocolTerms {
             title: "Line",
             call: "a line",
             aliases: &[],
             transient_error: "BUSY",
             outage_error: "BUSY",
-            deletion: None,
+            acknowledgment: None,
         }
     }
 
-    fn grammar(&self) -> Grammar {
-        Grammar::new(&["line"], "line://127.0.0.1:7000")
+    fn syntax(&self) -> ManifestSyntax {
+        ManifestSyntax::new(&["line"], "line://127.0.0.1:7000")
     }
 
     fn actions(&self) -> Vec<&'static str> {

@@ -21,12 +21,12 @@ pub(crate) fn names(commands: &[String]) -> Vec<String> {
 }
 
 /// Returns whether every command in `wanted` matches one in `actual`.
-pub fn contains_all(wanted: &[String], actual: &[String]) -> bool {
-    wanted.iter().all(|wanted| {
+pub fn contains_all(expected: &[String], actual: &[String]) -> bool {
+    expected.iter().all(|expected| {
         actual.iter().any(|actual| {
-            let (mut wanted, mut actual) = (wanted.split(' '), actual.split(' '));
-            wanted.next() == actual.next()
-                && wanted.all(|key| actual.next().is_some_and(|other| keys_match(key, other)))
+            let (mut expected, mut actual) = (expected.split(' '), actual.split(' '));
+            expected.next() == actual.next()
+                && expected.all(|key| actual.next().is_some_and(|other| keys_match(key, other)))
         })
     })
 }

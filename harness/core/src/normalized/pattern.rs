@@ -49,16 +49,16 @@ impl SignaturePattern {
             (Self::Commit(words), Signature::Commit(text)) => {
                 words.is_empty() || contains(&tokens(text), words)
             }
-            (Self::Action(wanted, wanted_queue), Signature::Action { action, queue }) => {
-                (action == wanted || action.strip_suffix("Batch") == Some(wanted))
-                    && (wanted_queue.is_none() || wanted_queue == queue)
+            (Self::Action(expected, expected_queue), Signature::Action { action, queue }) => {
+                (action == expected || action.strip_suffix("Batch") == Some(expected))
+                    && (expected_queue.is_none() || expected_queue == queue)
             }
-            (Self::Request(wanted, wanted_path), Signature::Request { method, path }) => {
-                (wanted == "*" || wanted == method)
-                    && (wanted_path == "*" || paths_match(wanted_path, path))
+            (Self::Request(expected, expected_path), Signature::Request { method, path }) => {
+                (expected == "*" || expected == method)
+                    && (expected_path == "*" || paths_match(expected_path, path))
             }
-            (Self::Commands(wanted), Signature::Commands(actual)) => {
-                commands::contains_all(wanted, actual)
+            (Self::Commands(expected), Signature::Commands(actual)) => {
+                commands::contains_all(expected, actual)
             }
             _ => false,
         }

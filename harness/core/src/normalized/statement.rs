@@ -92,11 +92,11 @@ fn mask_generated_names(tokens: &mut [String]) {
     {
         return;
     }
-    let known = ["savepoint", "to", "all", "work", "transaction", "prepare"];
+    let keywords = ["savepoint", "to", "all", "work", "transaction", "prepare"];
     let name = tokens
         .iter()
         .skip(1)
-        .position(|token| !known.contains(&token.as_str()));
+        .position(|token| !keywords.contains(&token.as_str()));
     if let Some(name) = name {
         VALUE.clone_into(&mut tokens[name + 1]);
     }

@@ -98,15 +98,15 @@ impl Canonical {
     }
 
     /// Searches for the pattern `wanted`. An empty pattern never matches.
-    pub(super) fn find(&self, wanted: &Self) -> Option<Found> {
-        if wanted.text.is_empty()
-            || !self.tokens.may_include(&wanted.tokens)
-            || !self.text.contains(&wanted.text)
+    pub(super) fn find(&self, pattern: &Self) -> Option<Found> {
+        if pattern.text.is_empty()
+            || !self.tokens.may_include(&pattern.tokens)
+            || !self.text.contains(&pattern.text)
         {
             return None;
         }
         // The separator before the main statement belongs to both parts.
-        let is_main = self.text[self.main..].contains(&wanted.text);
+        let is_main = self.text[self.main..].contains(&pattern.text);
         Some(if is_main {
             Found::Main
         } else {

@@ -89,57 +89,57 @@ impl StatementKind {
 
     /// Classifies a single statement.
     pub fn parse(sql: &str) -> Self {
-        let mut words = Parser(Lexer::new(sql).map(as_token as fn(_) -> _).peekable());
-        match words.keyword().as_deref() {
+        let mut parser = Parser(Lexer::new(sql).map(as_token as fn(_) -> _).peekable());
+        match parser.keyword().as_deref() {
             Some("BEGIN") => Self::Begin,
-            Some("START") if words.skip("transaction") => Self::Begin,
-            Some("COMMIT" | "END") => words.commit(),
-            Some("ROLLBACK" | "ABORT") => words.rollback(),
-            Some("SAVEPOINT") => Self::Savepoint(words.name()),
-            Some("RELEASE") => Self::Release(words.savepoint()),
-            Some("PREPARE") if words.skip("transaction") => {
-                Self::PrepareTransaction(words.content())
+            Some("START") if parser.skip("transaction") => Self::Begin,
+            Some("COMMIT" | "END") => parser.commit(),
+            Some("ROLLBACK" | "ABORT") => parser.rollback(),
+            Some("SAVEPOINT") => Self::Savepoint(parser.name()),
+            Some("RELEASE") => Self::Release(parser.savepoint()),
+            Some("PREPARE") if parser.skip("transaction") => {
+                Self::PrepareTransaction(parser.content())
             }
-            Some("PREPARE") => Self::Prepare { name: words.name() },
+            Some("PREPARE") => Self::Prepare { name: parser.name() },
             Some("EXECUTE") => Self::Execute {
-                name: words.name(),
-                arguments: words.arguments(),
+                name: parser.name(),
+                arguments: parser.arguments(),
             },
             Some("DEALLOCATE") => {
-                words.skip("prepare");
-                if words.skip("all") {
+                parser.skip("prepare");
+                if parser.skip("all") {
                     Self::DeallocateAll
                 } else {
-                    Self::Deallocate(words.name())
+                    Self::Deallocate(parser.name())
                 }
             }
-            Some("DISCARD") if words.skip("all") => Self::DiscardAll,
-            Some("DISCARD") if words.skip("temp") || words.skip("temporary") => {
+            Some("DISCARD") if parser.skip("all") => Self::DiscardAll,
+            Some("DISCARD") if parser.skip("temp") || parser.skip("temporary") => {
                 Self::DiscardTemporary
             }
-            Some("SET") => words.set(),
-            Some("RESET") if words.skip("search_path") || words.skip("all") => {
+            Some("SET") => parser.set(),
+            Some("RESET") if parser.skip("search_path") || parser.skip("all") => {
                 Self::ResetSearchPath
             }
-            Some("SELECT") => words.set_config(),
-            Some("CREATE") => words.create(),
-            Some("INSERT") if words.skip("into") => Self::Insert(words.table()),
-            Some("DELETE") if words.skip("from") => {
-                words.skip("only");
-                Self::Delete(vec![words.table()])
+            Some("SELECT") => parser.set_config(),
+            Some("CREATE") => parser.create(),
+            Some("INSERT") if parser.skip("into") => Self::Insert(parser.table()),
+            Some("DELETE") if parser.skip("from") => {
+                parser.skip("only");
+                Self::Delete(vec![parser.table()])
             }
-            Some("WITH") => words.with(),
+            Some("WITH") => parser.with_clause(),
             Some("TRUNCATE") => {
-                words.skip("table");
-                Self::Truncate(words.tables())
+                parser.skip("table");
+                Self::Truncate(parser.tables())
             }
-            Some("DROP") if words.skip("table") => {
-                if words.skip("if") {
-                    words.skip("exists");
+            Some("DROP") if parser.skip("table") => {
+                if parser.skip("if") {
+                    parser.skip("exists");
                 }
-                Self::Drop(words.tables())
+                Self::Drop(parser.tables())
             }
-            Some("COPY") => words.copy(),
+            Some("COPY") => parser.copy(),
             _ => Self::Plain,
         }
     }
@@ -343,7 +343,7 @@ impl Parser<'_> {
 
     /// Parses a `WITH` statement for the table that its main statement inserts into, or else the
     /// tables that it deletes from.
-    fn with(&mut self) -> StatementKind {
+    fn with_clause(&mut self) -> StatementKind {
         let (mut deleted, mut inserted, mut depth) = (Vec::new(), None, 0_usize);
         while let Some(token) = self.0.next() {
             match token {

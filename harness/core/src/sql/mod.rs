@@ -80,14 +80,14 @@ impl Sql {
     /// Searches the statement for a pattern. Names are resolved as in PostgreSQL, and SQL that is
     /// only quoted, defined or explained does not match.
     pub fn find(&self, pattern: &Self) -> Option<Found> {
-        let wanted = &pattern.0.canonical;
+        let canonical_pattern = &pattern.0.canonical;
         let Some(qualified) = &self.0.qualified else {
-            return self.0.canonical.find(wanted);
+            return self.0.canonical.find(canonical_pattern);
         };
-        qualified.find(wanted).or_else(|| {
-            let found = self.0.canonical.find(wanted)?;
+        qualified.find(canonical_pattern).or_else(|| {
+            let found = self.0.canonical.find(canonical_pattern)?;
             Some(match found {
-                Found::Main if wanted.is_unqualified() => Found::Unqualified,
+                Found::Main if canonical_pattern.is_unqualified() => Found::Unqualified,
                 found => found,
             })
         })

@@ -134,7 +134,7 @@ impl Faults {
             armed.is_active()
                 && calls.matches_route(caller, &call.dependency)
                 && calls
-                    .only
+                    .call_pattern
                     .as_ref()
                     .is_none_or(|only| request.matches_filter(only))
                 && (armed.fault.effect != Effect::ReadOnly || request.needs_write_access())
@@ -304,8 +304,8 @@ impl ArmedFault {
     /// Counts a call that this outage affected. Returns whether the outage must now end.
     pub(crate) fn count_call(&mut self) -> bool {
         let calls = self.count(None);
-        let mut ends = self.next_triggers().iter();
-        ends.any(|end| matches!(end, Trigger::Calls(last) if calls >= *last))
+        let mut triggers = self.next_triggers().iter();
+        triggers.any(|trigger| matches!(trigger, Trigger::Calls(last) if calls >= *last))
     }
 
     /// Counts a hit that was correlated too late. Returns whether the fault would have acted on it.

@@ -1,6 +1,6 @@
 //! Translates a fault's effect into an instruction for the proxy.
 
-use rehearsal_proxy::call::Repeater;
+use rehearsal_proxy::call::Replayer;
 use rehearsal_proxy::intercept::{Call, CloseMode, ReplyAction, RequestAction};
 
 use super::Effect;
@@ -49,7 +49,7 @@ impl Injection {
 /// Returns whether the call is a replay that this effect caused. A replay must not trigger the
 /// fault again.
 pub(crate) fn is_replayed_call(effect: &Effect, call: &Call) -> bool {
-    matches!(effect, Effect::Replay(_)) && call.request.inner().is_repetition()
+    matches!(effect, Effect::Replay(_)) && call.request.inner().is_replay()
 }
 
 /// Returns the injection for an effect, or the reason why it cannot apply to this call.
@@ -105,7 +105,7 @@ pub(crate) fn for_request(effect: &Effect, call: &Call) -> Result<Injection, Str
                 "forwarded a modified request",
             )
         }
-        Effect::Replay(delay) if request.repeater() == Some(Repeater::Proxy) => {
+        Effect::Replay(delay) if request.replayer() == Some(Replayer::Proxy) => {
             Injection::confirmed_by_proxy(RequestAction::ForwardAndReplay(Some(*delay)))
         }
         Effect::Replay(_) => return Err("this kind of call cannot be replayed".to_owned()),

@@ -75,13 +75,13 @@ impl Fault {
 
     /// Returns the number of confirmations needed for a conclusive result, given the number of
     /// declared messages.
-    pub fn required_confirmations(&self, declared: usize) -> u32 {
+    pub fn required_confirmations(&self, message_count: usize) -> u32 {
         if self.optional || self.is_continuous() {
             return u32::from(!self.optional);
         }
         let messages = match &self.scope.messages {
             MessageFilter::Any => 1,
-            MessageFilter::Each => declared,
+            MessageFilter::Each => message_count,
             MessageFilter::Only(messages) => messages.len(),
         };
         let messages = u32::try_from(messages).unwrap_or(u32::MAX);
@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn displays_outage() {
         let point = Point::Dependency(CallFilter {
-            only: Some("POST /parcels".to_owned()),
+            call_pattern: Some("POST /parcels".to_owned()),
             one_in: Some(3),
             ..CallFilter::to("external")
         });

@@ -50,7 +50,7 @@ pub struct CallFilter {
     pub dependency: DependencyName,
     /// A call description: a queue action (`DeleteMessage`), an HTTP method and path (`POST
     /// /parcels`), or part of a statement (`insert into quarantine`).
-    pub only: Option<String>,
+    pub call_pattern: Option<String>,
     /// The calling role, and optionally one instance of it.
     pub caller: Option<(RoleName, Option<u32>)>,
     /// Whether to select only the instance whose stage hit triggered the outage.
@@ -63,7 +63,7 @@ impl Scope {
     /// Returns whether the scope covers every call to a dependency by the selected callers.
     pub(crate) fn is_whole_dependency(&self) -> bool {
         matches!(&self.point, Point::Dependency(calls)
-            if calls.only.is_none() && calls.one_in.is_none() && self.messages == MessageFilter::Any)
+            if calls.call_pattern.is_none() && calls.one_in.is_none() && self.messages == MessageFilter::Any)
     }
 }
 
@@ -82,7 +82,7 @@ impl CallFilter {
     pub fn to(dependency: impl Into<DependencyName>) -> Self {
         Self {
             dependency: dependency.into(),
-            only: None,
+            call_pattern: None,
             caller: None,
             triggering_instance_only: false,
             one_in: None,
@@ -102,7 +102,7 @@ impl CallFilter {
         messages: &MessageFilter,
         f: &mut fmt::Formatter<'_>,
     ) -> fmt::Result {
-        if let Some(only) = &self.only {
+        if let Some(only) = &self.call_pattern {
             write!(f, " for `{only}`")?;
         }
         match &self.caller {

@@ -47,8 +47,8 @@ impl BacklogProbe {
     /// Returns the size of a backlog, or `None` if the process that reports it is not running.
     pub(super) async fn measure(&self, backlog: &Backlog) -> Result<Option<i64>, RehearsalError> {
         match backlog {
-            Backlog::Query(reported) => {
-                let (dependency, query) = (&reported.dependency, &reported.query);
+            Backlog::Query(query_source) => {
+                let (dependency, query) = (&query_source.dependency, &query_source.query);
                 let counts = self
                     .dependencies
                     .query_counts(dependency, query, None)
@@ -78,7 +78,7 @@ impl BacklogProbe {
         let _ = fs::remove_file(&logs.stdout);
         let _ = fs::remove_file(&logs.stderr);
         let environment = rendered.environment.into_iter();
-        let start = ProcessSpec {
+        let spec = ProcessSpec {
             name: "backlog".to_owned(),
             program: PathBuf::from(words.next().expect("a command has a program")),
             arguments: words.map(OsString::from).collect(),
@@ -91,7 +91,7 @@ impl BacklogProbe {
             memory: None,
             namespace: false,
         };
-        let child = Child::start(start, self.environment.registry())
+        let child = Child::start(spec, self.environment.registry())
             .await
             .map_err(ProcessError::from)?;
         let timeout = self.manifest.limits.idle;

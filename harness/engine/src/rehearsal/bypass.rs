@@ -14,13 +14,13 @@ use super::environment::Environment;
 use super::resources::Resources;
 
 /// Checks that the history contains all the traffic that the dependencies received.
-pub(super) struct Audit {
+pub(super) struct BypassAudit {
     environment: Arc<Environment>,
     coordinator: Coordinator,
     dependencies: Arc<Dependencies>,
 }
 
-impl Audit {
+impl BypassAudit {
     pub(super) fn new(resources: &Resources) -> Self {
         Self {
             environment: Arc::clone(&resources.environment),

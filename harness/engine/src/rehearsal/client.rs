@@ -162,7 +162,7 @@ impl Client {
     pub(super) fn submits_in_order(&self) -> bool {
         let mut dependencies = self.manifest.dependencies.values();
         let has_fifo = dependencies.any(|dependency| dependency.config.is_ordered());
-        has_fifo || self.coordinator.log().waits_for_submissions()
+        has_fifo || self.coordinator.log().has_submission_fault()
     }
 
     async fn try_submit(&self, message: &MessageName) -> Result<Submission, RehearsalError> {
@@ -280,12 +280,12 @@ impl Client {
             .dependencies
             .put(&put.dependency, &put.queue, &body, None);
         let message_id = sent.await?;
-        let copies =
+        let queue_messages =
             self.dependencies
                 .created_queue_messages(&put.dependency, &put.queue, &message_id);
         self.coordinator
             .messages()
-            .record_put(&submission.content, &copies);
+            .record_put(&submission.content, &queue_messages);
         let (key, uuid) = (key_of(&submission.key), uuid_of(&submission.key));
         let is_uuid = body.contains(&uuid) && !body.contains(&key);
         Ok(ClientResponse {

@@ -84,9 +84,9 @@ impl Dependencies {
     }
 
     /// Returns a dependency's placeholder values for a client that connects to `at`.
-    pub(super) fn values(&self, name: &DependencyName, at: SocketAddr) -> Vec<(String, String)> {
-        let values = self.provided[name].values(name, at);
-        self.encryption.values(name, values)
+    pub(super) fn values(&self, name: &DependencyName, address: SocketAddr) -> Vec<(String, String)> {
+        let values = self.provided[name].values(name, address);
+        self.encryption.adjust_placeholders(name, values)
     }
 
     pub(super) fn settings(&self) -> &BTreeMap<String, String> {
@@ -112,7 +112,7 @@ impl Dependencies {
     }
 
     /// See [`Queues::observed_waiting`].
-    pub(super) fn seen_waiting(&self, dependency: &DependencyName, queue: &str) -> i64 {
+    pub(super) fn observed_waiting(&self, dependency: &DependencyName, queue: &str) -> i64 {
         self.queues(dependency).observed_waiting(queue)
     }
 
@@ -124,8 +124,8 @@ impl Dependencies {
     /// Returns the server-side name of every queue, by dependency and name in the manifest.
     pub(super) fn queue_names(&self) -> BTreeMap<(DependencyName, String), String> {
         let named = self.manifest.queues().map(|(dependency, queue)| {
-            let at_server = self.queue_name(dependency, queue);
-            ((dependency.clone(), queue.to_owned()), at_server)
+            let server_name = self.queue_name(dependency, queue);
+            ((dependency.clone(), queue.to_owned()), server_name)
         });
         named.collect()
     }
@@ -180,7 +180,7 @@ impl Dependencies {
     ) -> Result<bool, DependencyError> {
         for (dependency, provided) in &self.provided {
             if let Some(queues) = provided.lease.queues() {
-                let ended = queues.end_timer(queue, message_id, timer).await;
+                let ended = queues.expire_timer(queue, message_id, timer).await;
                 if ended.map_err(|failure| queue_error(dependency, queue, failure))? {
                     return Ok(true);
                 }
@@ -318,9 +318,9 @@ impl Dependencies {
     }
 
     /// Advances every sequence of every database by at least `by`.
-    pub(super) async fn advance_sequences(&self, by: i64) -> Result<(), DependencyError> {
+    pub(super) async fn advance_sequences(&self, offset: i64) -> Result<(), DependencyError> {
         for dependency in self.databases() {
-            let advanced = self.database(dependency).advance_sequences(by).await;
+            let advanced = self.database(dependency).advance_sequences(offset).await;
             advanced.map_err(|failure| query_error(dependency, failure))?;
         }
         Ok(())

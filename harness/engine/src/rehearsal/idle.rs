@@ -26,7 +26,7 @@ use super::coordinator::{CONSUMER_IDLE_AFTER, Coordinator, TIMER_IDLE_AFTER};
 use super::dependencies::Dependencies;
 use super::error::RehearsalError;
 use super::idle_report::IdleReport;
-use super::not_idle::{NotIdle, PendingWork, ProgressStatus, Reason};
+use super::not_idle::{NotIdle, IdleError, ProgressStatus, Reason};
 use super::observer::Observer;
 use super::plan::Plan;
 use super::process_error::ProcessError;
@@ -86,7 +86,7 @@ impl IdleWaiter {
         }
     }
 
-    pub(super) async fn wait(&self) -> Result<Result<(), PendingWork>, RehearsalError> {
+    pub(super) async fn wait(&self) -> Result<Result<(), IdleError>, RehearsalError> {
         let timeout = self.manifest.limits.idle;
         let started = Instant::now();
         // Extend the deadline while the system makes progress, up to the step timeout.
@@ -111,7 +111,7 @@ impl IdleWaiter {
                 return Err(ProcessError::Failed(error).into());
             }
             if let Some(stop) = self.observer.unexpected_stop() {
-                return Ok(Err(PendingWork::Stopped(stop)));
+                return Ok(Err(IdleError::Stopped(stop)));
             }
             let before = self.coordinator.history().last();
             let mut reasons = match self.reasons(&mut progress).await {
@@ -248,7 +248,7 @@ impl IdleWaiter {
                     let process = account
                         .deletions
                         .iter()
-                        .filter_map(|deletion| deletion.by.as_ref());
+                        .filter_map(|deletion| deletion.deleter.as_ref());
                     account.undeleted().is_empty() && process.into_iter().any(is_working)
                 };
                 subscriber.is_unsettled() && (!account.is_sent() || deleted())
@@ -267,8 +267,8 @@ impl IdleWaiter {
             return false;
         }
         let (observed, _) = self.observer.ledger(Ledger::remaining_queue_messages);
-        let fewer = |(left, dead): (i64, i64)| left + dead < observed;
-        observed > 0 && self.queues.count_messages().await.is_ok_and(fewer)
+        let has_fewer = |(left, dead): (i64, i64)| left + dead < observed;
+        observed > 0 && self.queues.count_messages().await.is_ok_and(has_fewer)
     }
 
     /// Returns the backlogs of live timers, except those that an indefinite outage blocks.
@@ -381,7 +381,7 @@ impl IdleWaiter {
     /// Returns the non-empty queues that have a live consumer or lack a required one.
     async fn unsettled_queues(&self) -> Result<Vec<Reason>, RehearsalError> {
         let mut reasons = Vec::new();
-        for (dependency, queue) in self.coordinator.pending_work().without_consumer() {
+        for (dependency, queue) in self.coordinator.pending_work().queues_without_consumer() {
             let count = self.dependencies.counts(&dependency, &queue).await?.total();
             if count > 0 {
                 reasons.push(Reason::Unconsumed {
@@ -397,7 +397,7 @@ impl IdleWaiter {
                     continue;
                 }
                 let mut counts = self.dependencies.counts(name, queue).await?;
-                let waiting = self.dependencies.seen_waiting(name, queue);
+                let waiting = self.dependencies.observed_waiting(name, queue);
                 counts.visible = counts.visible.max(waiting);
                 if counts.total() > 0 {
                     reasons.push(Reason::Queue {

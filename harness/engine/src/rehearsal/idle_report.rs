@@ -50,10 +50,10 @@ impl IdleReport {
                 .map(|(invisible, reason)| {
                     let finished_at = finished_at(&index, &reason);
                     let mut details = describe_details(&self.manifest, &index, &reason);
-                    if let Some(end) = finished_at {
+                    if let Some(finished_seq) = finished_at {
                         let _ = write!(
                             details,
-                            "; the message finished (history: {end}) but was never deleted or \
+                            "; the message finished (history: {finished_seq}) but was never deleted or \
                              released"
                         );
                     }
@@ -155,8 +155,8 @@ fn describe_details(manifest: &Manifest, index: &HistoryIndex<'_>, reason: &Reas
         }
         Reason::NotPolled { consumer, .. } => {
             let consumption = manifest.consumption.as_ref();
-            let of_consumer = consumption.filter(|consumption| consumption.role == consumer.role);
-            let Some(consumption) = of_consumer else {
+            let consumer_config = consumption.filter(|consumption| consumption.role == consumer.role);
+            let Some(consumption) = consumer_config else {
                 return String::new();
             };
             let last_change = entries.iter().rev().find(|entry| match &entry.event {
@@ -194,11 +194,11 @@ fn finished_at(index: &HistoryIndex<'_>, reason: &Reason) -> Option<u64> {
     else {
         return None;
     };
-    let end = index.finish_position(message, owner)?;
+    let finish_position = index.finish_position(message, owner)?;
     // Another queue message for a finished job may have just arrived.
     let delivered = index.delivery(receipt)?;
-    let has_polled = index.has_polled_since(owner, end.max(delivered.position));
-    has_polled.then_some(index.entries[end].seq)
+    let has_polled = index.has_polled_since(owner, finish_position.max(delivered.position));
+    has_polled.then_some(index.entries[finish_position].seq)
 }
 
 fn describe_age(entries: &[Entry], entry: &Entry) -> String {
@@ -224,7 +224,7 @@ fn visibility_window(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_checker::check::story::{MANIFEST, Story, packer};
+    use rehearsal_checker::check::story::{MANIFEST, HistoryBuilder, packer};
     use rehearsal_checker::history::Event;
 
     fn in_flight(receipt: &str) -> Reason {
@@ -235,7 +235,7 @@ mod tests {
         }
     }
 
-    fn details_of(story: &Story, receipt: &str) -> String {
+    fn details_of(story: &HistoryBuilder, receipt: &str) -> String {
         let entries = story.entries();
         describe_details(
             &MANIFEST,
@@ -246,7 +246,7 @@ mod tests {
 
     #[test]
     fn describes_delivery_and_last_failed_call() {
-        let story = Story::new().delivered("M1", "copy");
+        let story = HistoryBuilder::new().delivered("M1", "copy");
         let receipt = format!("copy-{}", story.last_call().0);
         let at = story.entries().len();
         let details = details_of(&story, &receipt);
@@ -269,9 +269,9 @@ mod tests {
 
     #[test]
     fn detects_finished_message_after_next_poll() {
-        let story = Story::new().delivered("M1", "copy");
+        let story = HistoryBuilder::new().delivered("M1", "copy");
         let receipt = format!("copy-{}", story.last_call().0);
-        let finished = |story: &Story| {
+        let finished = |story: &HistoryBuilder| {
             finished_at(
                 &HistoryIndex::new(&MANIFEST, &story.entries()),
                 &in_flight(&receipt),
@@ -299,16 +299,16 @@ mod tests {
 
     #[test]
     fn unknown_delivery_has_no_details() {
-        let details = details_of(&Story::new(), "none");
+        let details = details_of(&HistoryBuilder::new(), "none");
         assert_eq!(details, "");
     }
 
     #[test]
     fn uses_latest_visibility_timeout() {
-        let story = Story::new().delivered("M1", "copy");
+        let story = HistoryBuilder::new().delivered("M1", "copy");
         let call = story.last_call();
         let receipt = format!("copy-{}", call.0);
-        let timeout = |story: &Story| {
+        let timeout = |story: &HistoryBuilder| {
             visibility_window(
                 &HistoryIndex::new(&MANIFEST, &story.entries()),
                 &receipt,

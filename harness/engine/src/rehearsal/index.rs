@@ -17,7 +17,7 @@ pub(super) struct HistoryIndex<'e> {
     /// The position of each process's latest poll.
     last_polls: FxHashMap<&'e Incarnation, usize>,
     /// The position at which each message last finished, per role if there are subscribers.
-    finishes: FxHashMap<(&'e str, Option<&'e RoleName>), usize>,
+    finish_positions: FxHashMap<(&'e str, Option<&'e RoleName>), usize>,
     /// The failed calls of each process, with the latest request first. A failure is dropped when a
     /// later request fails after it. The list is therefore sorted, and a binary search finds the
     /// last failure since any position.
@@ -93,7 +93,7 @@ impl<'e> HistoryIndex<'e> {
                     ..
                 } if manifest.is_terminal(stage) => {
                     let role = (!manifest.subscribers.is_empty()).then_some(&incarnation.role);
-                    index.finishes.insert((message.as_str(), role), position);
+                    index.finish_positions.insert((message.as_str(), role), position);
                 }
                 _ => {}
             }
@@ -106,7 +106,7 @@ impl<'e> HistoryIndex<'e> {
     }
 
     pub(super) fn finish_position(&self, message: &str, owner: &Incarnation) -> Option<usize> {
-        let lookup = |role| self.finishes.get(&(message, role)).copied();
+        let lookup = |role| self.finish_positions.get(&(message, role)).copied();
         lookup(None).or_else(|| lookup(Some(&owner.role)))
     }
 

@@ -52,7 +52,7 @@ use rehearsal_manifest::Manifest;
 use rehearsal_manifest::protocol::CallPattern;
 
 use self::backlog::BacklogProbe;
-use self::bypass::Audit;
+use self::bypass::BypassAudit;
 use self::client::Client;
 use self::consumption::ConsumptionMode;
 use self::coordinator::{Coordinator, CoordinatorSlot, Injector};
@@ -68,7 +68,7 @@ use self::operator::Operator;
 use self::processes::Processes;
 use self::queue_admin::QueueAdmin;
 use self::resources::Resources;
-use self::snapshot::Accounting;
+use self::snapshot::Snapshotter;
 use crate::fault::Fault;
 
 pub use client::{ClientResponse, Submission, SubmissionRequest};
@@ -80,7 +80,7 @@ pub use dependencies::DependencyError;
 pub use durable::{DurableState, Row, Write};
 pub use environment::{Environment, EnvironmentError, EnvironmentOptions};
 
-pub use not_idle::{Blame, ExplainedReason, NotIdle, PendingWork, ProgressStatus, Reason};
+pub use not_idle::{Blame, ExplainedReason, NotIdle, IdleError, ProgressStatus, Reason};
 pub use observer::RejectionCause;
 pub use operator::{OperatorError, OperatorOutput};
 pub use overrides::Overrides;
@@ -116,9 +116,9 @@ pub struct Rehearsal {
     operator: Arc<Operator>,
     consumption: Arc<ConsumptionMode>,
     idle: IdleWaiter,
-    accounting: Accounting,
+    accounting: Snapshotter,
     durable: DurableReader,
-    audit: Audit,
+    audit: BypassAudit,
     /// The latest snapshot and the sequence number at which it was taken.
     snapshot: Option<(u64, Snapshot)>,
     /// The only strong reference to the injector, so that faults stop acting when the rehearsal is
@@ -241,14 +241,14 @@ impl Rehearsal {
             Arc::clone(&consumption),
             Arc::clone(&report),
         );
-        let accounting = Accounting::new(
+        let accounting = Snapshotter::new(
             &resources,
             Arc::clone(&observer),
             Arc::clone(&queues),
             Arc::clone(&operator),
         );
         let durable = DurableReader::new(&resources);
-        let audit = Audit::new(&resources);
+        let audit = BypassAudit::new(&resources);
         Self {
             manifest: resources.manifest,
             coordinator: resources.coordinator,
@@ -626,7 +626,7 @@ impl Rehearsal {
     /// # Errors
     /// Fails if a total cannot be counted. The inner error means that the system did not become
     /// idle.
-    pub async fn snapshot(&mut self) -> Result<Result<Snapshot, PendingWork>, RehearsalError> {
+    pub async fn snapshot(&mut self) -> Result<Result<Snapshot, IdleError>, RehearsalError> {
         if let Some((at, snapshot)) = &self.snapshot
             && self.observer.unchanged_since(*at)
         {
@@ -872,7 +872,7 @@ impl Rehearsal {
     /// # Errors
     /// Fails if a request to a dependency fails. The inner error means that the system did not
     /// become idle, and lists the pending work.
-    pub async fn wait_until_idle(&mut self) -> Result<Result<(), PendingWork>, RehearsalError> {
+    pub async fn wait_until_idle(&mut self) -> Result<Result<(), IdleError>, RehearsalError> {
         self.idle.wait().await
     }
 

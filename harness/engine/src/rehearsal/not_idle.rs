@@ -383,7 +383,7 @@ impl NotIdle {
 
 /// The reason why a wait for the system to become idle failed.
 #[derive(Debug, thiserror::Error)]
-pub enum PendingWork {
+pub enum IdleError {
     /// The time limit expired.
     #[error(transparent)]
     NotIdle(#[from] Box<NotIdle>),

@@ -11,7 +11,7 @@ use rehearsal_core::normalized::NormalizedCall;
 use rehearsal_manifest::built_in_totals::{EXTERNAL_REPETITIONS, EXTERNAL_REQUESTS};
 use rehearsal_manifest::protocol::CallPattern;
 use rehearsal_manifest::similar_calls_hint;
-use rehearsal_manifest::{Binding, Manifest};
+use rehearsal_manifest::{StageTrigger, Manifest};
 use rehearsal_process::Logs;
 
 use super::coordinator::Coordinator;
@@ -94,12 +94,12 @@ impl Observer {
     }
 
     /// Returns whether the history has only calls, steps and connection events after `at`.
-    pub(super) fn unchanged_since(&self, at: u64) -> bool {
+    pub(super) fn unchanged_since(&self, since: u64) -> bool {
         self.coordinator.history().read(|entries| {
             entries
                 .iter()
                 .rev()
-                .take_while(|entry| entry.seq > at)
+                .take_while(|entry| entry.seq > since)
                 .all(|entry| {
                     matches!(
                         entry.event,
@@ -121,7 +121,7 @@ impl Observer {
     }
 
     pub(super) fn total_of_each(&self, name: &str, messages: &[MessageName]) -> Option<Vec<i64>> {
-        let of_account = |f: fn(&Account) -> usize| {
+        let count_in_accounts = |f: fn(&Account) -> usize| {
             self.ledger(|ledger| {
                 let count = |message| ledger.accounts.get(message).map_or(0, f);
                 let counts = messages.iter().map(count);
@@ -131,9 +131,9 @@ impl Observer {
             })
         };
         match name {
-            EXTERNAL_REQUESTS => return Some(of_account(|account| account.writes.len())),
+            EXTERNAL_REQUESTS => return Some(count_in_accounts(|account| account.writes.len())),
             EXTERNAL_REPETITIONS => {
-                return Some(of_account(|account| account.deduplicated_writes.len()));
+                return Some(count_in_accounts(|account| account.deduplicated_writes.len()));
             }
             _ => {}
         }
@@ -310,11 +310,11 @@ impl Observer {
             let unreached = awaited.iter().filter(|stage| !reached.contains(stage));
             let descriptions = unreached.filter_map(|name| {
                 let stage = manifest.stages.get(name)?;
-                let made = tally
+                let calls_made = tally
                     .call_groups()
-                    .filter(|made| stage.roles.contains(&made.caller.role));
-                let similar = similar_calls_hint(stage, made.map(|made| made.normalized))?;
-                let Binding::Call { pattern, .. } = &stage.binding else {
+                    .filter(|calls_made| stage.roles.contains(&calls_made.caller.role));
+                let similar = similar_calls_hint(stage, calls_made.map(|calls_made| calls_made.normalized))?;
+                let StageTrigger::Call { pattern, .. } = &stage.trigger else {
                     return None;
                 };
                 let described = pattern.describe();
@@ -333,12 +333,12 @@ impl Observer {
         pattern: &CallPattern,
     ) -> Vec<u64> {
         self.coordinator.history().tally(|tally| {
-            let made = tally.call_groups();
-            let matching = made.filter(|made| {
-                normalized_if_matches(*made, (role, instance))
+            let calls_made = tally.call_groups();
+            let matching = calls_made.filter(|calls_made| {
+                normalized_if_matches(*calls_made, (role, instance))
                     .is_some_and(|normalized| pattern.matches(normalized))
             });
-            let mut times: Vec<u64> = matching.flat_map(|made| made.at_us.all()).collect();
+            let mut times: Vec<u64> = matching.flat_map(|calls_made| calls_made.at_us.all()).collect();
             times.sort_unstable();
             times
         })
@@ -351,10 +351,10 @@ impl Observer {
         pattern: &CallPattern,
     ) -> Option<CallPattern> {
         self.coordinator.history().tally(|tally| {
-            let made = tally
+            let calls_made = tally
                 .call_groups()
-                .filter_map(|made| normalized_if_matches(made, (role, instance)));
-            let calls: BTreeSet<&NormalizedCall> = made.collect();
+                .filter_map(|calls_made| normalized_if_matches(calls_made, (role, instance)));
+            let calls: BTreeSet<&NormalizedCall> = calls_made.collect();
             pattern.correct_typo(&Vec::from_iter(calls))
         })
     }
@@ -379,11 +379,11 @@ fn describe_similar_calls(
 ) -> String {
     const MAX_SUGGESTIONS: usize = 5;
     let role = filter.0;
-    let made = tally
+    let calls_made = tally
         .call_groups()
-        .filter_map(|made| normalized_if_matches(made, filter));
+        .filter_map(|calls_made| normalized_if_matches(calls_made, filter));
     let nearest: Vec<String> = pattern
-        .nearest(made, MAX_SUGGESTIONS)
+        .nearest(calls_made, MAX_SUGGESTIONS)
         .into_iter()
         .map(|normalized| format!("\"{normalized}\""))
         .collect();
@@ -397,12 +397,12 @@ fn describe_similar_calls(
 }
 
 fn normalized_if_matches<'t>(
-    made: CallGroup<'t>,
+    calls_made: CallGroup<'t>,
     (role, instance): ProcessFilter<'_>,
 ) -> Option<&'t NormalizedCall> {
-    let is_match = made.caller.role == *role
-        && instance.is_none_or(|instance| made.caller.instance == instance);
-    is_match.then_some(made.normalized)
+    let is_match = calls_made.caller.role == *role
+        && instance.is_none_or(|instance| calls_made.caller.instance == instance);
+    is_match.then_some(calls_made.normalized)
 }
 
 /// Returns whether a status means that the request itself is wrong, regardless of the system's
@@ -414,7 +414,7 @@ fn is_malformed_request(status: u16) -> bool {
 /// Returns the entries since the latest submission of a message.
 fn since_submitted<'e>(entries: &'e [Entry], message: &MessageName) -> &'e [Entry] {
     let start = entries.iter().rposition(
-        |entry| matches!(&entry.event, Event::Submitting { message: of, .. } if of == message),
+        |entry| matches!(&entry.event, Event::Submitting { message: submitted, .. } if submitted == message),
     );
     &entries[start.unwrap_or(entries.len())..]
 }
@@ -443,13 +443,13 @@ fn was_client_call_affected(since: &[Entry]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_checker::check::story::{Story, packer};
+    use rehearsal_checker::check::story::{HistoryBuilder, packer};
     use rehearsal_checker::history::{Attribution, Text};
     use rehearsal_core::call::Side;
     use rehearsal_core::ids::{ConnectionId, FaultId};
 
     fn injected(caller: Caller) -> Vec<Entry> {
-        let story = Story::new()
+        let story = HistoryBuilder::new()
             .then(Event::Submitting {
                 message: "M1".into(),
                 probe: false,
@@ -490,20 +490,20 @@ mod tests {
 
     #[test]
     fn detects_signal_from_fault() {
-        let signalled = |fault| Event::Signaled {
+        let signaled = |fault| Event::Signaled {
             incarnation: packer(1),
             signal: "SIGKILL".to_owned(),
             fault,
         };
-        let story = submitting_story().then(signalled(Some(FaultId(1))));
+        let story = submitting_story().then(signaled(Some(FaultId(1))));
         assert!(was_signaled(&story.entries(), &packer(1).role));
         assert!(!was_signaled(&story.entries(), &"shop".into()));
-        let ended = submitting_story().then(signalled(None));
+        let ended = submitting_story().then(signaled(None));
         assert!(!was_signaled(&ended.entries(), &packer(1).role));
     }
 
-    fn submitting_story() -> Story {
-        Story::new().then(Event::Submitting {
+    fn submitting_story() -> HistoryBuilder {
+        HistoryBuilder::new().then(Event::Submitting {
             message: "M1".into(),
             probe: false,
         })

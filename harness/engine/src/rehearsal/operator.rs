@@ -134,17 +134,17 @@ impl Operator {
             .join("processes")
             .join(incarnation.to_string());
         let logs = Logs::capturing(&base);
-        let start = wiring.render_command(&self.manifest, &incarnation, &command, logs.clone())?;
-        let command_line = std::iter::once(start.program.display().to_string())
+        let spec = wiring.render_command(&self.manifest, &incarnation, &command, logs.clone())?;
+        let command_line = std::iter::once(spec.program.display().to_string())
             .chain(
-                start
+                spec
                     .arguments
                     .iter()
                     .map(|word| word.to_string_lossy().into_owned()),
             )
             .collect::<Vec<_>>()
             .join(" ");
-        let (outcome, code) = self.run_once(&incarnation, start, wiring).await?;
+        let (outcome, code) = self.run_once(&incarnation, spec, wiring).await?;
         let output = logs.captured();
         let stderr = fs::read_to_string(&logs.stderr).unwrap_or_default();
         let history = self.coordinator.history();
@@ -166,7 +166,7 @@ impl Operator {
     async fn run_once(
         &self,
         incarnation: &Incarnation,
-        start: ProcessSpec,
+        spec: ProcessSpec,
         wiring: Wiring,
     ) -> Result<(ExitOutcome, Option<i32>), RehearsalError> {
         let driver = self.processes.driver();
@@ -175,7 +175,7 @@ impl Operator {
             .register(incarnation, &wiring.gate);
         let started = match driver.placement().await {
             Ok(placement) => placement
-                .start(start, &ContainerSettings::default())
+                .start(spec, &ContainerSettings::default())
                 .await
                 .map(|child| (child, placement)),
             Err(error) => Err(error),

@@ -5,7 +5,7 @@
 
 use nix::sys::signal::Signal;
 use rehearsal_manifest::protocol::DeadLetter;
-use rehearsal_manifest::{Binding, Manifest, Pattern, Template};
+use rehearsal_manifest::{StageTrigger, Manifest, Pattern, Template};
 
 use super::plan::Plan;
 use crate::fault::{Effect, Fault, Point, Times};
@@ -78,8 +78,8 @@ fn extra_receives_of(manifest: &Manifest, fault: &Fault) -> u64 {
         // A graceful stop causes an extra receive. A crash counts as a failed attempt instead.
         (Effect::Signal(Signal::SIGTERM | Signal::SIGINT) | Effect::Redeliver, _) => true,
         (Effect::LoseReply, Point::Stage { stage, .. }) => matches!(
-            &manifest.stages[stage].binding,
-            Binding::Call { pattern: Pattern::Action { action, .. }, .. }
+            &manifest.stages[stage].trigger,
+            StageTrigger::Call { pattern: Pattern::Action { action, .. }, .. }
                 if action == "ReceiveMessage"
         ),
         _ => false,

@@ -118,7 +118,7 @@ impl Processes {
             .map(drop)
     }
 
-    fn manifest_of(&self, role: &RoleName) -> Process {
+    fn process_config(&self, role: &RoleName) -> Process {
         self.0.coordinator.manifest().processes[role].clone()
     }
 
@@ -188,7 +188,7 @@ impl Processes {
     /// Sends SIGTERM to every instance of a role, and SIGKILL after its grace period. The instances
     /// are not restarted.
     pub(super) async fn stop(&self, role: &RoleName) -> Result<(), ProcessError> {
-        let grace = self.manifest_of(role).stop_within;
+        let grace = self.process_config(role).stop_within;
         for slot in self.slots_of(role) {
             slot.should_run.send_replace(false);
             if let Some(current) = slot.handle() {
@@ -238,8 +238,8 @@ impl Processes {
             if *slot.should_run.borrow() {
                 self.wait_until_stable(&slot).await?;
             }
-            if let Some(front) = slot.handle().and_then(|current| current.client_address) {
-                return Ok(front);
+            if let Some(address) = slot.handle().and_then(|current| current.client_address) {
+                return Ok(address);
             }
         }
         Err(ProcessError::NotRunning {
@@ -459,7 +459,7 @@ impl Processes {
     }
 
     async fn supervise(self, slot: Arc<Slot>) {
-        let process = self.manifest_of(&slot.role);
+        let process = self.process_config(&slot.role);
         let mut starts = 0;
         let mut failed_starts = 0;
         loop {
@@ -673,13 +673,13 @@ impl Processes {
         .await?;
         wiring.apply_overrides(&self.0.overrides, &incarnation);
         let logs = Logs::combined(self.0.logs.join(format!("{incarnation}.log")));
-        let start = ProcessSpec {
+        let spec = ProcessSpec {
             memory: process.memory,
             ..wiring.render_command(coordinator.manifest(), &incarnation, &process.command, logs)?
         };
         coordinator.processes().register(&incarnation, &wiring.gate);
-        let room = &process.container.settings;
-        let child = match placement.start(start, room).await {
+        let container_settings = &process.container.settings;
+        let child = match placement.start(spec, container_settings).await {
             Ok(child) => child,
             Err(error) => {
                 coordinator.processes().unregister(&incarnation);

@@ -185,9 +185,9 @@ fn progress_key(event: &Event) -> Option<ProgressKey<'_>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_checker::check::story::Story;
+    use rehearsal_checker::check::story::HistoryBuilder;
 
-    fn read(story: &Story) -> Progress {
+    fn read(story: &HistoryBuilder) -> Progress {
         let mut progress = Progress::new();
         progress.read(&story.entries());
         progress
@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn repeated_events_are_not_progress() {
-        let story = Story::new().accepted("M1").sent("M1", "copy");
+        let story = HistoryBuilder::new().accepted("M1").sent("M1", "copy");
         let once = story.clone().delivered("M1", "copy").reached("tried", "M1");
         let at = once.entries().len() as u64;
         assert_eq!(read(&once).seq, at);
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn reports_looping_message() {
-        let mut story = Story::new().accepted("M1").sent("M1", "copy");
+        let mut story = HistoryBuilder::new().accepted("M1").sent("M1", "copy");
         for _ in 0..5 {
             story = story.delivered("M1", "copy").reached("tried", "M1");
         }
@@ -233,7 +233,7 @@ mod tests {
 
     #[test]
     fn short_limit_is_never_stuck() {
-        let progress = read(&Story::new());
+        let progress = read(&HistoryBuilder::new());
         let status = progress.status(Duration::from_millis(200));
         assert!(matches!(status, ProgressStatus::Progressing { .. }));
     }
@@ -255,12 +255,12 @@ mod tests {
     fn start_is_pending_until_ready_or_timeout() {
         use rehearsal_checker::check::story::{MANIFEST, packer};
         let started = |start| {
-            Story::new().then(Event::Started {
+            HistoryBuilder::new().then(Event::Started {
                 incarnation: packer(start),
                 pid: 1,
             })
         };
-        let is_pending = |story: &Story| read(story).pending_start(&MANIFEST);
+        let is_pending = |story: &HistoryBuilder| read(story).pending_start(&MANIFEST);
         assert_eq!(is_pending(&started(2)), Some(2));
         let ready = started(2).then(Event::Ready {
             incarnation: packer(2),

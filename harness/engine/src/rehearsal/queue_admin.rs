@@ -21,14 +21,14 @@ use super::resources::Resources;
 #[derive(Default)]
 struct Sends {
     /// The sequence number of the last entry that was read.
-    read: u64,
+    last_read: u64,
     /// The queue message ID and queue of each send, by sequence number.
     candidates: BTreeMap<u64, (String, String)>,
 }
 
 impl Sends {
     fn catch_up(&mut self, entries: &[Entry], target: &MessageName) {
-        for entry in &entries[entries.partition_point(|entry| entry.seq <= self.read)..] {
+        for entry in &entries[entries.partition_point(|entry| entry.seq <= self.last_read)..] {
             match &entry.event {
                 Event::Sent {
                     message_id,
@@ -44,7 +44,7 @@ impl Sends {
                 }
                 _ => {}
             }
-            self.read = entry.seq;
+            self.last_read = entry.seq;
         }
     }
 }

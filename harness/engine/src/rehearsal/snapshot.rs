@@ -43,7 +43,7 @@ impl Snapshot {
 }
 
 /// Takes snapshots of the totals and of the final state of each message.
-pub(super) struct Accounting {
+pub(super) struct Snapshotter {
     manifest: Arc<Manifest>,
     coordinator: Coordinator,
     dependencies: Arc<Dependencies>,
@@ -52,7 +52,7 @@ pub(super) struct Accounting {
     operator: Arc<Operator>,
 }
 
-impl Accounting {
+impl Snapshotter {
     pub(super) fn new(
         resources: &Resources,
         observer: Arc<Observer>,
@@ -236,7 +236,7 @@ impl Accounting {
     /// system reports an unfinished message as finished.
     async fn record_observations(&self) -> Result<(), RehearsalError> {
         let terminal_states = self.manifest.terminal.clone();
-        for (state, observed) in terminal_states
+        for (state, expectation) in terminal_states
             .iter()
             .filter_map(|(state, it)| Some((state, it.expectation.as_ref()?)))
         {
@@ -249,7 +249,7 @@ impl Accounting {
                 let finished: Vec<MessageName> = finished.into_iter().cloned().collect();
                 (finished, unsettled.into_iter().cloned().collect::<Vec<_>>())
             });
-            let observation = &observed.observation;
+            let observation = &expectation.observation;
             let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
             for message in finished {
                 if let Some(value) = self.read_observation(Some(observation), &message).await? {
@@ -264,7 +264,7 @@ impl Accounting {
             for message in unsettled {
                 let value = self.read_observation(Some(observation), &message).await?;
                 let value = value.flatten().map(text);
-                if observed.expected.is_some() && observed.is_met_by(value.as_deref()) {
+                if expectation.expected.is_some() && expectation.is_met_by(value.as_deref()) {
                     self.coordinator.record_ambiguous_once(&format!(
                         "the system reports that {message} finished (`{observation}` is {:?}), \
                          but the message never reached the stage `{}`; check the pattern of \

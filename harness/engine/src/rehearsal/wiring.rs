@@ -50,16 +50,16 @@ impl Wiring {
         if !listens {
             return Ok((wiring, None));
         }
-        let own = DependencyName::new(incarnation.role.as_str());
+        let role_dependency = DependencyName::new(incarnation.role.as_str());
         let failed = |source| ProcessError::Proxy {
             incarnation: incarnation.clone(),
-            dependency: own.clone(),
+            dependency: role_dependency.clone(),
             source,
         };
         let port = placement.port().map_err(failed)?;
         let context = ProxyContext {
             caller: Caller::Client,
-            dependency: own.clone(),
+            dependency: role_dependency.clone(),
             upstream: port.connect,
             listen_ip: Ipv4Addr::LOCALHOST.into(),
             interceptor: Arc::new(coordinator.clone()) as Arc<dyn Interceptor>,

@@ -25,20 +25,20 @@ fn parse_chunked(text: &str) -> Option<Feature> {
         return None;
     }
     let starts = scenario_starts(text)?;
-    let cuts: Vec<usize> = starts
+    let chunk_starts: Vec<usize> = starts
         .iter()
         .copied()
         .step_by(SCENARIOS_PER_CHUNK)
         .skip(1)
         .collect();
-    let first = cuts.first()?;
+    let first = chunk_starts.first()?;
     let mut whole = Feature::parse(&text[..*first], GherkinEnv::default()).ok()?;
-    let ends = cuts.iter().skip(1).copied().chain([text.len()]);
-    for (start, end) in cuts.iter().copied().zip(ends) {
+    let ends = chunk_starts.iter().skip(1).copied().chain([text.len()]);
+    for (start, end) in chunk_starts.iter().copied().zip(ends) {
         let chunk = format!("{CHUNK_HEADER}{}", &text[start..end]);
         let mut chunk = Feature::parse(&chunk, GherkinEnv::default()).ok()?;
-        let plain = chunk.background.is_none() && chunk.rules.is_empty();
-        if !plain || chunk.description.is_some() {
+        let has_only_scenarios = chunk.background.is_none() && chunk.rules.is_empty();
+        if !has_only_scenarios || chunk.description.is_some() {
             return None;
         }
         for scenario in &mut chunk.scenarios {
@@ -58,13 +58,13 @@ pub(crate) fn find_invalid_chunk(text: &str) -> Option<(String, usize)> {
         return None;
     }
     let starts = scenario_starts(text)?;
-    let line = |at: usize| text[..at].matches('\n').count();
+    let line = |offset: usize| text[..offset].matches('\n').count();
     let ends = starts.iter().skip(1).copied().chain([text.len()]);
     let chunks = starts.iter().copied().zip(ends);
     let first = *starts.first()?;
-    let head = text[..first].to_owned();
-    if Feature::parse(&head, GherkinEnv::default()).is_err() {
-        return Some((head, 0));
+    let preamble = text[..first].to_owned();
+    if Feature::parse(&preamble, GherkinEnv::default()).is_err() {
+        return Some((preamble, 0));
     }
     chunks
         .map(|(start, end)| (format!("{CHUNK_HEADER}{}", &text[start..end]), start))

@@ -14,7 +14,7 @@ const HEADINGS: [&str; 8] = [
     "Examples",
 ];
 
-const STEPS: [&str; 5] = ["Given", "When", "Then", "And", "But"];
+const STEP_KEYWORDS: [&str; 5] = ["Given", "When", "Then", "And", "But"];
 
 /// Suggests a heading if `line` looks like a misspelled one. Returns `None` for a valid heading.
 fn suggest_heading(line: &str) -> Option<&'static str> {
@@ -69,7 +69,7 @@ pub(crate) fn find_misspelled(text: &FeatureText) -> Vec<(usize, &'static str)> 
         let fences = ["\"\"\"", "```"].into_iter();
         open_fence = fences.into_iter().find(|fence| line.starts_with(fence));
         let word = line.split_whitespace().next().unwrap_or_default();
-        let is_step_or_row = STEPS.contains(&word) || line.starts_with(['|', '*']);
+        let is_step_or_row = STEP_KEYWORDS.contains(&word) || line.starts_with(['|', '*']);
         if let Some(heading) = candidate.take().filter(|_| is_step_or_row) {
             found.push(heading);
         }
@@ -103,14 +103,14 @@ pub(crate) fn help(line: &str) -> Option<String> {
         return Some(format!("did you mean `{heading}: …`?"));
     }
     let word = line.split_whitespace().next()?;
-    if STEPS.contains(&word) {
+    if STEP_KEYWORDS.contains(&word) {
         return Some("a step must be inside a `Scenario:` or `Background:`".to_owned());
     }
     let distance = |step: &&str| {
         let (step, word) = (step.to_lowercase(), word.to_lowercase());
         strsim::damerau_levenshtein(&step, word.trim_end_matches(':'))
     };
-    let step = STEPS.into_iter().min_by_key(distance)?;
+    let step = STEP_KEYWORDS.into_iter().min_by_key(distance)?;
     let max_distance = 1 + usize::from(step.len() > 4);
     (distance(&step) <= max_distance).then_some(())?;
     Some(format!("did you mean `{step} …`?"))

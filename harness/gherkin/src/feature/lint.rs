@@ -65,9 +65,9 @@ impl Lint<'_> {
 
     fn check_scenario(&mut self, scenario: &gherkin::Scenario) {
         let line = self.text.line(scenario.span.start);
-        let before = self.problems.len();
+        let problem_count = self.problems.len();
         self.check_description(scenario.span.start, scenario.description.as_deref());
-        if scenario.steps.is_empty() && before == self.problems.len() {
+        if scenario.steps.is_empty() && problem_count == self.problems.len() {
             self.add(line, ProblemKind::NoSteps);
         }
         for table in scenario.steps.iter().filter_map(|step| step.table.as_ref()) {
@@ -102,7 +102,7 @@ impl Lint<'_> {
         }
     }
 
-    fn check_placeholders(&mut self, scenario: &gherkin::Scenario, heading: &[String]) {
+    fn check_placeholders(&mut self, scenario: &gherkin::Scenario, header: &[String]) {
         for step in &scenario.steps {
             let line = self.text.line(step.span.start);
             let cells = step
@@ -116,8 +116,8 @@ impl Lint<'_> {
             names.sort_unstable();
             names.dedup();
             for name in names {
-                if !heading.iter().any(|column| column == name) {
-                    let nearest = nearest(name, heading).map(str::to_owned);
+                if !header.iter().any(|column| column == name) {
+                    let nearest = nearest(name, header).map(str::to_owned);
                     self.add(
                         line,
                         ProblemKind::NoColumn {
@@ -165,8 +165,8 @@ impl Lint<'_> {
 fn placeholders(text: &str) -> impl Iterator<Item = &str> {
     text.split('<').skip(1).filter_map(|rest| {
         let name = &rest[..rest.find('>')?];
-        let plain = !name.is_empty() && name.trim() == name;
-        plain.then_some(name)
+        let is_name = !name.is_empty() && name.trim() == name;
+        is_name.then_some(name)
     })
 }
 
@@ -188,12 +188,12 @@ fn cells(row: &str) -> usize {
 ///
 /// The parser's own position is not useful, because it points to the last alternative it tried.
 pub(crate) fn locate_syntax_error(text: &Arc<FeatureText>) -> Vec<Problem> {
-    let Some((chunk, before)) = chunk::find_invalid_chunk(&text.text) else {
+    let Some((chunk, line_offset)) = chunk::find_invalid_chunk(&text.text) else {
         return locate(text);
     };
     let found = locate(&FeatureText::new(text.path.as_str(), &chunk));
     let relocate = |problem: Problem| {
-        let line = problem.text.line(problem.span.start) + before;
+        let line = problem.text.line(problem.span.start) + line_offset;
         Problem::at_line(text, line, problem.kind)
     };
     found.into_iter().map(relocate).collect()
@@ -207,7 +207,7 @@ fn locate(text: &Arc<FeatureText>) -> Vec<Problem> {
         .filter(|(_, line)| has_content(line))
         .map(|(number, _)| number)
         .collect();
-    let unsupported = || {
+    let find_unsupported_language = || {
         lines.iter().position(|line| {
             let directive = line.trim_start().strip_prefix('#').map(str::trim_start);
             let language = directive.and_then(|text| text.strip_prefix("language"));
@@ -221,7 +221,7 @@ fn locate(text: &Arc<FeatureText>) -> Vec<Problem> {
                 })
         })
     };
-    if let Some(line) = unsupported() {
+    if let Some(line) = find_unsupported_language() {
         return vec![Problem::at_line(
             text,
             line + 1,
@@ -243,8 +243,8 @@ fn locate(text: &Arc<FeatureText>) -> Vec<Problem> {
             .find(|number| *number > last)
             .unwrap_or(last),
     };
-    let row = |line: usize| lines[line - 1].trim_start().starts_with('|');
-    if row(error_line) {
+    let is_row = |line: usize| lines[line - 1].trim_start().starts_with('|');
+    if is_row(error_line) {
         let mut first = error_line;
         for number in content_lines
             .iter()
@@ -252,7 +252,7 @@ fn locate(text: &Arc<FeatureText>) -> Vec<Problem> {
             .copied()
             .filter(|number| *number < error_line)
         {
-            if !row(number) {
+            if !is_row(number) {
                 break;
             }
             first = number;

@@ -14,7 +14,7 @@ use cucumber::gherkin::{self, StepType};
 
 use self::problem::Problem;
 use crate::StepKind;
-use crate::scenario::{DocString, Extent, Feature, FeatureText, Scenario, StepText, Table};
+use crate::scenario::{DocString, LineRanges, Feature, FeatureText, Scenario, StepText, Table};
 
 /// Parses and lints a feature file.
 ///
@@ -49,12 +49,12 @@ pub fn read(text: &Arc<FeatureText>) -> Result<Feature, Vec<Problem>> {
 
 /// Appends the line number to duplicate names, because reports identify scenarios by name.
 fn disambiguate_names(scenarios: &mut [Scenario]) {
-    let mut known: HashSet<String> = HashSet::with_capacity(scenarios.len());
+    let mut seen: HashSet<String> = HashSet::with_capacity(scenarios.len());
     for scenario in scenarios {
-        if known.contains(&scenario.name) {
+        if seen.contains(&scenario.name) {
             scenario.name = format!("{} (line {})", scenario.name, scenario.line);
         }
-        known.insert(scenario.name.clone());
+        seen.insert(scenario.name.clone());
     }
 }
 
@@ -78,12 +78,12 @@ impl Expander<'_> {
         let background: Vec<StepText> = backgrounds
             .flat_map(|background| self.steps(&background.steps, &ExampleRow::NONE))
             .collect();
-        let extent = Extent {
+        let line_ranges = LineRanges {
             examples: None,
             scenario: self.lines(scenario.span),
             rule: rule.map(|rule| self.lines(rule.span)),
         };
-        let expand = |row: &ExampleRow<'_>, tags: Tags, line: usize, extent: Extent| {
+        let expand = |row: &ExampleRow<'_>, tags: Tags, line: usize, line_ranges: LineRanges| {
             let own_steps = self.steps(&scenario.steps, row);
             Scenario {
                 text: Arc::clone(self.text),
@@ -93,19 +93,19 @@ impl Expander<'_> {
                 line,
                 tags: tags.0,
                 steps: background.iter().cloned().chain(own_steps).collect(),
-                extent,
+                line_ranges,
             }
         };
         if scenario.examples.is_empty() {
             let line = self.text.line(scenario.span.start);
-            return vec![expand(&ExampleRow::NONE, tags, line, extent)];
+            return vec![expand(&ExampleRow::NONE, tags, line, line_ranges)];
         }
         let mut scenarios = Vec::new();
         for examples in &scenario.examples {
             let Some(table) = &examples.table else {
                 continue;
             };
-            let Some((heading, rows)) = table.rows.split_first() else {
+            let Some((header, rows)) = table.rows.split_first() else {
                 continue;
             };
             let lines = lint::row_lines(self.text, table.span.start, table.rows.len());
@@ -114,18 +114,18 @@ impl Expander<'_> {
             let block =
                 self.text.line(examples.span.start)..lines.last().map_or(0, |line| line + 1);
             for (row, line) in rows.iter().zip(lines.into_iter().skip(1)) {
-                let extent = Extent {
+                let line_ranges = LineRanges {
                     examples: Some(block.clone()),
-                    ..extent.clone()
+                    ..line_ranges.clone()
                 };
                 scenarios.push(expand(
                     &ExampleRow {
-                        heading,
+                        header,
                         cells: row,
                     },
                     tags.clone(),
                     line,
-                    extent,
+                    line_ranges,
                 ));
             }
         }
@@ -138,18 +138,18 @@ impl Expander<'_> {
     /// kind of the previous step instead.
     fn steps(&self, steps: &[gherkin::Step], row: &ExampleRow<'_>) -> Vec<StepText> {
         let mut previous_kind = StepKind::Given;
-        let mut starred = false;
-        let read = steps.iter().map(|step| {
-            let mut read = self.step(step, row);
-            let star = read.keyword == "*";
-            if star || starred && self.is_conjunction(step) {
-                read.kind = previous_kind;
+        let mut follows_star = false;
+        let converted = steps.iter().map(|step| {
+            let mut converted = self.step(step, row);
+            let is_star = converted.keyword == "*";
+            if is_star || follows_star && self.is_conjunction(step) {
+                converted.kind = previous_kind;
             }
-            starred = star || starred && self.is_conjunction(step);
-            previous_kind = read.kind;
-            read
+            follows_star = is_star || follows_star && self.is_conjunction(step);
+            previous_kind = converted.kind;
+            converted
         });
-        read.collect()
+        converted.collect()
     }
 
     /// Returns whether the step's keyword means `And` or `But`, in any language.
@@ -179,13 +179,13 @@ impl Expander<'_> {
         let doc_string = step
             .docstring
             .as_ref()
-            .and_then(|_| DocString::read(&self.text.text, self.end(step.span)))
+            .and_then(|_| DocString::read(&self.text.text, self.clamped_end(step.span)))
             .map(|doc_string| DocString {
                 content: row.fill(&doc_string.content),
                 ..doc_string
             });
         let filled = row.fill(&step.value);
-        let source = &self.text.text[step.span.start..self.end(step.span)];
+        let source = &self.text.text[step.span.start..self.clamped_end(step.span)];
         StepText {
             keyword: step.keyword.trim().to_owned(),
             kind: match step.ty {
@@ -205,7 +205,7 @@ impl Expander<'_> {
 
     /// Clamps the end of a span, because the parser counts a final newline even if the file has
     /// none.
-    fn end(&self, span: gherkin::Span) -> usize {
+    fn clamped_end(&self, span: gherkin::Span) -> usize {
         span.end.min(self.text.text.len())
     }
 
@@ -219,7 +219,7 @@ impl Expander<'_> {
         while first > 1 && is_tag_or_comment(first - 1) {
             first -= 1;
         }
-        let content = self.text.text[..self.end(span)].trim_end().len();
+        let content = self.text.text[..self.clamped_end(span)].trim_end().len();
         first..self.text.line(content) + 1
     }
 }
@@ -239,13 +239,13 @@ impl Tags {
 
 /// One row of an `Examples` table.
 struct ExampleRow<'a> {
-    heading: &'a [String],
+    header: &'a [String],
     cells: &'a [String],
 }
 
 impl ExampleRow<'static> {
     const NONE: Self = Self {
-        heading: &[],
+        header: &[],
         cells: &[],
     };
 }
@@ -256,10 +256,10 @@ impl ExampleRow<'_> {
         let mut filled = String::with_capacity(text.len());
         let mut rest = text;
         while let Some(start) = rest.find('<') {
-            let (previous_kind, from) = rest.split_at(start);
-            filled.push_str(previous_kind);
+            let (prefix, from) = rest.split_at(start);
+            filled.push_str(prefix);
             let value = from.find('>').and_then(|end| {
-                let column = self.heading.iter().position(|name| *name == from[1..end])?;
+                let column = self.header.iter().position(|name| *name == from[1..end])?;
                 Some((end, self.cells.get(column)?))
             });
             if let Some((end, value)) = value {
@@ -276,10 +276,10 @@ impl ExampleRow<'_> {
 
     fn name(&self, name: &str) -> String {
         let filled = self.fill(name);
-        if self.heading.is_empty() || filled != name {
+        if self.header.is_empty() || filled != name {
             return filled;
         }
-        let values = self.heading.iter().zip(self.cells);
+        let values = self.header.iter().zip(self.cells);
         let values: Vec<String> = values
             .map(|(name, value)| format!("{name}: {value}"))
             .collect();
@@ -291,13 +291,13 @@ impl ExampleRow<'_> {
 mod tests {
     use super::*;
 
-    fn features(text: &str) -> Feature {
+    fn parse_feature(text: &str) -> Feature {
         read(&FeatureText::new("a.feature", text)).unwrap()
     }
 
     #[test]
     fn expands_each_example_row() {
-        let feature = features(
+        let feature = parse_feature(
             "\u{feff}@all\r\nFeature: Limits\r\n  Background:\r\n    Given a deployment\r\n\r\n  @outline\r\n  Scenario Outline: gives up\r\n    Given the limit is <limit>\r\n      | a | <limit> |\r\n\r\n    @some\r\n    Examples:\r\n      | limit | left |\r\n      # the default\r\n      | 3     | <limit> |\r\n      | 5     | 0 |\r\n",
         );
         let [first, second] = feature.scenarios.as_slice() else {
@@ -310,14 +310,14 @@ mod tests {
         assert_eq!(second.steps[1].text, "the limit is 5");
         assert_eq!(second.steps[1].table.as_ref().unwrap().rows, [["a", "5"]]);
         assert_eq!(second.steps[1].table.as_ref().unwrap().lines, [9]);
-        assert_eq!(second.extent.scenario, 6..17);
-        assert_eq!(second.extent.examples, Some(12..17));
+        assert_eq!(second.line_ranges.scenario, 6..17);
+        assert_eq!(second.line_ranges.examples, Some(12..17));
     }
 
     #[test]
     fn star_inherits_previous_step_kind() {
         use StepKind::{Given, Then, When};
-        let feature = features(
+        let feature = parse_feature(
             "Feature: F\n  Background:\n    * one\n  Scenario: S\n    * two\n    When three\n    * four\n    And five\n    Then six\n    * seven\n    But eight\n    Given nine\n    * ten\n",
         );
         let kinds = feature.scenarios[0].steps.iter().map(|step| step.kind);
@@ -325,7 +325,7 @@ mod tests {
             Given, Given, When, When, When, Then, Then, Then, Given, Given,
         ];
         assert_eq!(kinds.collect::<Vec<_>>(), expected);
-        let german = features(
+        let german = parse_feature(
             "# language: de\nFunktionalität: F\n  Szenario: S\n    Wenn eins\n    Und zwei\n    * drei\n    Und vier\n",
         );
         let kinds = german.scenarios[0].steps.iter().map(|step| step.kind);
@@ -334,7 +334,7 @@ mod tests {
 
     #[test]
     fn rule_background_follows_feature_background() {
-        let feature = features(
+        let feature = parse_feature(
             "Feature: F\n  Background:\n    Given one\n  Scenario: plain\n    When it runs\n  @slow\n  Rule: R\n    Background:\n      Given two\n    Scenario: ruled\n      When it runs\n        \"\"\"\n        text\n        \"\"\"\n",
         );
         let [plain, in_rule] = feature.scenarios.as_slice() else {

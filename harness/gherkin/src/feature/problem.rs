@@ -109,7 +109,7 @@ pub enum ProblemKind {
         kind: String,
         text: String,
         /// A description of the expected format.
-        form: &'static str,
+        expected_format: &'static str,
     },
     /// An error from validating a step's arguments or a whole scenario before the run.
     #[error("{message}")]
@@ -128,7 +128,7 @@ impl ProblemKind {
                 nearest,
                 known,
             },
-            ValueError::Format(form) => Self::InvalidValue { kind, text, form },
+            ValueError::Format(expected_format) => Self::InvalidValue { kind, text, expected_format },
         }
     }
 
@@ -190,17 +190,17 @@ impl ProblemKind {
                 known,
                 ..
             } => {
-                let all = if known.is_empty() {
+                let known_names = if known.is_empty() {
                     format!("no {kind} is defined")
                 } else {
                     format!("expected one of {}", quote_names(known))
                 };
                 match suggestion(nearest.as_deref()) {
-                    Some(suggestion) => format!("{suggestion} ({all})"),
-                    None => all,
+                    Some(suggestion) => format!("{suggestion} ({known_names})"),
+                    None => known_names,
                 }
             }
-            Self::InvalidValue { form, .. } => format!("expected {form}"),
+            Self::InvalidValue { expected_format, .. } => format!("expected {expected_format}"),
             Self::Check { help, .. } => help.clone()?,
         })
     }

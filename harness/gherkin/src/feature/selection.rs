@@ -27,7 +27,7 @@ pub use self::error::SelectionError;
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
     /// The paths to search. An empty list selects nothing.
-    pub selectors: Vec<Selector>,
+    pub paths: Vec<PathFilter>,
     /// Tag expressions, all of which must match.
     pub tags: Vec<TagExpression>,
     /// Name patterns, at least one of which must match.
@@ -38,7 +38,7 @@ pub struct Selection {
 
 /// A path argument on the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Selector {
+pub enum PathFilter {
     /// A feature file, or a directory to search recursively.
     Path(PathBuf),
     /// The scenario, example row, rule or feature at a line of a file.
@@ -47,7 +47,7 @@ pub enum Selector {
     List(PathBuf),
 }
 
-impl FromStr for Selector {
+impl FromStr for PathFilter {
     type Err = SelectionError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -154,24 +154,24 @@ impl Selection {
     /// # Errors
     /// Fails if a selector or a feature file is invalid, or if no scenario matches.
     pub fn select(&self) -> Result<Vec<Arc<Scenario>>, SelectionError> {
-        let mut selectors = Vec::new();
-        for selector in &self.selectors {
-            match selector {
-                Selector::List(path) => selectors.extend(read_list(path)?),
-                other => selectors.push(other.clone()),
+        let mut paths = Vec::new();
+        for filter in &self.paths {
+            match filter {
+                PathFilter::List(path) => paths.extend(read_list(path)?),
+                other => paths.push(other.clone()),
             }
         }
-        if let ([], [Selector::List(path), ..]) = (selectors.as_slice(), self.selectors.as_slice())
+        if let ([], [PathFilter::List(path), ..]) = (paths.as_slice(), self.paths.as_slice())
         {
             return Err(SelectionError::EmptyRerunList { path: path.clone() });
         }
         let mut cache = FeatureCache::default();
         let mut selected: Vec<Arc<Scenario>> = Vec::new();
-        let mut known: HashSet<*const Scenario> = HashSet::new();
-        for selector in &selectors {
-            let (path, line) = match selector {
-                Selector::Line(path, line) => (path, Some(*line)),
-                Selector::Path(path) | Selector::List(path) => (path, None),
+        let mut seen: HashSet<*const Scenario> = HashSet::new();
+        for filter in &paths {
+            let (path, line) = match filter {
+                PathFilter::Line(path, line) => (path, Some(*line)),
+                PathFilter::Path(path) | PathFilter::List(path) => (path, None),
             };
             for file in feature_files(path)? {
                 let Some(feature) = cache.feature(&file)? else {
@@ -192,7 +192,7 @@ impl Selection {
                     })?,
                 };
                 for scenario in found {
-                    if known.insert(Arc::as_ptr(&scenario)) {
+                    if seen.insert(Arc::as_ptr(&scenario)) {
                         selected.push(scenario);
                     }
                 }
@@ -268,7 +268,7 @@ impl FeatureCache {
     }
 }
 
-fn read_list(path: &Path) -> Result<Vec<Selector>, SelectionError> {
+fn read_list(path: &Path) -> Result<Vec<PathFilter>, SelectionError> {
     let text = fs::read_to_string(path).map_err(|source| match source.kind() {
         std::io::ErrorKind::NotFound => SelectionError::Missing {
             path: path.to_owned(),
@@ -290,7 +290,7 @@ fn feature_files(path: &Path) -> Result<Vec<PathBuf>, SelectionError> {
         path: path.to_owned(),
         source,
     };
-    let kind = fs::metadata(path).map_err(|source| match source.kind() {
+    let metadata = fs::metadata(path).map_err(|source| match source.kind() {
         std::io::ErrorKind::NotFound => SelectionError::Missing {
             path: path.to_owned(),
         },
@@ -300,7 +300,7 @@ fn feature_files(path: &Path) -> Result<Vec<PathBuf>, SelectionError> {
         path.extension()
             .is_some_and(|extension| extension == "feature")
     };
-    if !kind.is_dir() {
+    if !metadata.is_dir() {
         return if is_feature(path) {
             Ok(vec![path.to_owned()])
         } else {
@@ -338,23 +338,23 @@ fn scenarios_at_line(feature: &Feature, line: usize) -> Option<Vec<Arc<Scenario>
     let first = feature
         .scenarios
         .iter()
-        .map(|scenario| scenario.extent.scenario.start)
+        .map(|scenario| scenario.line_ranges.scenario.start)
         .min()?;
     matching(&|scenario| scenario.line == line)
         .or_else(|| {
             matching(&|scenario| {
                 scenario
-                    .extent
+                    .line_ranges
                     .examples
                     .as_ref()
                     .is_some_and(|lines| lines.contains(&line))
             })
         })
-        .or_else(|| matching(&|scenario| scenario.extent.scenario.contains(&line)))
+        .or_else(|| matching(&|scenario| scenario.line_ranges.scenario.contains(&line)))
         .or_else(|| {
             matching(&|scenario| {
                 scenario
-                    .extent
+                    .line_ranges
                     .rule
                     .as_ref()
                     .is_some_and(|lines| lines.contains(&line))

@@ -72,12 +72,12 @@ pub enum Attachment {
 
 impl Attachment {
     /// Returns an error if the step has a table or a doc string that it does not accept.
-    pub(crate) fn validate(self, table: bool, text: bool) -> Option<StepIssue> {
+    pub(crate) fn validate(self, has_table: bool, has_doc_string: bool) -> Option<StepIssue> {
         let (unexpected, accepted) = match self {
-            Self::Table if text => ("a doc string", "a table"),
-            Self::DocString if table => ("a table", "a doc string"),
-            Self::None if table => ("a table", "no table or doc string"),
-            Self::None if text => ("a doc string", "no table or doc string"),
+            Self::Table if has_doc_string => ("a doc string", "a table"),
+            Self::DocString if has_table => ("a table", "a doc string"),
+            Self::None if has_table => ("a table", "no table or doc string"),
+            Self::None if has_doc_string => ("a doc string", "no table or doc string"),
             _ => return None,
         };
         Some(StepIssue {
@@ -246,7 +246,7 @@ impl StepDefinition {
         self,
         context: &Arc<C>,
         read: impl Reader<C, A, Output = Result<T, E>> + Clone,
-        act: impl AsyncFn(&mut W, T) -> Result<(), StepError> + Clone + Send + Sync + 'static,
+        handler: impl AsyncFn(&mut W, T) -> Result<(), StepError> + Clone + Send + Sync + 'static,
     ) -> Step<W>
     where
         W: AsRef<C>,
@@ -261,10 +261,10 @@ impl StepDefinition {
             check: None,
             regex: None,
             run: Arc::new(move |world: &mut W, inputs| {
-                let (value, act) = (read.read((*world).as_ref(), inputs), act.clone());
+                let (value, handler) = (read.read((*world).as_ref(), inputs), handler.clone());
                 Box::pin(async move {
                     let value = value.map_err(|error| error.into().swap_remove(0))?;
-                    act(world, value).await
+                    handler(world, value).await
                 })
             }),
         };
@@ -407,24 +407,24 @@ fn approximate_expression(regex: &str) -> String {
     let mut groups: Vec<bool> = Vec::new();
     let mut chars = regex.chars();
     while let Some(c) = chars.next() {
-        let hidden = groups.last() == Some(&true);
+        let in_capture = groups.last() == Some(&true);
         match c {
-            '\\' => expression.extend(chars.next().filter(|_| !hidden)),
+            '\\' => expression.extend(chars.next().filter(|_| !in_capture)),
             '(' => {
                 let captures = !chars.as_str().starts_with("?:");
                 if !captures {
                     chars.nth(1);
                 }
-                if !hidden {
+                if !in_capture {
                     expression.push_str(if captures { "{}" } else { "(" });
                 }
-                groups.push(hidden || captures);
+                groups.push(in_capture || captures);
             }
             ')' => {
                 groups.pop();
-                expression.extend((!hidden).then_some(')'));
+                expression.extend((!in_capture).then_some(')'));
             }
-            _ => expression.extend((!hidden).then_some(c)),
+            _ => expression.extend((!in_capture).then_some(c)),
         }
     }
     expression

@@ -57,15 +57,15 @@ impl Matcher {
         step: usize,
         expression: &str,
         definition: &Step<W>,
-        names: &Parameters,
+        parameter_types: &Parameters,
     ) -> Result<Self, String> {
         let parsed = Expression::parse(expression).map_err(|error| error.to_string())?;
-        let written = parse_parameters(expression, names)?;
-        let fixed: usize = written.iter().map(|it| it.kind().len() + 2).sum();
-        let main = parse_parameters(&definition.expression, names).unwrap_or_default();
-        let (groups, parameters) = match align(&main, &written) {
+        let declared = parse_parameters(expression, parameter_types)?;
+        let placeholder_len: usize = declared.iter().map(|it| it.kind().len() + 2).sum();
+        let main = parse_parameters(&definition.expression, parameter_types).unwrap_or_default();
+        let (groups, parameters) = match align(&main, &declared) {
             Some(groups) => (groups, main),
-            None => ((1..=written.len()).map(Some).collect(), written),
+            None => ((1..=declared.len()).map(Some).collect(), declared),
         };
         let signatures = &definition.signatures;
         if let Some(mismatch) = signatures.iter().find_map(|it| it.mismatch(&parameters)) {
@@ -91,7 +91,7 @@ impl Matcher {
             expression: expression.to_owned(),
             strict,
             lenient,
-            literal_len: expression.len().saturating_sub(fixed),
+            literal_len: expression.len().saturating_sub(placeholder_len),
             parameters,
             groups,
             custom: false,
@@ -146,13 +146,13 @@ impl Matcher {
     }
 }
 
-fn parse_parameters(expression: &str, names: &Parameters) -> Result<Vec<Parameter>, String> {
+fn parse_parameters(expression: &str, parameter_types: &Parameters) -> Result<Vec<Parameter>, String> {
     let parsed = Expression::parse(expression).map_err(|error| error.to_string())?;
     let mut parameters = Vec::new();
     for part in parsed.iter() {
         if let SingleExpression::Parameter(parameter) = part {
             let kind = *parameter.input.fragment();
-            let parameter = Parameter::resolve(kind, names)
+            let parameter = Parameter::resolve(kind, parameter_types)
                 .ok_or_else(|| format!("unknown parameter type `{{{kind}}}`"))?;
             parameters.push(parameter);
         }

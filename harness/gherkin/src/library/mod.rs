@@ -222,20 +222,20 @@ impl<W> CompiledLibrary<W> {
             return Vec::new();
         };
         let mut matchers = self.matchers.iter().filter(|matcher| matcher.step == index);
-        let read = matchers.find_map(
+        let matched = matchers.find_map(
             |matcher| match matcher.values(&step.text, &matcher.strict) {
                 MatchResult::Valid(arguments) => Some((matcher, arguments)),
                 _ => None,
             },
         );
-        let Some((matcher, arguments)) = read else {
+        let Some((matcher, arguments)) = matched else {
             return Vec::new();
         };
         let values = matcher.parameters.iter().zip(arguments.values());
         values
             .filter_map(|(parameter, value)| match (parameter, value) {
                 (Parameter::Name { kind, known }, Value::Name(name)) => {
-                    let name = known.iter().find(|one| *one == name)?;
+                    let name = known.iter().find(|known_name| *known_name == name)?;
                     Some((kind.as_str(), name.as_str()))
                 }
                 _ => None,
@@ -288,11 +288,11 @@ impl<W> CompiledLibrary<W> {
         };
         // An expression that consists only of parameters matches almost any text.
         let is_catch_all = similarity::is_catch_all(&candidate.expression);
-        let own = self.steps[candidate.step].expression.as_str();
-        let is_likelier = |(similarity, candidate): &(f64, &str)| {
-            *similarity >= MIN_PREFERRED_SIMILARITY && *candidate != own
+        let candidate_expression = self.steps[candidate.step].expression.as_str();
+        let is_better_match = |(similarity, candidate): &(f64, &str)| {
+            *similarity >= MIN_PREFERRED_SIMILARITY && *candidate != candidate_expression
         };
-        if invalid.is_value_too_long() || is_catch_all && similar().first().is_some_and(is_likelier)
+        if invalid.is_value_too_long() || is_catch_all && similar().first().is_some_and(is_better_match)
         {
             return undefined();
         }
@@ -366,7 +366,7 @@ impl<W> CompiledLibrary<W> {
     fn check_examples(&self, errors: &mut Vec<DefinitionError>) {
         // Matching the examples fills about 7 MB of caches. Match against a clone of the set, so
         // that the caches are freed afterward.
-        let all = self.regex_set.clone();
+        let regex_set = self.regex_set.clone();
         for (index, step) in self.steps.iter().enumerate() {
             if step.regex.is_some() {
                 continue;
@@ -377,12 +377,12 @@ impl<W> CompiledLibrary<W> {
                 .next()
                 .and_then(|line| line.trim().split_once(' '))
                 .map_or("", |(_, text)| text);
-            let matches = all.matches(text);
+            let matches = regex_set.matches(text);
             let mut matching = matches.iter().map(|position| &self.matchers[position]);
-            let mut own = self.matchers.iter().filter(|matcher| matcher.step == index);
-            if own.clone().next().is_some()
+            let mut own_matchers = self.matchers.iter().filter(|matcher| matcher.step == index);
+            if own_matchers.clone().next().is_some()
                 && !matching.clone().any(|matcher| matcher.step == index)
-                && !own.any(|matcher| matcher.lenient.compile().is_ok_and(|it| it.is_match(text)))
+                && !own_matchers.any(|matcher| matcher.lenient.compile().is_ok_and(|it| it.is_match(text)))
             {
                 errors.push(DefinitionError::ExampleMismatch {
                     expression: step.expression.clone(),

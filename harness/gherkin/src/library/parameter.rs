@@ -115,8 +115,8 @@ pub(crate) enum ValueError {
     Format(&'static str),
 }
 
-const ANYTHING: &str = ".+?";
-const NOTHING: &str = r"[^\s\S]";
+const MATCH_ANYTHING: &str = ".+?";
+const MATCH_NOTHING: &str = r"[^\s\S]";
 const MESSAGE: &str = r"M\d+";
 /// The pattern of `{messages}`.
 pub const MESSAGES: &str = r"M\d+(?: to M\d+)?(?:, M\d+(?: to M\d+)?)*(?: and M\d+(?: to M\d+)?)?";
@@ -275,7 +275,7 @@ impl Parameter {
         if ALWAYS_STRICT.contains(&self.kind()) {
             return self.strict();
         }
-        ANYTHING.to_owned()
+        MATCH_ANYTHING.to_owned()
     }
 
     pub(super) fn parse(&self, text: &str) -> Result<Value, ValueError> {
@@ -308,7 +308,7 @@ fn unquoted(text: &str) -> &str {
 fn alternatives<'a>(names: impl Iterator<Item = &'a str>) -> String {
     let names: Vec<String> = names.map(regex::escape).collect();
     if names.is_empty() {
-        NOTHING.to_owned()
+        MATCH_NOTHING.to_owned()
     } else {
         format!("(?:{})", names.join("|"))
     }
@@ -333,7 +333,7 @@ pub(crate) fn nearest<'a, S: AsRef<str>>(text: &str, candidates: &'a [S]) -> Opt
             )
         })
         .filter(|(similarity, _)| *similarity >= 0.7)
-        .max_by(|(one, _), (other, _)| one.total_cmp(other))
+        .max_by(|(left, _), (right, _)| left.total_cmp(right))
         .map(|(_, name)| name)
 }
 
@@ -364,7 +364,7 @@ const MAX_RANGE_LEN: u32 = 10_000;
 
 /// Parses a list such as `M1`, `M1 to M5` or `M1, M2 and M4`. Duplicates are invalid.
 pub fn parse_messages(text: &str) -> Option<Vec<MessageName>> {
-    let (mut messages, mut known) = (Vec::new(), BTreeSet::new());
+    let (mut messages, mut seen) = (Vec::new(), BTreeSet::new());
     for item in text.split(", ").flat_map(|part| part.split(" and ")) {
         let (first, last) = match item.split_once(" to ") {
             Some((first, last)) => (number(first)?, number(last)?),
@@ -375,7 +375,7 @@ pub fn parse_messages(text: &str) -> Option<Vec<MessageName>> {
         }
         for number in first..=last {
             let message = MessageName::new(format!("M{number}"));
-            if !known.insert(number) {
+            if !seen.insert(number) {
                 return None;
             }
             messages.push(message);

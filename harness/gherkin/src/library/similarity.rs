@@ -36,14 +36,14 @@ enum Token {
 pub(crate) fn nearest<'v, W>(
     steps: &'v [Step<W>],
     names: &Parameters,
-    (kind, sentence): (StepKind, &str),
+    (kind, text): (StepKind, &str),
 ) -> Vec<(f64, &'v str)> {
     let weights = Weights::new(steps);
-    let actual = tokens(names, sentence);
+    let actual = tokens(names, text);
     let mut scored: Vec<(f64, &str)> = steps
         .iter()
         .map(|step| {
-            let score = |pattern| weights.similarity(&expected(pattern), &step.synonyms, &actual);
+            let score = |pattern| weights.similarity(&tokenize_expression(pattern), &step.synonyms, &actual);
             let expressions = std::iter::once(&step.expression).chain(&step.aliases);
             let best = expressions
                 .map(|pattern| score(pattern))
@@ -57,7 +57,7 @@ pub(crate) fn nearest<'v, W>(
         })
         .filter(|(similarity, _)| *similarity >= MIN_SIMILARITY)
         .collect();
-    scored.sort_by(|(one, _), (other, _)| other.total_cmp(one));
+    scored.sort_by(|(left, _), (right, _)| right.total_cmp(left));
     let best = scored.first().map_or(0.0, |(similarity, _)| *similarity);
     scored
         .into_iter()
@@ -68,7 +68,7 @@ pub(crate) fn nearest<'v, W>(
 
 /// Returns whether an expression consists only of parameters and stop words.
 pub(crate) fn is_catch_all(expression: &str) -> bool {
-    expected(expression).iter().all(|tokens| {
+    tokenize_expression(expression).iter().all(|tokens| {
         tokens.iter().all(|token| match token {
             Token::Word(word) => is_stop_word(word),
             Token::Value(_) => true,
@@ -86,7 +86,7 @@ impl Weights {
     fn new<W>(steps: &[Step<W>]) -> Self {
         let mut frequency: BTreeMap<String, f64> = BTreeMap::new();
         for step in steps {
-            let mut words: Vec<String> = expected(&step.expression)
+            let mut words: Vec<String> = tokenize_expression(&step.expression)
                 .into_iter()
                 .flatten()
                 .filter_map(|token| match token {
@@ -155,26 +155,26 @@ impl Weights {
         // A synonym makes up for a missing word. Missing words count half, because users often omit
         // details.
         let missing = (missing - synonym_weight).max(0.0) / 2.0;
-        let all = 2.0 * shared + missing + weight(extra);
-        if all > 0.0 { 2.0 * shared / all } else { 0.0 }
+        let total = 2.0 * shared + missing + weight(extra);
+        if total > 0.0 { 2.0 * shared / total } else { 0.0 }
     }
 }
 
-fn tokens_match(expected: &Token, actual: &Token) -> bool {
-    match (expected, actual) {
-        (Token::Word(expected), Token::Word(actual)) => {
-            expected == actual
-                || expected.len() > 3 && strsim::jaro_winkler(expected, actual) > 0.92
+fn tokens_match(pattern: &Token, actual: &Token) -> bool {
+    match (pattern, actual) {
+        (Token::Word(pattern), Token::Word(actual)) => {
+            pattern == actual
+                || pattern.len() > 3 && strsim::jaro_winkler(pattern, actual) > 0.92
         }
-        (Token::Value(expected), Token::Value(actual)) => {
-            expected.iter().any(|kind| actual.contains(kind))
+        (Token::Value(pattern), Token::Value(actual)) => {
+            pattern.iter().any(|kind| actual.contains(kind))
         }
         _ => false,
     }
 }
 
 /// Tokenizes an expression. Each element lists the alternatives for one position.
-fn expected(expression: &str) -> Vec<Vec<Token>> {
+fn tokenize_expression(expression: &str) -> Vec<Vec<Token>> {
     expression
         .split_whitespace()
         .map(|word| {
@@ -191,8 +191,8 @@ fn expected(expression: &str) -> Vec<Vec<Token>> {
 }
 
 /// Tokenizes the text of a step.
-fn tokens(names: &Parameters, sentence: &str) -> Vec<Token> {
-    let words: Vec<&str> = sentence.split_whitespace().collect();
+fn tokens(names: &Parameters, text: &str) -> Vec<Token> {
+    let words: Vec<&str> = text.split_whitespace().collect();
     let mut tokens = Vec::new();
     let mut rest = words.as_slice();
     while let [first, ..] = rest {

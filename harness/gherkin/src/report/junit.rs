@@ -40,7 +40,7 @@ impl Junit {
         let mut case = TestCase::new(scenario.name.as_str(), status);
         case.set_classname(scenario.path.as_str());
         case.set_time(outcome.duration);
-        case.add_property(("location", scenario.selector().as_str()));
+        case.add_property(("location", scenario.location().as_str()));
         for total in &outcome.totals {
             case.add_property((total.name.as_str(), total.value.as_str()));
         }
@@ -127,11 +127,11 @@ impl Report for Junit {
         let RunEvent::RunEnded { result } = event else {
             return Ok(());
         };
-        let content = |error: quick_junit::SerializeError| ReportError::Content {
+        let to_report_error = |error: quick_junit::SerializeError| ReportError::Content {
             path: self.destination.name(),
             reason: error.to_string(),
         };
-        let text = self.report(result).to_string().map_err(content)?;
+        let text = self.report(result).to_string().map_err(to_report_error)?;
         self.destination.write(&text)
     }
 }

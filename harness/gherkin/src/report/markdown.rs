@@ -85,7 +85,7 @@ impl Markdown {
             "<details><summary><b>{}</b> {} <code>{}</code></summary>\n",
             outcome.verdict,
             html(&scenario.name),
-            html(&scenario.selector())
+            html(&scenario.location())
         );
         for evidence in &outcome.evidence {
             if let Some(step) = evidence.step.and_then(|step| outcome.steps.get(step)) {
@@ -124,17 +124,17 @@ impl Markdown {
 
 /// Appends the warnings of all scenarios.
 fn warnings(page: &mut String, result: &RunResult) {
-    let all = result.scenarios.iter().flat_map(|(scenario, outcome)| {
+    let entries = result.scenarios.iter().flat_map(|(scenario, outcome)| {
         let warnings = outcome.warnings.iter();
         warnings.map(move |warning| (scenario, warning))
     });
-    let count = all.clone().count();
-    for (scenario, warning) in all.take(MAX_LISTED) {
+    let count = entries.clone().count();
+    for (scenario, warning) in entries.take(MAX_LISTED) {
         let _ = writeln!(
             page,
             "> **warning**: {} (<code>{}</code>)\n",
             markdown_line(&warning.message),
-            html(&scenario.selector())
+            html(&scenario.location())
         );
     }
     if count > MAX_LISTED {

@@ -14,10 +14,10 @@ use super::{Destination, Report, ReportError};
 use crate::{Exit, RunEvent, RunInfo, RunResult, ScenarioInfo, ScenarioOutcome};
 
 /// The version of the Cucumber Messages protocol.
-const PROTOCOL: &str = "32.0.0";
+const PROTOCOL_VERSION: &str = "32.0.0";
 
 /// The ID of a synthetic after-hook, which carries the results that do not belong to any step.
-const HOOK: &str = "check";
+const HOOK_ID: &str = "check";
 
 /// The Cucumber Messages report.
 pub struct Messages {
@@ -38,16 +38,16 @@ impl Messages {
         }
     }
 
-    fn all(&self, run: &RunInfo, result: &RunResult) -> Vec<Value> {
+    fn build(&self, run: &RunInfo, result: &RunResult) -> Vec<Value> {
         let mut messages = vec![json!({ "meta": {
-            "protocolVersion": PROTOCOL,
+            "protocolVersion": PROTOCOL_VERSION,
             "implementation": { "name": "rehearsal", "version": env!("CARGO_PKG_VERSION") },
             "runtime": { "name": "rust" },
             "os": { "name": std::env::consts::OS },
             "cpu": { "name": std::env::consts::ARCH },
         } })];
         messages.push(json!({ "hook": {
-            "id": HOOK,
+            "id": HOOK_ID,
             "name": "tear down and check the history",
             "type": "AFTER_TEST_CASE",
             "sourceReference": { "uri": "rehearsal" },
@@ -68,7 +68,7 @@ impl Messages {
             json!({ "testRunStarted": { "id": run_id, "timestamp": timestamp(self.run_started_at) } }),
         );
         for (index, (_, outcome)) in result.scenarios.iter().enumerate() {
-            messages.push(case(index, run_id, outcome));
+            messages.push(test_case(index, run_id, outcome));
         }
         for (index, (_, outcome)) in result.scenarios.iter().enumerate() {
             if outcome.ran {
@@ -130,7 +130,7 @@ fn feature_ast(path: &str, indices: &[usize], result: &RunResult) -> Value {
                 .iter()
                 .enumerate()
                 .map(|(position, step)| {
-                    let (keyword, text) = split(&step.text);
+                    let (keyword, text) = split_keyword(&step.text);
                     json!({
                         "id": format!("step-{index}-{position}"),
                         "location": { "line": step.line },
@@ -194,7 +194,7 @@ fn pickle(index: usize, scenario: &ScenarioInfo, outcome: &ScenarioOutcome) -> V
             json!({
                 "id": format!("pickle-step-{index}-{position}"),
                 "astNodeIds": [format!("step-{index}-{position}")],
-                "text": split(&step.text).1,
+                "text": split_keyword(&step.text).1,
             })
         })
         .collect();
@@ -215,7 +215,7 @@ fn hook_step_id(index: usize) -> String {
     format!("check-{index}")
 }
 
-fn case(index: usize, run: &str, outcome: &ScenarioOutcome) -> Value {
+fn test_case(index: usize, run: &str, outcome: &ScenarioOutcome) -> Value {
     let mut steps: Vec<Value> = (0..outcome.steps.len())
         .map(|position| {
             json!({
@@ -226,7 +226,7 @@ fn case(index: usize, run: &str, outcome: &ScenarioOutcome) -> Value {
             })
         })
         .collect();
-    steps.push(json!({ "id": hook_step_id(index), "hookId": HOOK }));
+    steps.push(json!({ "id": hook_step_id(index), "hookId": HOOK_ID }));
     json!({ "testCase": {
         "id": format!("case-{index}"),
         "pickleId": format!("pickle-{index}"),
@@ -311,7 +311,7 @@ fn status(exit: Exit) -> &'static str {
     }
 }
 
-fn split(step: &str) -> (&str, &str) {
+fn split_keyword(step: &str) -> (&str, &str) {
     step.split_once(' ').unwrap_or(("*", step))
 }
 
@@ -337,7 +337,7 @@ impl Report for Messages {
             RunEvent::RunEnded { result } => {
                 let Some(run) = &self.run else { return Ok(()) };
                 let mut text = String::new();
-                for message in self.all(run, result) {
+                for message in self.build(run, result) {
                     text.push_str(&message.to_string());
                     text.push('\n');
                 }

@@ -38,7 +38,7 @@ pub enum LoadRunError {
 
 /// A run loaded from its directory.
 #[derive(Clone, Debug)]
-pub struct Recorded {
+pub struct RecordedResults {
     pub run: Arc<RunInfo>,
     /// The result. If the run did not finish, its remaining scenarios are marked as not run.
     pub result: Arc<RunResult>,
@@ -76,7 +76,7 @@ struct RecordedScenario {
     outcome: Option<ScenarioOutcome>,
 }
 
-impl Recorded {
+impl RecordedResults {
     /// Reads `summary.json` from a run directory.
     ///
     /// # Errors
@@ -87,18 +87,18 @@ impl Recorded {
             path: path.clone(),
             source,
         })?;
-        let content = |source| LoadRunError::Content {
+        let to_load_error = |source| LoadRunError::Content {
             path: path.clone(),
             source,
         };
-        let Version { version } = serde_json::from_str(&text).map_err(content)?;
+        let Version { version } = serde_json::from_str(&text).map_err(to_load_error)?;
         if version != super::summary::VERSION {
             return Err(LoadRunError::Version {
                 path,
                 found: version,
             });
         }
-        let summary: RecordedRun = serde_json::from_str(&text).map_err(content)?;
+        let summary: RecordedRun = serde_json::from_str(&text).map_err(to_load_error)?;
         Ok(Self::from_summary(directory, summary))
     }
 

@@ -34,7 +34,7 @@ impl Rerun {
         let ran: BTreeSet<String> = result
             .scenarios
             .iter()
-            .map(|(scenario, _)| scenario.selector())
+            .map(|(scenario, _)| scenario.location())
             .collect();
         let existing = fs::read_to_string(self.destination.name()).unwrap_or_default();
         let mut kept = String::new();
@@ -65,13 +65,13 @@ impl Report for Rerun {
         };
         let mut listed = BTreeSet::new();
         for (scenario, outcome) in &result.scenarios {
-            if !is_passed(outcome) && listed.insert(scenario.selector()) {
+            if !is_passed(outcome) && listed.insert(scenario.location()) {
                 let state = status_label(outcome);
                 let _ = writeln!(
                     text,
                     "# {state}: {}\n{}",
                     scenario.name,
-                    scenario.selector()
+                    scenario.location()
                 );
             }
         }

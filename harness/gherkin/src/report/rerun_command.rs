@@ -37,7 +37,7 @@ impl RerunCommand {
     /// Returns the command for one scenario.
     pub fn for_scenario(&self, scenario: &ScenarioInfo) -> String {
         match self {
-            Self::Rehearse { arguments } => command_line(&scenario.selector(), arguments),
+            Self::Rehearse { arguments } => command_line(&scenario.location(), arguments),
             Self::Recorded(commands) => {
                 let command = commands.get(scenario.id.0);
                 command.cloned().unwrap_or_default()

@@ -73,18 +73,18 @@ impl Pruner {
     }
 
     /// Prunes a passed scenario's directory on a background thread.
-    fn prune_in_background(&mut self, folder: PathBuf) {
+    fn prune_in_background(&mut self, scenario_dir: PathBuf) {
         let keep = self.keep;
         let (sender, _) = self.worker.get_or_insert_with(|| {
-            let (sender, folders) = channel::<PathBuf>();
+            let (sender, scenario_dirs) = channel::<PathBuf>();
             let prune_all = move || {
-                let results = folders.into_iter().map(|folder| prune(&folder, keep));
+                let results = scenario_dirs.into_iter().map(|scenario_dir| prune(&scenario_dir, keep));
                 results.fold(Ok(()), io::Result::and)
             };
             (sender, std::thread::spawn(prune_all))
         });
         // The worker only exits after this sender is dropped.
-        let _ = sender.send(folder);
+        let _ = sender.send(scenario_dir);
     }
 
     fn file_error(&self, source: io::Error) -> ReportError {
@@ -96,16 +96,16 @@ impl Pruner {
 }
 
 /// Removes the files that a passed scenario does not need.
-fn prune(folder: &Path, keep: Keep) -> io::Result<()> {
-    let history = folder.join("history.jsonl");
+fn prune(scenario_dir: &Path, keep: Keep) -> io::Result<()> {
+    let history = scenario_dir.join("history.jsonl");
     if keep == Keep::Failed {
         compress(&history)?;
     }
-    for path in [history, folder.join("history.jsonl.partial")] {
+    for path in [history, scenario_dir.join("history.jsonl.partial")] {
         ignore_missing(fs::remove_file(path))?;
     }
     for directory in ["blobs", "processes"] {
-        ignore_missing(fs::remove_dir_all(folder.join(directory)))?;
+        ignore_missing(fs::remove_dir_all(scenario_dir.join(directory)))?;
     }
     Ok(())
 }
@@ -129,8 +129,8 @@ fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
 
 /// Returns a scenario's directory if it is inside this run's directory.
 fn scenario_directory(run: &Path, outcome: &ScenarioOutcome) -> Option<PathBuf> {
-    let folder = outcome.history.as_ref()?.parent()?;
-    (folder.parent() == Some(run)).then(|| folder.to_owned())
+    let scenario_dir = outcome.history.as_ref()?.parent()?;
+    (scenario_dir.parent() == Some(run)).then(|| scenario_dir.to_owned())
 }
 
 /// The fields of `summary.json` that retention depends on.
@@ -219,9 +219,9 @@ impl Report for Pruner {
             RunEvent::ScenarioEnded { outcome, .. } => {
                 if self.keep != Keep::All
                     && outcome.verdict == Exit::Passed
-                    && let Some(folder) = scenario_directory(&self.run, outcome)
+                    && let Some(scenario_dir) = scenario_directory(&self.run, outcome)
                 {
-                    self.prune_in_background(folder);
+                    self.prune_in_background(scenario_dir);
                 }
                 Ok(())
             }
@@ -289,12 +289,12 @@ mod tests {
     #[test]
     fn pruning_keeps_timeline() {
         for (keep, compressed) in [(Keep::Failed, true), (Keep::None, false)] {
-            let folder = tempfile::tempdir().unwrap();
-            fs::write(folder.path().join("history.jsonl"), "{}\n").unwrap();
-            fs::write(folder.path().join("timeline.json.gz"), "x").unwrap();
-            fs::create_dir(folder.path().join("blobs")).unwrap();
-            prune(folder.path(), keep).unwrap();
-            let has = |name: &str| folder.path().join(name).exists();
+            let scenario_dir = tempfile::tempdir().unwrap();
+            fs::write(scenario_dir.path().join("history.jsonl"), "{}\n").unwrap();
+            fs::write(scenario_dir.path().join("timeline.json.gz"), "x").unwrap();
+            fs::create_dir(scenario_dir.path().join("blobs")).unwrap();
+            prune(scenario_dir.path(), keep).unwrap();
+            let has = |name: &str| scenario_dir.path().join(name).exists();
             assert_eq!(has("history.jsonl.gz"), compressed);
             assert!(has("timeline.json.gz") && !has("history.jsonl") && !has("blobs"));
         }

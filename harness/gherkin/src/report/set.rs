@@ -24,7 +24,7 @@ pub struct ReportOptions {
 impl ReportOptions {
     /// Creates all reports except the terminal output. CI annotations are written last.
     pub fn into_reports(self, run: &RunInfo) -> Reports {
-        let mut reports = files(&run.directory, &self.rerun, true);
+        let mut reports = standard_reports(&run.directory, &self.rerun, true);
         for ReportRequest { kind, path } in self.requests {
             let destination = match path {
                 Some(path) => Destination::File(path),
@@ -45,7 +45,7 @@ impl ReportOptions {
 }
 
 /// Creates the standard reports in a run directory.
-pub fn files(directory: &std::path::Path, rerun: &RerunCommand, with_summary: bool) -> Reports {
+pub fn standard_reports(directory: &std::path::Path, rerun: &RerunCommand, with_summary: bool) -> Reports {
     let mut reports = Reports::new();
     if with_summary {
         let path = directory.join("summary.json");

@@ -91,7 +91,7 @@ impl Summary {
             *counts.entry(status_label(outcome)).or_default() += 1;
         }
         let entry = |(number, info)| SummaryEntry {
-            location: ScenarioInfo::selector(info),
+            location: ScenarioInfo::location(info),
             rerun: self.rerun.for_scenario(info),
             info,
             outcome: self.outcomes.get(&number).map(|outcome| &**outcome),
@@ -116,11 +116,11 @@ impl Summary {
                 .map(entry)
                 .collect(),
         };
-        let content = |error: serde_json::Error| ReportError::Content {
+        let to_report_error = |error: serde_json::Error| ReportError::Content {
             path: self.destination.name(),
             reason: error.to_string(),
         };
-        let mut text = serde_json::to_string_pretty(&summary).map_err(content)?;
+        let mut text = serde_json::to_string_pretty(&summary).map_err(to_report_error)?;
         text.push('\n');
         self.destination.write(&text)
     }

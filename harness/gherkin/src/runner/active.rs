@@ -79,7 +79,7 @@ impl ActiveScenarios {
         }
     }
 
-    pub(super) fn phase(&mut self, scenario: ScenarioId, phase: String, timeout: Duration) {
+    pub(super) fn set_phase(&mut self, scenario: ScenarioId, phase: String, timeout: Duration) {
         if let Some(running) = self.running.get_mut(&scenario) {
             running.phase = phase;
             running.deadline = Instant::now() + timeout + self.limits.grace;

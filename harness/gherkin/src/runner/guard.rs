@@ -74,7 +74,7 @@ fn payload(payload: &(dyn Any + Send)) -> String {
 }
 
 /// Describes a panic, including its location if it was captured.
-pub(super) fn describe(panic: &(dyn Any + Send), captured: &[String], phase: &str) -> String {
+pub(super) fn describe_panic(panic: &(dyn Any + Send), captured: &[String], phase: &str) -> String {
     let text = captured.last().cloned().unwrap_or_else(|| payload(panic));
     format!("the harness panicked in {phase}: {text}")
 }

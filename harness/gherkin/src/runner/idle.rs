@@ -35,10 +35,10 @@ impl IdleSampler {
         if elapsed < WINDOW {
             return false;
         }
-        let before = std::mem::replace(&mut self.idle, read(self.cores));
+        let previous = std::mem::replace(&mut self.idle, read(self.cores));
         self.sampled_at = Instant::now();
-        let both = self.idle.zip(before);
-        both.is_some_and(|(now, before)| now.saturating_sub(before) * 3 >= elapsed)
+        let samples = self.idle.zip(previous);
+        samples.is_some_and(|(now, previous)| now.saturating_sub(previous) * 3 >= elapsed)
     }
 }
 

@@ -314,7 +314,7 @@ impl<'a> Dispatcher<'a> {
         match result {
             Ok(value) => Some(value),
             Err(panic) => {
-                let message = guard::describe(&*panic, &panics, phase);
+                let message = guard::describe_panic(&*panic, &panics, phase);
                 self.evidence
                     .push(Evidence::new(Exit::HarnessError, message));
                 None
@@ -363,7 +363,7 @@ impl<'a> Dispatcher<'a> {
                 let info = &scenario.info;
                 let spawned = self
                     .scheduler
-                    .spawn(info.id.0, info.selector(), move |slot| {
+                    .spawn(info.id.0, info.location(), move |slot| {
                         thread::run(&planned, &context, limits, slot)
                     });
                 match spawned {
@@ -387,7 +387,7 @@ impl<'a> Dispatcher<'a> {
                     scenario,
                     name: phase,
                     timeout,
-                }) => active.phase(scenario, phase, timeout),
+                }) => active.set_phase(scenario, phase, timeout),
                 Some(Message::Exited(id)) => {
                     active.remove(ScenarioId(id));
                     if let Some(outcome) = self.scheduler.join(id) {

@@ -230,11 +230,11 @@ fn problem<W>(
     scenario: &Scenario,
     step: &StepText,
     library: &CompiledLibrary<W>,
-    found: Lookup,
+    lookup: Lookup,
 ) -> Problem {
     let text = step.text.clone();
     let mut span = step.span.clone();
-    let kind = match found {
+    let kind = match lookup {
         Lookup::Undefined { nearest } => ProblemKind::Undefined {
             text,
             kind: step.kind,

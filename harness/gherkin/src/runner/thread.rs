@@ -46,7 +46,7 @@ pub(super) fn run<W: World>(
     };
     let (result, _) = guard::capture_panics(|| {
         let result = std::panic::catch_unwind(AssertUnwindSafe(|| scenario_run.run(context)));
-        result.map_err(|panic| guard::describe(&*panic, &guard::panics(), "the scenario"))
+        result.map_err(|panic| guard::describe_panic(&*panic, &guard::panics(), "the scenario"))
     });
     let problem = match result {
         Ok(Ok(())) => None,
@@ -82,7 +82,7 @@ impl<W: World> ScenarioRun<'_, W> {
         block_on(async {
             if let Some(mut world) = self.open(context).await {
                 self.run_steps(&mut world, context).await;
-                self.settle(&mut world, context).await;
+                self.run_final_checks(&mut world, context).await;
                 self.observe(&world, context).await;
                 self.close(&mut world, context).await;
             }
@@ -110,9 +110,9 @@ impl<W: World> ScenarioRun<'_, W> {
     async fn open(&mut self, context: &Context<W::Shared>) -> Option<W> {
         let limit = self.time_left();
         self.enter_phase("setup", limit);
-        let opening = W::open(context, &self.scenario.info);
+        let open_future = W::open(context, &self.scenario.info);
         let opened = guarded(
-            opening,
+            open_future,
             limit,
             guard::interrupt_grace_expired(&context.interrupt),
         )
@@ -141,9 +141,9 @@ impl<W: World> ScenarioRun<'_, W> {
                 text: text.clone(),
             });
             // Call the handler inside the future to also catch a panic before its first await.
-            let running =
+            let step_future =
                 async { (step.run)(world, Inputs::new(&step.arguments, &step.text)).await };
-            let ended = guarded(running, limit, context.interrupt.raised()).await;
+            let ended = guarded(step_future, limit, context.interrupt.raised()).await;
             let evidence = match ended {
                 Guarded::Completed(Ok(())) => None,
                 Guarded::Completed(Err(error)) => Some(error.into()),
@@ -154,12 +154,12 @@ impl<W: World> ScenarioRun<'_, W> {
                     Exit::HarnessError,
                 )),
             };
-            let before = self.outcome.evidence.len();
+            let evidence_count = self.outcome.evidence.len();
             if let Some(evidence) = evidence {
                 self.outcome.add(evidence.at_step(Some(position)));
             }
             self.record_task_panics("a background task", Some(position));
-            let exit = self.outcome.evidence[before..]
+            let exit = self.outcome.evidence[evidence_count..]
                 .iter()
                 .map(|item| item.verdict)
                 .max();
@@ -180,13 +180,13 @@ impl<W: World> ScenarioRun<'_, W> {
     }
 
     /// Runs the world's final checks after the last step.
-    async fn settle(&mut self, world: &mut W, context: &Context<W::Shared>) {
+    async fn run_final_checks(&mut self, world: &mut W, context: &Context<W::Shared>) {
         let limit = self.limits.close;
         self.enter_phase("the final check", limit);
         let partial_outcome = self.outcome.clone();
-        let settling = async { world.settle(&partial_outcome).await };
+        let checking = async { world.run_final_checks(&partial_outcome).await };
         match guarded(
-            settling,
+            checking,
             limit,
             guard::interrupt_grace_expired(&context.interrupt),
         )
@@ -230,8 +230,8 @@ impl<W: World> ScenarioRun<'_, W> {
         let limit = self.limits.close;
         self.enter_phase("teardown", limit);
         let partial_outcome = self.outcome.clone();
-        let closing = async { world.close(&partial_outcome).await };
-        match guarded(closing, limit, context.interrupt.urgent()).await {
+        let close_future = async { world.close(&partial_outcome).await };
+        match guarded(close_future, limit, context.interrupt.urgent()).await {
             Guarded::Completed(CloseResult {
                 evidence,
                 warnings,
@@ -276,7 +276,7 @@ impl<W: World> ScenarioRun<'_, W> {
         match ended {
             Guarded::Panicked(panic) => Evidence::new(
                 Exit::HarnessError,
-                guard::describe(&**panic, &guard::panics(), phase),
+                guard::describe_panic(&**panic, &guard::panics(), phase),
             ),
             Guarded::Interrupted => {
                 Evidence::new(Exit::Interrupted, format!("interrupted during {phase}"))

@@ -36,7 +36,7 @@ pub trait World: Sized + 'static {
     }
 
     /// Runs the final checks after the last step. The result can only make the verdict worse.
-    fn settle(&mut self, outcome: &ScenarioOutcome) -> impl Future<Output = Vec<Evidence>> {
+    fn run_final_checks(&mut self, outcome: &ScenarioOutcome) -> impl Future<Output = Vec<Evidence>> {
         let _ = outcome;
         std::future::ready(Vec::new())
     }
@@ -106,7 +106,7 @@ pub struct ScenarioInfo {
 
 impl ScenarioInfo {
     /// Returns the command-line selector, such as `features/a.feature:12`.
-    pub fn selector(&self) -> String {
+    pub fn location(&self) -> String {
         format!("{}:{}", self.path, self.line)
     }
 

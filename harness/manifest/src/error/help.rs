@@ -170,7 +170,7 @@ pub(crate) fn for_command_line(error: &CommandLineError) -> &'static str {
 }
 
 pub(crate) fn for_url(protocol: &dyn Protocol) -> String {
-    format!("use a URL such as `{}`", protocol.grammar().example_url)
+    format!("use a URL such as `{}`", protocol.syntax().example_url)
 }
 
 pub(crate) fn for_capture(stage: &str, name: &str, captured: &[String]) -> String {

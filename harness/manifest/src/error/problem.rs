@@ -251,13 +251,13 @@ pub enum ManifestErrorKind {
     #[diagnostic(help("use the name of a built-in profile, or `FILE#NAME` for your own"))]
     QueueProfile { uses: String, reason: String },
     #[error("`provide: {provide}` is not supported for {protocol} dependencies")]
-    #[diagnostic(help("use {}", any_of(protocol.grammar().provisions)))]
+    #[diagnostic(help("use {}", any_of(protocol.syntax().provide_values)))]
     UnsupportedProvide {
         provide: &'static str,
         protocol: &'static dyn Protocol,
     },
     #[error("`{key}` cannot be used with `{dependency}`, whose protocol is {protocol}")]
-    #[diagnostic(help("use {} instead", any_of(protocol.grammar().patterns)))]
+    #[diagnostic(help("use {} instead", any_of(protocol.syntax().patterns)))]
     UnsupportedPattern {
         key: &'static str,
         dependency: String,

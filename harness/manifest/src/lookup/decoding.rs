@@ -144,7 +144,7 @@ fn bytes(content: Content) -> Option<Vec<u8>> {
 
 /// Decodes standard or URL-safe base64. Whitespace is ignored, and padding is optional.
 pub fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
-    let plain = |alphabet| {
+    let engine = |alphabet| {
         let config = GeneralPurposeConfig::new()
             .with_decode_padding_mode(DecodePaddingMode::Indifferent)
             .with_decode_allow_trailing_bits(true);
@@ -158,9 +158,9 @@ pub fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
     if text.is_empty() {
         return None;
     }
-    let standard = plain(&alphabet::STANDARD).decode(&text);
+    let standard = engine(&alphabet::STANDARD).decode(&text);
     standard
-        .or_else(|_| plain(&alphabet::URL_SAFE).decode(&text))
+        .or_else(|_| engine(&alphabet::URL_SAFE).decode(&text))
         .ok()
 }
 
@@ -169,8 +169,8 @@ fn inflate(compressed: impl std::io::Read) -> Option<Vec<u8>> {
     let read = compressed
         .take(MAX_DECOMPRESSED_BYTES + 1)
         .read_to_end(&mut unpacked);
-    let whole = read.is_ok() && unpacked.len() as u64 <= MAX_DECOMPRESSED_BYTES;
-    whole.then_some(unpacked)
+    let is_complete = read.is_ok() && unpacked.len() as u64 <= MAX_DECOMPRESSED_BYTES;
+    is_complete.then_some(unpacked)
 }
 
 /// Detects gzip or zlib data and decompresses it. Returns `None` for other formats.
@@ -193,9 +193,9 @@ pub fn parse_form(bytes: &[u8]) -> Value {
     let mut fields = Map::new();
     for pair in text.trim().split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let plain = |part: &str| decode(&part.replace('+', " "));
-        let value = Value::String(plain(value));
-        match fields.entry(plain(name)) {
+        let decode_part = |part: &str| decode(&part.replace('+', " "));
+        let value = Value::String(decode_part(value));
+        match fields.entry(decode_part(name)) {
             serde_json::map::Entry::Vacant(entry) => {
                 entry.insert(value);
             }

@@ -249,7 +249,7 @@ pub(super) fn read_manifest<'n>(
         attempts: attempts?,
         operator: operator?,
         observations: observations?,
-        background: background.timers,
+        background: background.tasks,
         settle: background.settle,
         consumption: consumption?,
         findings: findings?,

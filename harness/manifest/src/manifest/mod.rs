@@ -37,7 +37,7 @@ use crate::sections::processes::Process;
 use crate::sections::profiles::Profile;
 use crate::sections::secrets::Secrets;
 use crate::sections::settings::Setting;
-use crate::sections::stages::{Binding, Stage};
+use crate::sections::stages::{StageTrigger, Stage};
 use crate::sections::subscribers::Subscriber;
 use crate::sections::totals::{Order, StageCount, Terminal, Total};
 use crate::yaml::source::Source;
@@ -262,8 +262,8 @@ impl Manifest {
         let Some((method, path)) = request.split_once(' ') else {
             return false;
         };
-        let matches_request = |stage: &Stage| match &stage.binding {
-            Binding::Call {
+        let matches_request = |stage: &Stage| match &stage.trigger {
+            StageTrigger::Call {
                 dependency: owner,
                 pattern:
                     Pattern::Request {
@@ -345,9 +345,9 @@ impl Manifest {
 
     /// Returns a hint for a hit of `stage` that could not be correlated with a message.
     pub fn stage_correlation_hint(&self, stage: &StageName) -> String {
-        match self.stages.get(stage).map(|stage| &stage.binding) {
-            Some(Binding::Call { dependency, .. }) => self.correlation_hint(dependency),
-            Some(Binding::Checkpoint(_)) | None => {
+        match self.stages.get(stage).map(|stage| &stage.trigger) {
+            Some(StageTrigger::Call { dependency, .. }) => self.correlation_hint(dependency),
+            Some(StageTrigger::Checkpoint(_)) | None => {
                 "include the message ID in the checkpoint request".to_owned()
             }
         }
@@ -430,8 +430,8 @@ impl Manifest {
             dependencies.find_map(|(name, it)| Some((name, it.config.find_queue(server_name)?)));
         let rest = server_name.strip_suffix(".fifo").unwrap_or(server_name);
         let is_suffix = |name: &str| {
-            let left = rest.strip_suffix(name.strip_suffix(".fifo").unwrap_or(name));
-            left.is_some_and(|left| left.is_empty() || left.ends_with('-'))
+            let prefix = rest.strip_suffix(name.strip_suffix(".fifo").unwrap_or(name));
+            prefix.is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('-'))
         };
         by_key.or_else(|| {
             self.queues()

@@ -120,8 +120,8 @@ fn dependency_names(node: &Node) -> DependencyNames<'_> {
                 continue;
             };
             names.routes.push(on);
-            let reads = on.split_whitespace().next().is_some_and(http::is_read_only);
-            if flag(RouteKeys::WRITE).unwrap_or(!reads && flag(RouteKeys::STORE) != Some(true)) {
+            let is_read_only = on.split_whitespace().next().is_some_and(http::is_read_only);
+            if flag(RouteKeys::WRITE).unwrap_or(!is_read_only && flag(RouteKeys::STORE) != Some(true)) {
                 names.writes.push(on);
             }
         }

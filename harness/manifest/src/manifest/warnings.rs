@@ -12,7 +12,7 @@ use crate::reader::table::Table;
 use crate::sections::dependencies::Dependency;
 use crate::sections::pattern::Pattern;
 use crate::sections::processes::Process;
-use crate::sections::stages::Binding;
+use crate::sections::stages::StageTrigger;
 use crate::sections::subscribers::Subscriber;
 use crate::yaml::source::{SourceLocation, Span};
 
@@ -86,8 +86,8 @@ pub(crate) fn unverified_totals<'n>(
 ) -> Vec<String> {
     let is_written = |stage: &StageName| {
         matches!(
-            manifest.stages.get(stage).map(|stage| &stage.binding),
-            Some(Binding::Call {
+            manifest.stages.get(stage).map(|stage| &stage.trigger),
+            Some(StageTrigger::Call {
                 pattern: Pattern::Statement(_) | Pattern::Transaction(_),
                 ..
             })

@@ -12,7 +12,7 @@ use super::{Protocol, Unsupported};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallPattern {
     written: String,
-    form: SignaturePattern,
+    signature: SignaturePattern,
     protocol: &'static dyn Protocol,
 }
 
@@ -40,10 +40,10 @@ impl CallPattern {
         let mut protocols = protocols.into_iter().rev();
         let parsed =
             protocols.find_map(|protocol| Some((protocol, protocol.parse_pattern(written)?)));
-        let (protocol, form) = parsed.ok_or(CallPatternError::Empty)?;
+        let (protocol, signature) = parsed.ok_or(CallPatternError::Empty)?;
         Ok(Self {
             written: written.trim().to_owned(),
-            form: form?,
+            signature: signature?,
             protocol,
         })
     }
@@ -63,16 +63,16 @@ impl CallPattern {
 
     /// Returns whether a call matches this pattern.
     pub fn matches(&self, call: &NormalizedCall) -> bool {
-        self.form.matches(&call.signature)
+        self.signature.matches(&call.signature)
     }
 
     pub fn is_commit(&self) -> bool {
-        matches!(self.form, SignaturePattern::Commit(_))
+        matches!(self.signature, SignaturePattern::Commit(_))
     }
 
     /// Returns the action and its queue, if the pattern selects an action.
     pub fn action(&self) -> Option<(&str, Option<&str>)> {
-        match &self.form {
+        match &self.signature {
             SignaturePattern::Action(action, queue) => Some((action, queue.as_deref())),
             _ => None,
         }
@@ -112,9 +112,9 @@ impl CallPattern {
         // `state` is not a typo for `stage` if the system uses both words.
         let is_used = |word: &str| texts.iter().flat_map(|it| words(it)).any(|it| it == word);
         let unused: Vec<&str> = words(&written).filter(|word| !is_used(word)).collect();
-        calls.iter().zip(&texts).find_map(|(call, seen)| {
+        calls.iter().zip(&texts).find_map(|(call, call_text)| {
             let typos = unused.iter().flat_map(|word| {
-                let candidate = words(seen).filter(move |candidate| is_typo(word, candidate));
+                let candidate = words(call_text).filter(move |candidate| is_typo(word, candidate));
                 candidate.map(move |candidate| (*word, candidate))
             });
             typos

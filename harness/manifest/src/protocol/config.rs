@@ -7,9 +7,9 @@ use crate::{Noun, SelectorTarget, Template};
 
 /// The keys and values that a manifest may use with a protocol.
 #[derive(Clone, Copy, Debug)]
-pub struct Grammar {
+pub struct ManifestSyntax {
     /// The allowed values of `provide`.
-    pub provisions: &'static [&'static str],
+    pub provide_values: &'static [&'static str],
     /// The allowed schemes of `url`.
     pub schemes: &'static [&'static str],
     /// The default port of each scheme, unless it is HTTP or HTTPS.
@@ -31,11 +31,11 @@ pub struct Grammar {
     pub queue_placeholders: &'static [&'static str],
 }
 
-impl Grammar {
+impl ManifestSyntax {
     /// Returns the defaults for an external server whose calls are selected by `action`.
     pub const fn new(schemes: &'static [&'static str], example_url: &'static str) -> Self {
         Self {
-            provisions: &["external"],
+            provide_values: &["external"],
             schemes,
             default_ports: &[],
             example_url,
@@ -51,7 +51,7 @@ impl Grammar {
 }
 
 /// The values of `provide` for a server that the harness can start.
-pub(super) const SERVER_PROVISIONS: &[&str] = &["embedded", "container", "external"];
+pub(super) const SERVER_PROVIDE_VALUES: &[&str] = &["embedded", "container", "external"];
 
 /// The protocol-specific configuration of one dependency. Queues are identified by their manifest
 /// names.

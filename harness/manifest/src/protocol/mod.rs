@@ -17,10 +17,10 @@ pub mod sqs;
 mod wording;
 
 pub use self::call_pattern::{CallPattern, CallPatternError};
-pub use self::config::{Config, DeadLetter, Grammar};
+pub use self::config::{Config, DeadLetter, ManifestSyntax};
 pub use self::registry::queue_operation;
 pub use self::registry::{DuplicateProtocol, all, find, register};
 pub use self::spec::{
     Capability, Protocol, ProtocolMutation, QueueOperation, ReceiveMode, Unsupported,
 };
-pub use self::wording::Wording;
+pub use self::wording::ProtocolTerms;

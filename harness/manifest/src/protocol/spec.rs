@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rehearsal_core::normalized::{Signature, SignaturePattern};
 
-use super::{CallPatternError, Config, Grammar, Wording};
+use super::{CallPatternError, Config, ManifestSyntax, ProtocolTerms};
 
 /// Describes a protocol that a manifest can use. Proxies and servers are implemented separately, by
 /// `ProtocolRuntime`.
@@ -15,9 +15,9 @@ pub trait Protocol: Sync {
     /// Returns the unique value that selects this protocol in a manifest.
     fn key(&self) -> &'static str;
 
-    fn wording(&self) -> Wording;
+    fn terms(&self) -> ProtocolTerms;
 
-    fn grammar(&self) -> Grammar;
+    fn syntax(&self) -> ManifestSyntax;
 
     /// Returns the image name prefixes by which `rehearse init` recognizes a server for this
     /// protocol in a Compose file.
@@ -117,7 +117,7 @@ impl fmt::Debug for dyn Protocol {
 
 impl fmt::Display for dyn Protocol {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.wording().title)
+        f.write_str(self.terms().title)
     }
 }
 

@@ -15,11 +15,11 @@ pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Replaces whole words only, so that replacing `job` does not change `job_id`.
-pub(super) fn replace_word(text: &str, word: &str, by: &str) -> String {
+pub(super) fn replace_word(text: &str, word: &str, replacement: &str) -> String {
     let pieces = text.split_inclusive(|letter| !is_word_char(letter));
     pieces
         .map(|piece| match piece.strip_prefix(word) {
-            Some(rest) if !rest.starts_with(is_word_char) => format!("{by}{rest}"),
+            Some(rest) if !rest.starts_with(is_word_char) => format!("{replacement}{rest}"),
             _ => piece.to_owned(),
         })
         .collect()
@@ -29,23 +29,23 @@ pub(super) fn replace_word(text: &str, word: &str, by: &str) -> String {
 ///
 /// Words count as distinct if they differ in the first letter (`failed`, `mailed`), a digit
 /// (`shard1`, `shard2`) or a one-letter suffix (`queue_a`, `queue_b`).
-pub(super) fn is_typo(written: &str, seen: &str) -> bool {
+pub(super) fn is_typo(written: &str, observed: &str) -> bool {
     // This rejects most pairs before anything is allocated.
     let first = |word: &str| word.chars().flat_map(char::to_lowercase).next();
-    if first(written) != first(seen) {
+    if first(written) != first(observed) {
         return false;
     }
-    let (one, other) = (written.to_lowercase(), seen.to_lowercase());
-    let marks = |word: &str| {
+    let (one, other) = (written.to_lowercase(), observed.to_lowercase());
+    let distinguishing_parts = |word: &str| {
         let digits: String = word.chars().filter(char::is_ascii_digit).collect();
         let suffix = word.rsplit_once('_').map(|(_, last)| last.to_owned());
         let letter = suffix.filter(|last| last.chars().count() == 1);
         (digits, letter)
     };
     let length = one.chars().count().max(other.chars().count());
-    written != seen
+    written != observed
         && length >= MIN_LENGTH
-        && marks(&one) == marks(&other)
+        && distinguishing_parts(&one) == distinguishing_parts(&other)
         && strsim::damerau_levenshtein(&one, &other) <= 1 + usize::from(length >= TWO_TYPO_LENGTH)
 }
 

@@ -2,7 +2,7 @@
 
 /// The terms and example values for one protocol.
 #[derive(Clone, Copy, Debug)]
-pub struct Wording {
+pub struct ProtocolTerms {
     /// The display name, such as `PostgreSQL`.
     pub title: &'static str,
     /// The term for one call, with its article, such as `a statement`.
@@ -14,5 +14,5 @@ pub struct Wording {
     /// The error that suggested steps use for an outage.
     pub outage_error: &'static str,
     /// The call that suggested steps use for acknowledging a message.
-    pub deletion: Option<&'static str>,
+    pub acknowledgment: Option<&'static str>,
 }

@@ -134,11 +134,11 @@ impl Placeholders {
             if dependency.protocol.is_none() {
                 self.open_prefixes.push(format!("{name}."));
             }
-            let grammar = dependency.protocol.map(Protocol::grammar);
-            let (more, queue_parts) = grammar
+            let grammar = dependency.protocol.map(Protocol::syntax);
+            let (extra_parts, queue_parts) = grammar
                 .map(|it| (it.placeholders, it.queue_placeholders))
                 .unwrap_or_default();
-            let parts = ["url", "host", "port"].iter().chain(more);
+            let parts = ["url", "host", "port"].iter().chain(extra_parts);
             let entries = parts.map(|part| format!("{name}.{part}"));
             self.known.extend(entries);
             if dependency.tls {
@@ -173,7 +173,7 @@ impl Placeholders {
             || self
                 .open_prefixes
                 .iter()
-                .any(|open_prefixes| name.starts_with(open_prefixes))
+                .any(|prefix| name.starts_with(prefix))
     }
 
     /// Returns the error for an unavailable placeholder.

@@ -130,8 +130,8 @@ fn find_error(sql: &str, parameter_count: usize) -> Option<(QuerySyntaxError, Op
     };
     let mut tokens = Lexer::new(sql);
     let (first, at) = tokens.find(|(token, _)| !token.is_symbol("("))?;
-    let reads = ["select", "with", "values", "table", "show"];
-    if !reads.iter().any(|word| first.is(word)) {
+    let read_only_keywords = ["select", "with", "values", "table", "show"];
+    if !read_only_keywords.iter().any(|word| first.is(word)) {
         return Some((QuerySyntaxError::NotReadOnly, Some(at.start)));
     }
     let mut open = Vec::new();
@@ -176,11 +176,11 @@ fn is_closed(sql: &str, start: usize, end: usize) -> bool {
         return true;
     };
     let rest = &written[begin..];
-    let mark = match rest.strip_prefix('$') {
+    let delimiter = match rest.strip_prefix('$') {
         Some(tag) => &rest[..tag.find('$').map_or(1, |at| at + 2)],
         None => &rest[..1],
     };
-    rest.len() >= 2 * mark.len() && rest.ends_with(mark)
+    rest.len() >= 2 * delimiter.len() && rest.ends_with(delimiter)
 }
 
 #[cfg(test)]

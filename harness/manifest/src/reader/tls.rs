@@ -60,9 +60,9 @@ pub(crate) fn is_encrypted(url: &str) -> bool {
             .query_pairs()
             .map(|(name, value)| parse_tls_request(&name, &value));
         SCHEMES.contains(&url.scheme())
-            || requests.any(|parse_tls_request| {
+            || requests.any(|request| {
                 matches!(
-                    parse_tls_request,
+                    request,
                     Some(TlsRequest::Tls | TlsRequest::TrustFile)
                 )
             })
@@ -75,23 +75,23 @@ pub(crate) fn check_text(cx: &mut Context<'_>, span: Span, written: &str, templa
         let option = format!("{scheme}://");
         for rest in written.split(&option).skip(1) {
             let authority = rest.split(['/', '?', ' ']).next().unwrap_or_default();
-            let mut plain = cx.names.dependencies.iter().filter(|(_, it)| !it.tls);
+            let mut without_tls = cx.names.dependencies.iter().filter(|(_, it)| !it.tls);
             if let Some((name, _)) =
-                plain.find(|(it, _)| authority.contains(&format!("${{{it}.host}}")))
+                without_tls.find(|(it, _)| authority.contains(&format!("${{{it}.host}}")))
             {
                 let error = TlsOptionError::NotEnabled((*name).to_owned());
                 report_tls_error::<()>(cx, span, option.clone(), error);
             }
         }
     }
-    let named: Vec<_> = template
+    let referenced: Vec<_> = template
         .placeholders()
         .filter_map(|it| it.split('.').next())
         .collect();
     for (name, value) in parameters(written) {
-        let target = database(cx, |it| named.contains(&it));
-        let target = target.or_else(|| database(cx, |_| name == "sslmode"));
-        if let Some(error) = target.and_then(|database| check_support(database, &name, &value)) {
+        let target = find_database(cx, |it| referenced.contains(&it));
+        let target = target.or_else(|| find_database(cx, |_| name == "sslmode"));
+        if let Some(error) = target.and_then(|database_entry| check_support(database_entry, &name, &value)) {
             report_tls_error::<()>(cx, span, format!("{name}={value}"), error);
             return;
         }
@@ -107,8 +107,8 @@ pub(crate) fn check_variable(
     value: &Template,
 ) -> Option<()> {
     let value = value.to_string();
-    let target = database(cx, |_| VARIABLES.contains(&name));
-    match target.and_then(|database| check_support(database, &name["PG".len()..], &value)) {
+    let target = find_database(cx, |_| VARIABLES.contains(&name));
+    match target.and_then(|database_entry| check_support(database_entry, &name["PG".len()..], &value)) {
         Some(error) => report_tls_error(cx, span, format!("{name}={value}"), error),
         None => Some(()),
     }
@@ -116,24 +116,24 @@ pub(crate) fn check_variable(
 
 /// Finds a PostgreSQL dependency whose name satisfies `is_candidate`, and returns its name and
 /// whether it has TLS enabled. Prefers a dependency with TLS.
-fn database<'n>(cx: &Context<'n>, among: impl Fn(&str) -> bool) -> Option<(&'n str, bool)> {
+fn find_database<'n>(cx: &Context<'n>, is_candidate: impl Fn(&str) -> bool) -> Option<(&'n str, bool)> {
     let all = cx.names.dependencies.iter();
-    all.filter(|(name, it)| it.protocol == Some(crate::protocol::postgres::POSTGRES) && among(name))
+    all.filter(|(name, it)| it.protocol == Some(crate::protocol::postgres::POSTGRES) && is_candidate(name))
         .map(|(name, it)| (*name, it.tls))
         .min_by_key(|(_, tls)| !tls)
 }
 
 /// Returns the reason why a database's proxies cannot support a parameter, if there is one.
 fn check_support(
-    (database, offered): (&str, bool),
+    (database_name, has_tls): (&str, bool),
     name: &str,
     value: &str,
 ) -> Option<TlsOptionError> {
     match parse_tls_request(name, value)? {
         TlsRequest::EndToEnd => Some(TlsOptionError::EndToEnd),
-        _ if !offered => Some(TlsOptionError::NotEnabled(database.to_owned())),
+        _ if !has_tls => Some(TlsOptionError::NotEnabled(database_name.to_owned())),
         TlsRequest::TrustFile if !value.ends_with(".ca}") => {
-            Some(TlsOptionError::WrongAuthority(database.to_owned()))
+            Some(TlsOptionError::WrongAuthority(database_name.to_owned()))
         }
         _ => None,
     }
@@ -152,9 +152,9 @@ pub(crate) fn report_tls_error<T>(
 
 /// Returns the `name=value` pairs in a URL query or connection string.
 fn parameters(text: &str) -> Vec<(String, String)> {
-    let ends = |c: char| c.is_whitespace() || "?&;,\"'".contains(c);
+    let is_separator = |c: char| c.is_whitespace() || "?&;,\"'".contains(c);
     let spaced = text.replace(" =", "=").replace("= ", "=");
-    let found = spaced.split(ends).filter_map(|piece| {
+    let found = spaced.split(is_separator).filter_map(|piece| {
         let (name, value) = piece.split_once('=')?;
         Some((percent_decode(name), percent_decode(value)))
     });

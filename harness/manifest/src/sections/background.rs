@@ -26,12 +26,12 @@ pub struct Background {
     /// idle.
     pub backlog: Option<Backlog>,
     /// The call that shows that the task has run. If unset, only the backlog is checked.
-    pub tick: Option<Tick>,
+    pub call: Option<BackgroundCall>,
 }
 
 /// The call that a background task makes each time it runs.
 #[derive(Clone, Debug)]
-pub struct Tick {
+pub struct BackgroundCall {
     pub dependency: DependencyName,
     pub pattern: Pattern,
 }
@@ -64,7 +64,7 @@ const CALL_KEYS: &[&str] = &[
 /// The `background` section.
 #[derive(Default)]
 pub(crate) struct BackgroundSection {
-    pub(crate) timers: Vec<Background>,
+    pub(crate) tasks: Vec<Background>,
     pub(crate) settle: Option<Duration>,
 }
 
@@ -144,15 +144,15 @@ pub(crate) fn read_background<'n>(
             is_valid &= section.settle.is_some();
             continue;
         }
-        match read_timer(cx, &table) {
-            Some(timer) => section.timers.push(timer),
+        match read_task(cx, &table) {
+            Some(task) => section.tasks.push(task),
             None => is_valid = false,
         }
     }
     is_valid.then_some(section)
 }
 
-fn read_timer<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Background> {
+fn read_task<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Background> {
     let role = table
         .require_text(cx, BackgroundKeys::PROCESS)
         .and_then(|(name, span)| {
@@ -165,9 +165,9 @@ fn read_timer<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Background>
         Some(node) => read_backlog(cx, node, table.key_path(BackgroundKeys::BACKLOG)).map(Some),
     };
     // Without a backlog, a call is the only evidence that the task has run.
-    let tick = if calls || matches!(backlog, Some(None)) {
+    let call = if calls || matches!(backlog, Some(None)) {
         read_calls(cx, table).map(|calls| {
-            Some(Tick {
+            Some(BackgroundCall {
                 dependency: calls.dependency,
                 pattern: calls.pattern,
             })
@@ -177,7 +177,7 @@ fn read_timer<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Background>
     };
     Some(Background {
         role: role?,
-        tick: tick?,
+        call: call?,
         backlog: backlog?,
     })
 }

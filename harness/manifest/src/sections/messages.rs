@@ -380,7 +380,7 @@ fn read_correlate<'n>(
         // An unknown protocol is reported when the dependency is read.
         let read = names
             .protocol
-            .and_then(|protocol| match protocol.grammar().selector_target {
+            .and_then(|protocol| match protocol.syntax().selector_target {
                 None => read_binds(cx, node, &title),
                 Some(SelectorTarget::Request) => {
                     read_selectors(cx, node, &title, SelectorTarget::Request).and_then(

@@ -100,7 +100,7 @@ const PATTERNS: &[&str] = &[
 ];
 
 /// A pattern together with the dependency that it applies to.
-pub(crate) struct Calls {
+pub(crate) struct DependencyCalls {
     pub(crate) dependency: DependencyName,
     pub(crate) protocol: &'static dyn Protocol,
     pub(crate) pattern: Pattern,
@@ -145,7 +145,7 @@ keys! {
 }
 
 /// Reads `dependency` and exactly one of the pattern keys, with its modifiers.
-pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<Calls> {
+pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<DependencyCalls> {
     let dependency = table
         .require_text(cx, CallKeys::DEPENDENCY)
         .and_then(|(name, span)| {
@@ -153,7 +153,7 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
             Some((name, names))
         });
     let protocol = dependency.as_ref().and_then(|(_, names)| names.protocol);
-    let allowed = protocol.map_or(PATTERNS, |protocol| protocol.grammar().patterns);
+    let allowed = protocol.map_or(PATTERNS, |protocol| protocol.syntax().patterns);
     let has_pattern = PATTERNS.iter().any(|&key| table.get(key).is_some());
     if let ([only], false) = (allowed, has_pattern) {
         table.require(cx, only)?;
@@ -161,7 +161,7 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
     let (key, node) = table.exactly_one(cx, if has_pattern { PATTERNS } else { allowed })?;
     let (name, names) = dependency?;
     let protocol = protocol?;
-    if !protocol.grammar().patterns.contains(&key) {
+    if !protocol.syntax().patterns.contains(&key) {
         let dependency = name.to_owned();
         cx.report(
             node.anchor(),
@@ -193,7 +193,7 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
             let action = text(cx, node, &key_path).and_then(|action| {
                 cx.check_name(
                     node.span,
-                    protocol.grammar().action,
+                    protocol.syntax().action,
                     action,
                     &protocol.actions(),
                 )?;
@@ -218,7 +218,7 @@ pub(crate) fn read_calls<'n>(cx: &mut Context<'n>, table: &Table<'n>) -> Option<
             Pattern::Request { method, path }
         }
     };
-    Some(Calls {
+    Some(DependencyCalls {
         dependency: name.into(),
         protocol,
         pattern,
@@ -315,14 +315,14 @@ impl Pattern {
 
     /// Formats the pattern in step syntax, such as `insert into jobs` or `SendMessage jobs`.
     pub fn to_step_syntax(&self) -> String {
-        let with = |first: &str, rest: Option<String>| match rest {
+        let join = |first: &str, rest: Option<String>| match rest {
             Some(rest) => format!("{first} {rest}"),
             None => first.to_owned(),
         };
         match self {
             Self::Statement(text) | Self::Transaction(text) => text.to_lowercase(),
-            Self::Action { action, queue } => with(action, queue.clone()),
-            Self::Command { command, key } => with(command, key.as_ref().map(ToString::to_string)),
+            Self::Action { action, queue } => join(action, queue.clone()),
+            Self::Command { command, key } => join(command, key.as_ref().map(ToString::to_string)),
             Self::Row { change, queue, .. } => format!("{} {queue}", change.key()),
             Self::Request { method, path } if method == "*" => format!("GET {path}"),
             Self::Request { method, path } => format!("{method} {path}"),

@@ -62,7 +62,7 @@ pub enum Ready {
 
 impl Ready {
     /// Returns whether the condition is the first `ReceiveMessage` call to this dependency.
-    pub fn is_first_receive(&self, at: &DependencyName) -> bool {
+    pub fn is_first_receive(&self, expected_dependency: &DependencyName) -> bool {
         let Self::Call {
             dependency,
             pattern: Pattern::Action { action, .. },
@@ -70,7 +70,7 @@ impl Ready {
         else {
             return false;
         };
-        dependency == at && action == "ReceiveMessage"
+        dependency == expected_dependency && action == "ReceiveMessage"
     }
 }
 

@@ -31,11 +31,11 @@ pub fn similar_calls_hint<'s>(
     stage: &Stage,
     calls: impl Iterator<Item = &'s NormalizedCall>,
 ) -> Option<String> {
-    let Binding::Call {
+    let StageTrigger::Call {
         dependency,
         pattern,
         ..
-    } = &stage.binding
+    } = &stage.trigger
     else {
         return None;
     };
@@ -59,7 +59,7 @@ pub fn similar_calls_hint<'s>(
 pub struct Stage {
     /// The processes that can reach the stage.
     pub roles: Vec<RoleName>,
-    pub binding: Binding,
+    pub trigger: StageTrigger,
     /// Whether the stage belongs to no message. Its calls are not searched for IDs.
     pub global: bool,
     /// The values to capture from the call, by name.
@@ -74,7 +74,7 @@ pub struct Stage {
 
 /// The event that triggers a stage.
 #[derive(Clone, Debug)]
-pub enum Binding {
+pub enum StageTrigger {
     /// One side of a matching call.
     Call {
         side: Side,
@@ -153,7 +153,7 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
             cx,
             &[StageKeys::BEFORE, StageKeys::AFTER, StageKeys::CHECKPOINT],
         )
-        .map(|(key, node)| (key, read_binding(cx, &table, key, node)));
+        .map(|(key, node)| (key, read_trigger(cx, &table, key, node)));
     let capture = match (&bound, table.get(StageKeys::CAPTURE)) {
         (Some((StageKeys::CHECKPOINT, _)), Some(_)) => {
             table.reject(
@@ -163,12 +163,12 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
             );
             None
         }
-        (Some((_, Some((binding, target)))), Some(node)) => read_captures(
+        (Some((_, Some((trigger, target)))), Some(node)) => read_captures(
             cx,
             node,
             &table.key_path(StageKeys::CAPTURE),
             *target,
-            has_rows(binding),
+            has_rows(trigger),
         ),
         // The binding is invalid, so the captures cannot be checked.
         (_, Some(_)) => None,
@@ -193,11 +193,11 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
     };
     let global = table.flag(cx, StageKeys::GLOBAL);
     let doc = table.text(cx, StageKeys::DOC);
-    let (binding, _) = bound?.1?;
+    let (trigger, _) = bound?.1?;
     let doc = doc?.map(|(doc, _)| doc.to_owned());
     Some(Stage {
         roles: roles?,
-        binding,
+        trigger,
         global: global?,
         capture: capture?,
         when: when?,
@@ -207,14 +207,14 @@ fn read_stage<'n>(cx: &mut Context<'n>, name: &str, node: &'n Node) -> Option<St
 }
 
 /// Returns whether a stage with this binding has rows to capture columns from.
-fn has_rows(binding: &Binding) -> bool {
-    match binding {
-        Binding::Call {
+fn has_rows(trigger: &StageTrigger) -> bool {
+    match trigger {
+        StageTrigger::Call {
             side: Side::After,
             pattern: Pattern::Transaction(_),
             ..
         } => true,
-        Binding::Call {
+        StageTrigger::Call {
             pattern: Pattern::Row { change, .. },
             ..
         } => *change != RowChange::Released,
@@ -259,12 +259,12 @@ impl Stage {
 
     /// Returns whether the stage's calls receive messages from a queue.
     pub fn is_bound_to_receive(&self) -> bool {
-        matches!(&self.binding, Binding::Call { pattern, .. } if pattern.is_receive())
+        matches!(&self.trigger, StageTrigger::Call { pattern, .. } if pattern.is_receive())
     }
 
     /// Returns whether the stage is on the given side of a receive call.
     pub fn is_at_receive(&self, expected: Side) -> bool {
-        matches!(&self.binding, Binding::Call { side, pattern, .. }
+        matches!(&self.trigger, StageTrigger::Call { side, pattern, .. }
             if *side == expected && pattern.is_receive())
     }
 }
@@ -290,30 +290,30 @@ fn read_roles<'n>(cx: &mut Context<'n>, node: &'n Node, key_path: &str) -> Optio
 
 /// Reads a binding. Also returns the kind of content that its calls carry, which is `None` for SQL
 /// and checkpoints.
-fn read_binding<'n>(
+fn read_trigger<'n>(
     cx: &mut Context<'n>,
     table: &Table<'n>,
     key: &'static str,
     node: &'n Node,
-) -> Option<(Binding, Option<SelectorTarget>)> {
+) -> Option<(StageTrigger, Option<SelectorTarget>)> {
     let side = match key {
         StageKeys::BEFORE => Side::Before,
         StageKeys::AFTER => Side::After,
         _ => {
             let name = text(cx, node, &table.key_path(key))?;
-            return Some((Binding::Checkpoint(name.to_owned()), None));
+            return Some((StageTrigger::Checkpoint(name.to_owned()), None));
         }
     };
     let calls = Table::read(cx, node, CallKeys::ALL, table.key_path(key))?;
     let calls = read_calls(cx, &calls)?;
-    let target = calls.protocol.grammar().selector_target;
+    let target = calls.protocol.syntax().selector_target;
     let (dependency, pattern) = (calls.dependency, calls.pattern);
     if side == Side::Before && matches!(pattern, Pattern::Row { .. }) {
         cx.report(node.anchor(), ManifestErrorKind::RowBefore);
         return None;
     }
     Some((
-        Binding::Call {
+        StageTrigger::Call {
             side,
             dependency,
             pattern,

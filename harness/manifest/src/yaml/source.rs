@@ -137,43 +137,43 @@ impl<'t> Source<'t> {
     ///
     /// `secrets_keys` are the keys of the `secrets` section, which are not variable names.
     pub(crate) fn masked(&self, secrets_keys: &[&str]) -> String {
-        let mut secret = self.secret_variables(secrets_keys);
-        for (at, mark) in self.text.match_indices("://") {
-            let start = at + mark.len();
+        let mut secret_spans = self.secret_variables(secrets_keys);
+        for (at, needle) in self.text.match_indices("://") {
+            let start = at + needle.len();
             let authority = until(&self.text[start..], "/?#\"'");
             if let Some((user_info, _)) = authority.rsplit_once('@')
                 && let Some((user, password)) = user_info.split_once(':')
             {
                 let offset = start + user.len() + 1;
-                secret.push(Span {
+                secret_spans.push(Span {
                     offset,
                     length: password.len(),
                 });
             }
         }
-        for (at, mark) in self.text.match_indices("password=") {
-            let offset = at + mark.len();
+        for (at, needle) in self.text.match_indices("password=") {
+            let offset = at + needle.len();
             let length = until(&self.text[offset..], "&#\"'").len();
-            secret.push(Span { offset, length });
+            secret_spans.push(Span { offset, length });
         }
         // Also mask passwords in URLs with a misspelled `://`.
         for (at, _) in self.text.match_indices('@') {
-            let ends = |c: char| c.is_whitespace() || "\"'".contains(c);
-            let word = self.text[..at].rsplit(ends).next().unwrap_or_default();
+            let terminators = |c: char| c.is_whitespace() || "\"'".contains(c);
+            let word = self.text[..at].rsplit(terminators).next().unwrap_or_default();
             if word.contains("://") {
                 continue;
             }
             let user_info = word.rsplit('/').next().unwrap_or_default();
             if let Some((_, password)) = user_info.split_once(':') {
-                secret.push(Span {
+                secret_spans.push(Span {
                     offset: at - password.len(),
                     length: password.len(),
                 });
             }
         }
-        secret.sort_unstable();
+        secret_spans.sort_unstable();
         let mut masked = String::with_capacity(self.text.len());
-        for span in secret {
+        for span in secret_spans {
             // Skip a span that starts inside one that is already masked.
             if span.offset >= masked.len() {
                 masked.push_str(&self.text[masked.len()..span.offset]);
@@ -186,8 +186,8 @@ impl<'t> Source<'t> {
 }
 
 /// Returns the text before the first whitespace or character in `ends`.
-fn until<'t>(text: &'t str, ends: &str) -> &'t str {
-    text.split(|c: char| c.is_whitespace() || ends.contains(c))
+fn until<'t>(text: &'t str, terminators: &str) -> &'t str {
+    text.split(|c: char| c.is_whitespace() || terminators.contains(c))
         .next()
         .unwrap_or_default()
 }

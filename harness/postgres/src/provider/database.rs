@@ -172,9 +172,9 @@ impl Lease for Database {
                 }
                 ConnectionLog::None | ConnectionLog::Ports(_) => return Ok(None),
             };
-            let all = LoggedConnection::parse_log(&read_log(&log)?, &self.name).into_iter();
-            let others = all.filter(|it| it.application.as_deref() != Some(application_name()));
-            Ok(Some(others.map(|connection| connection.port).collect()))
+            let connections = LoggedConnection::parse_log(&read_log(&log)?, &self.name).into_iter();
+            let external_connections = connections.filter(|it| it.application.as_deref() != Some(application_name()));
+            Ok(Some(external_connections.map(|connection| connection.port).collect()))
         })
     }
 
@@ -243,11 +243,11 @@ impl SqlDatabase for Database {
         })
     }
 
-    fn advance_sequences(&self, by: i64) -> BoxFuture<'_, Result<(), QueryFailure>> {
+    fn advance_sequences(&self, amount: i64) -> BoxFuture<'_, Result<(), QueryFailure>> {
         // Different offsets keep the IDs of different tables apart.
         let offset = "1000 * row_number() over (order by name::text)";
         let query = format!(
-            "select setval(name, least(ceiling, last + {by} + {offset}))::text from ({SEQUENCES_SQL}) s"
+            "select setval(name, least(ceiling, last + {amount} + {offset}))::text from ({SEQUENCES_SQL}) s"
         );
         Box::pin(async { self.query_strings(query, None).await.map(drop) })
     }

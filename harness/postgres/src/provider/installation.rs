@@ -23,7 +23,7 @@ pub enum Origin {
     /// Downloaded by an earlier run.
     Cache,
     /// Downloaded by this run.
-    Fetched,
+    Downloaded,
 }
 
 impl fmt::Display for Origin {
@@ -34,7 +34,7 @@ impl fmt::Display for Origin {
             Self::Path => "from PATH",
             Self::Distribution => "system package",
             Self::Cache => "cached",
-            Self::Fetched => "just downloaded",
+            Self::Downloaded => "just downloaded",
         })
     }
 }

@@ -128,7 +128,7 @@ impl Search {
             None => searched.push("download: disabled".to_owned()),
             Some(variables) => match fetch::fetch(&self.cache, variables, progress) {
                 Err(reason) => searched.push(format!("download: {reason}")),
-                Ok(()) => match Installation::probe(&fetched, Origin::Fetched, account) {
+                Ok(()) => match Installation::probe(&fetched, Origin::Downloaded, account) {
                     Ok(installation) => return Ok(installation),
                     Err(reason) => {
                         searched.push(format!("download, {}: {reason}", fetched.display()));
@@ -264,7 +264,7 @@ to fix this, do one of the following:
         search.fetch = Some(std::env::vars_os().collect());
         let lines = std::cell::RefCell::new(Vec::new());
         let progress = |line: &str| lines.borrow_mut().push(line.to_owned());
-        assert_eq!(search.find(&progress).unwrap().origin, Origin::Fetched);
+        assert_eq!(search.find(&progress).unwrap().origin, Origin::Downloaded);
         assert_eq!(search.find(&progress).unwrap().origin, Origin::Cache);
         let [line] = &lines.borrow()[..] else {
             panic!("{lines:?}")

@@ -130,7 +130,7 @@ impl PostgresServer {
             && let Err(error) = launcher.replace_password(port).await
         {
             child.kill().await;
-            launcher.end_sessions().await;
+            launcher.kill_sessions().await;
             return Err(error);
         }
         Ok(Self {
@@ -191,7 +191,7 @@ impl PostgresServer {
     /// Kills the server abruptly. Committed data is preserved.
     pub async fn kill(&self) -> ExitOutcome {
         let outcome = self.child().kill().await;
-        self.launcher.end_sessions().await;
+        self.launcher.kill_sessions().await;
         outcome
     }
 
@@ -274,7 +274,7 @@ impl Launcher {
     }
 
     async fn launch(&self, port: u16) -> Result<Child, DatabaseError> {
-        let start = ProcessSpec {
+        let spec = ProcessSpec {
             name: NAME.to_owned(),
             program: self.installation.postgres(),
             arguments: vec![
@@ -290,7 +290,7 @@ impl Launcher {
             memory: None,
             namespace: true,
         };
-        let child = match Child::start(start.clone(), &self.registry).await {
+        let child = match Child::start(spec.clone(), &self.registry).await {
             Ok(child) => child,
             // PID namespaces may not be allowed on this machine, so retry without one. Any other
             // error recurs on the retry.
@@ -298,7 +298,7 @@ impl Launcher {
                 Child::start(
                     ProcessSpec {
                         namespace: false,
-                        ..start
+                        ..spec
                     },
                     &self.registry,
                 )
@@ -322,7 +322,7 @@ impl Launcher {
             wait_until_ready(&child, START_TIMEOUT, max_timeout(START_TIMEOUT), condition).await;
         if started.is_err() {
             child.kill().await;
-            self.end_sessions().await;
+            self.kill_sessions().await;
         }
         started?;
         Ok(child)
@@ -364,7 +364,7 @@ impl Launcher {
 
     /// Kills the session processes. They leave the server's process group, so they outlive the
     /// server unless it runs in a PID namespace.
-    async fn end_sessions(&self) {
+    async fn kill_sessions(&self) {
         let (program, data) = (self.installation.postgres(), self.data_dir.path.clone());
         blocking(move || kill_server(&program, &data)).await;
     }

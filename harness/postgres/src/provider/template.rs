@@ -107,8 +107,8 @@ async fn acquire_lock(
 /// Returns whether `path` still refers to this open file.
 fn is_same_file(file: &File, path: &Path) -> bool {
     let inode = |metadata: io::Result<fs::Metadata>| metadata.map(|it| it.ino()).ok();
-    let own = inode(file.metadata());
-    own.is_some() && own == inode(fs::symlink_metadata(path))
+    let open_inode = inode(file.metadata());
+    open_inode.is_some() && open_inode == inode(fs::symlink_metadata(path))
 }
 
 /// Removes this user's templates under `base`, except those being created or copied. Returns the
@@ -121,11 +121,11 @@ pub fn remove_templates(base: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
     if PrivateDir::open(&root)?.is_none() {
         return Ok(Vec::new());
     }
-    let all: Vec<PathBuf> = fs::read_dir(&root)
+    let paths: Vec<PathBuf> = fs::read_dir(&root)
         .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect())
         .map_err(DatabaseError::file("read", &root))?;
     let mut removed = Vec::new();
-    for lock in &all {
+    for lock in &paths {
         if lock
             .extension()
             .is_none_or(|extension| extension != LOCK_EXTENSION)
@@ -140,7 +140,7 @@ pub fn remove_templates(base: &Path) -> Result<Vec<PathBuf>, DatabaseError> {
         }
         // An incomplete template from a killed process has the same stem. Remove the lock file
         // last.
-        let template_paths = all
+        let template_paths = paths
             .iter()
             .filter(|path| path.file_stem() == lock.file_stem());
         for path in template_paths.filter(|path| *path != lock) {
@@ -253,7 +253,7 @@ async fn initdb(
         format!("--pwfile={}", password_file.display()),
         format!("--pgdata={}", data.display()),
     ];
-    let start = ProcessSpec {
+    let spec = ProcessSpec {
         name: "initdb".to_owned(),
         program: installation.bin.join("initdb"),
         arguments: arguments.into_iter().map(Into::into).collect(),
@@ -264,7 +264,7 @@ async fn initdb(
         memory: None,
         namespace: false,
     };
-    let child = Child::start(start, registry).await?;
+    let child = Child::start(spec, registry).await?;
     let outcome = child.exited().await;
     if outcome.is_success() {
         return Ok(());

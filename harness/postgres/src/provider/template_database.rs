@@ -92,12 +92,12 @@ impl TemplateDatabase {
         action: &str,
         statement: String,
     ) -> Result<(), ProvideError> {
-        let executing = async {
+        let execution = async {
             let mut connection = connect(&self.options(&self.admin_database)).await?;
             connection.execute(AssertSqlSafe(statement)).await?;
             connection.close().await
         };
-        executing.await.map_err(|cause| self.error(action, &cause))
+        execution.await.map_err(|cause| self.error(action, &cause))
     }
 
     pub(super) fn error(&self, action: &str, cause: &sqlx::Error) -> ProvideError {
@@ -112,7 +112,7 @@ impl TemplateDatabase {
     /// Waits until a containerized server accepts logins. Its port may open earlier than that.
     async fn wait_until_ready(&self) -> Result<(), ProvideError> {
         let options = self.options(&self.admin_database);
-        let trying = async {
+        let attempts = async {
             loop {
                 match connect(&options).await {
                     Ok(connection) => return connection.close().await,
@@ -124,8 +124,8 @@ impl TemplateDatabase {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        let tried = tokio::time::timeout(CONTAINER_START_TIMEOUT, trying).await;
-        tried
+        let result = tokio::time::timeout(CONTAINER_START_TIMEOUT, attempts).await;
+        result
             .unwrap_or(Err(sqlx::Error::PoolTimedOut))
             .map_err(|cause| self.error("connect to the containerized server", &cause))
     }

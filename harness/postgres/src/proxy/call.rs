@@ -45,7 +45,7 @@ pub struct Statement {
     /// until the statement completes, or if it reports no count.
     pub row_count: Option<u64>,
     /// The rows of a completed `COPY FROM STDIN`.
-    pub copied: Option<Arc<CopiedRows>>,
+    pub copied_rows: Option<Arc<CopiedRows>>,
     /// The rows that the completed statement returned. They are only kept if a stage captures a
     /// column.
     pub returned: Option<Arc<[ReturnedRow]>>,
@@ -78,7 +78,7 @@ impl Statement {
             sql: sql.into(),
             binds,
             row_count: None,
-            copied: None,
+            copied_rows: None,
             returned: None,
         }
     }
@@ -169,7 +169,7 @@ impl ProtocolRequest for PgRequest {
     }
 
     fn payload(&self) -> Payload {
-        let statements: Vec<&str> = self.statements.iter().map(|one| &*one.sql).collect();
+        let statements: Vec<&str> = self.statements.iter().map(|statement| &*statement.sql).collect();
         let bound = |statement: &Statement| {
             let binds = statement.binds.iter().map(|bind| match bind {
                 Bind::Null => "null".to_owned(),
@@ -190,10 +190,10 @@ impl ProtocolRequest for PgRequest {
         }
     }
 
-    fn matches_filter(&self, only: &str) -> bool {
-        let wanted = Sql::from(only);
+    fn matches_filter(&self, filter: &str) -> bool {
+        let pattern = Sql::from(filter);
         let mut statements = self.statements.iter();
-        statements.any(|statement| statement.sql.find(&wanted).is_some())
+        statements.any(|statement| statement.sql.find(&pattern).is_some())
     }
 
     fn needs_write_access(&self) -> bool {
@@ -215,7 +215,7 @@ impl ProtocolRequest for PgRequest {
     }
 
     fn searchable_texts(&self) -> Vec<Bytes> {
-        let binds = self.statements.iter().flat_map(|one| &one.binds);
+        let binds = self.statements.iter().flat_map(|statement| &statement.binds);
         let binds = binds.filter_map(|bind| match bind {
             Bind::Text(text) => Some(text.clone()),
             _ => None,
@@ -223,7 +223,7 @@ impl ProtocolRequest for PgRequest {
         let texts = self
             .statements
             .iter()
-            .map(|one| one.sql.original().to_owned());
+            .map(|statement| statement.sql.original().to_owned());
         binds.chain(texts).map(Bytes::from).collect()
     }
 
@@ -353,8 +353,8 @@ impl ProtocolResponse for PgReply {
     /// Returns whether a committed statement may have modified rows without reporting a count, for
     /// example in a `WITH` clause.
     fn may_have_written(&self) -> bool {
-        let uncounted = self.durable.iter().filter(|one| one.row_count.is_none());
-        uncounted.into_iter().any(|one| changes_rows(&one.sql))
+        let uncounted = self.durable.iter().filter(|statement| statement.row_count.is_none());
+        uncounted.into_iter().any(|statement| changes_rows(&statement.sql))
     }
 
     fn durable_statement(&self, index: usize) -> Option<&dyn DurableStatement> {

@@ -103,31 +103,31 @@ impl PgConnection {
     }
 
     /// Forwards round trips until the connection ends.
-    pub(super) async fn run(&mut self) -> Result<(), PgEnd> {
+    pub(super) async fn run(&mut self) -> Result<(), CloseReason> {
         loop {
             while let Some(segment) = self.next_segment().await? {
                 self.exchange(&segment).await?;
                 self.copy.end();
             }
-            self.relay_asynchronous().await?;
+            self.forward_asynchronous().await?;
             tokio::select! {
                 biased;
                 read = self.client.fill() => match read {
-                    Ok(0) => return Err(PgEnd::Client("closed its connection".to_owned())),
+                    Ok(0) => return Err(CloseReason::Client("closed its connection".to_owned())),
                     Ok(_) => {}
                     Err(error) => {
-                        return Err(PgEnd::Client(format!("lost its connection: {error}")));
+                        return Err(CloseReason::Client(format!("lost its connection: {error}")));
                     }
                 },
                 read = self.upstream.fill() => if let Some(reason) = close_reason(read) {
                     return Err(self.handle_upstream_close(reason).await);
                 },
-                () = self.context.closing.cancelled() => return Err(PgEnd::Closing),
+                () = self.context.closing.cancelled() => return Err(CloseReason::Closing),
             }
         }
     }
 
-    async fn next_segment(&mut self) -> Result<Option<Segment>, PgEnd> {
+    async fn next_segment(&mut self) -> Result<Option<Segment>, CloseReason> {
         if self.segmenter.is_between_segments() && self.forward_copy_data().await? {
             return Ok(None);
         }
@@ -135,7 +135,7 @@ impl PgConnection {
     }
 
     /// Relays messages that the server sends between round trips.
-    async fn relay_asynchronous(&mut self) -> Result<(), PgEnd> {
+    async fn forward_asynchronous(&mut self) -> Result<(), CloseReason> {
         while let Some((tag, body)) = self.next_frame()? {
             if tag == b'S' {
                 self.session
@@ -146,7 +146,7 @@ impl PgConnection {
     }
 
     /// Advances past the server's next complete frame. Returns its tag and the range of its body.
-    fn next_frame(&mut self) -> Result<Option<(u8, std::ops::Range<usize>)>, PgEnd> {
+    fn next_frame(&mut self) -> Result<Option<(u8, std::ops::Range<usize>)>, CloseReason> {
         let start = self.scanned;
         match frame::first(&self.upstream.buffer[start..], frame::is_server_tag) {
             Ok(Some((tag, length))) => {
@@ -174,7 +174,7 @@ impl PgConnection {
     }
 
     /// Handles one round trip, from request to reply.
-    async fn exchange(&mut self, segment: &Segment) -> Result<(), PgEnd> {
+    async fn exchange(&mut self, segment: &Segment) -> Result<(), CloseReason> {
         let round_trip = RoundTrip::begin(segment, &mut self.session)?;
         let call = round_trip.request(&self.session).map(|request| {
             Arc::new(Call {
@@ -204,13 +204,13 @@ impl PgConnection {
                         .await;
                 }
                 RequestAction::Corrupt => return self.corrupt(segment, round_trip, call).await,
-                RequestAction::Disconnect(mode) => return Err(PgEnd::Discarded(mode)),
+                RequestAction::Disconnect(mode) => return Err(CloseReason::Discarded(mode)),
                 RequestAction::Respond(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
                     self.session.names.undo_from(0);
                     return self.respond(round_trip, reply).await;
                 }
                 // The client could not understand a reply in another protocol.
-                RequestAction::Respond(_) => return Err(PgEnd::Discarded(CloseMode::Close)),
+                RequestAction::Respond(_) => return Err(CloseReason::Discarded(CloseMode::Close)),
             }
         }
         self.forward_and_deliver(segment, segment.bytes.clone(), round_trip, call)
@@ -224,14 +224,14 @@ impl PgConnection {
         bytes: Bytes,
         round_trip: RoundTrip,
         call: Option<Arc<Call>>,
-    ) -> Result<(), PgEnd> {
+    ) -> Result<(), CloseReason> {
         self.send(bytes, round_trip, call).await?;
         if let Some(reason) = self.client.close_reason.take() {
-            return Err(PgEnd::Client(reason));
+            return Err(CloseReason::Client(reason));
         }
         if segment.end == SegmentEnd::Terminate {
             self.outstanding = None;
-            return Err(PgEnd::Terminated);
+            return Err(CloseReason::Terminated);
         }
         self.receive().await?;
         let Some(Outstanding {
@@ -248,34 +248,34 @@ impl PgConnection {
             let reply = Reply::new(reply);
             match self.intercept_reply(&call, reply).await? {
                 ReplyAction::Deliver => {}
-                ReplyAction::Disconnect(mode) => return Err(PgEnd::Discarded(mode)),
+                ReplyAction::Disconnect(mode) => return Err(CloseReason::Discarded(mode)),
                 ReplyAction::Replace(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
                     return self.replace(&round_trip, reply).await;
                 }
-                ReplyAction::Replace(_) => return Err(PgEnd::Discarded(CloseMode::Close)),
+                ReplyAction::Replace(_) => return Err(CloseReason::Discarded(CloseMode::Close)),
             }
         }
         self.deliver().await
     }
 
-    async fn intercept_request(&mut self, call: &Arc<Call>) -> Result<RequestAction, PgEnd> {
+    async fn intercept_request(&mut self, call: &Arc<Call>) -> Result<RequestAction, CloseReason> {
         let decision =
             socket::await_decision(call, &self.context, &mut self.client, MAX_READ_AHEAD);
-        decision.await.map_err(PgEnd::from)
+        decision.await.map_err(CloseReason::from)
     }
 
     async fn intercept_reply(
         &mut self,
         call: &Arc<Call>,
         reply: Reply,
-    ) -> Result<ReplyAction, PgEnd> {
+    ) -> Result<ReplyAction, CloseReason> {
         let interceptor = &self.context.proxy.interceptor;
         let decision = interceptor.after(Arc::clone(call), Arc::new(reply), true);
         let end = tokio::select! {
             biased;
             decision = decision => return Ok(decision),
-            reason = self.client.wait_closed(MAX_READ_AHEAD) => PgEnd::Client(reason),
-            () = self.context.closing.cancelled() => PgEnd::Closing,
+            reason = self.client.wait_closed(MAX_READ_AHEAD) => CloseReason::Client(reason),
+            () = self.context.closing.cancelled() => CloseReason::Closing,
         };
         interceptor.on_abandoned(call, Side::After);
         Err(end)
@@ -287,7 +287,7 @@ impl PgConnection {
         bytes: Bytes,
         round_trip: RoundTrip,
         call: Option<Arc<Call>>,
-    ) -> Result<(), PgEnd> {
+    ) -> Result<(), CloseReason> {
         round_trip.on_forward(&mut self.session);
         if let Some(call) = &call {
             self.watcher.on_forward(call);
@@ -310,22 +310,22 @@ impl PgConnection {
     }
 
     /// Writes to the server through the gate.
-    pub(super) async fn forward(&mut self, bytes: &[u8]) -> (Extent, Option<PgEnd>) {
+    pub(super) async fn forward(&mut self, bytes: &[u8]) -> (Extent, Option<CloseReason>) {
         let (context, upstream) = (&self.context, &mut self.upstream);
         let forwarding =
             socket::forward(bytes, context, upstream, &mut self.client, MAX_READ_AHEAD);
         let (extent, interrupted) = forwarding.await;
-        (extent, interrupted.map(PgEnd::from))
+        (extent, interrupted.map(CloseReason::from))
     }
 
     /// Reads until the outstanding reply is complete. The reply is then the scanned part of the
     /// upstream buffer.
-    async fn receive(&mut self) -> Result<(), PgEnd> {
+    async fn receive(&mut self) -> Result<(), CloseReason> {
         loop {
             match self.scan().await {
                 Ok(true) => return Ok(()),
                 Ok(false) => {}
-                Err(PgEnd::Upstream(reason)) => {
+                Err(CloseReason::Upstream(reason)) => {
                     return Err(self.handle_broken_round_trip(reason).await);
                 }
                 Err(end) => return Err(end),
@@ -337,15 +337,15 @@ impl PgConnection {
                     return Err(self.handle_broken_round_trip(reason).await);
                 },
                 closed = watch_client(&mut self.client, copying) => if let Some(reason) = closed {
-                    return Err(PgEnd::Client(reason));
+                    return Err(CloseReason::Client(reason));
                 },
-                () = self.context.closing.cancelled() => return Err(PgEnd::Closing),
+                () = self.context.closing.cancelled() => return Err(CloseReason::Closing),
             }
         }
     }
 
     /// Processes the buffered frames. Returns `true` once the outstanding reply is complete.
-    async fn scan(&mut self) -> Result<bool, PgEnd> {
+    async fn scan(&mut self) -> Result<bool, CloseReason> {
         loop {
             if self
                 .outstanding
@@ -382,7 +382,7 @@ impl PgConnection {
     }
 
     /// Forwards buffered `COPY` data. Returns whether more is expected.
-    async fn forward_copy_data(&mut self) -> Result<bool, PgEnd> {
+    async fn forward_copy_data(&mut self) -> Result<bool, CloseReason> {
         loop {
             let taken = match &mut self.outstanding {
                 Some(Outstanding { round_trip, .. }) => {
@@ -407,31 +407,31 @@ impl PgConnection {
                 return Err(connection_end);
             }
             if piece.terminated {
-                return Err(PgEnd::Terminated);
+                return Err(CloseReason::Terminated);
             }
         }
     }
 
     /// Delivers the server's remaining bytes after it has closed the connection.
-    async fn handle_upstream_close(&mut self, reason: String) -> PgEnd {
+    async fn handle_upstream_close(&mut self, reason: String) -> CloseReason {
         self.scanned = self.upstream.buffer.len();
         match self.deliver().await {
-            Ok(()) => PgEnd::Upstream(reason),
+            Ok(()) => CloseReason::Upstream(reason),
             Err(end) => end,
         }
     }
 
     /// Delivers the scanned part of the upstream buffer.
-    pub(super) async fn deliver(&mut self) -> Result<(), PgEnd> {
+    pub(super) async fn deliver(&mut self) -> Result<(), CloseReason> {
         if self.scanned == 0 {
             return Ok(());
         }
         let delivered = tokio::select! {
             biased;
             written = self.client.stream.write(&self.upstream.buffer[..self.scanned]) => {
-                written.map_err(|error| PgEnd::Client(format!("lost its connection: {error}")))
+                written.map_err(|error| CloseReason::Client(format!("lost its connection: {error}")))
             }
-            () = self.context.closing.cancelled() => Err(PgEnd::Closing),
+            () = self.context.closing.cancelled() => Err(CloseReason::Closing),
         };
         self.upstream.buffer.advance(self.scanned);
         self.scanned = 0;
@@ -452,7 +452,7 @@ impl PgConnection {
     }
 
     /// Delivers `response` in place of the scanned part, keeping only its asynchronous messages.
-    async fn deliver_instead(&mut self, response: &[u8]) -> Result<(), PgEnd> {
+    async fn deliver_instead(&mut self, response: &[u8]) -> Result<(), CloseReason> {
         let mut bytes = frame::asynchronous_frames(&self.upstream.buffer[..self.scanned]);
         bytes.extend_from_slice(response);
         let rest = self.upstream.buffer.split_off(self.scanned);
@@ -469,7 +469,7 @@ impl PgConnection {
         startup: &[u8],
         keys: &CancelKeys,
         key: &mut Option<CancelKeyGuard>,
-    ) -> Result<(), PgEnd> {
+    ) -> Result<(), CloseReason> {
         if let (_, Some(end)) = self.forward(startup).await {
             return Err(end);
         }
@@ -509,7 +509,7 @@ impl PgConnection {
 
     /// Runs the SCRAM exchange for the client. `offer_len` is the body length of the SASL offer
     /// that was just scanned.
-    async fn run_scram(&mut self, offer_len: usize) -> Result<(), PgEnd> {
+    async fn run_scram(&mut self, offer_len: usize) -> Result<(), CloseReason> {
         let mut request = self.take_scanned();
         request.truncate(request.len() - offer_len - HEADER_LEN);
         frame::put(&mut request, b'R', |body| body.put_u32(CLEARTEXT));
@@ -529,14 +529,14 @@ impl PgConnection {
         scram.finish(signature.as_bytes()).map_err(|_| not_scram())
     }
 
-    async fn read_password(&mut self) -> Result<Bytes, PgEnd> {
+    async fn read_password(&mut self) -> Result<Bytes, CloseReason> {
         loop {
             match frame::first(&self.client.buffer, frame::is_client_tag)? {
                 Some((b'p', length)) if length > HEADER_LEN => {
                     let message = self.client.buffer.split_to(length).freeze();
                     return Ok(message.slice(HEADER_LEN..length - 1));
                 }
-                Some(_) => return Err(PgEnd::Client("did not send a password".to_owned())),
+                Some(_) => return Err(CloseReason::Client("did not send a password".to_owned())),
                 None => self.read_either().await?,
             }
         }
@@ -544,7 +544,7 @@ impl PgConnection {
 
     /// Sends one SASL message and returns the server's response. Errors are delivered to the
     /// client.
-    async fn sasl_step(&mut self, message: &[u8], expected: u32) -> Result<String, PgEnd> {
+    async fn sasl_step(&mut self, message: &[u8], expected: u32) -> Result<String, CloseReason> {
         let mut framed = BytesMut::new();
         frame::put(&mut framed, b'p', |body| body.put_slice(message));
         if let (_, Some(end)) = self.forward(&framed).await {
@@ -564,14 +564,14 @@ impl PgConnection {
     }
 
     /// Waits for more data from either side during startup.
-    async fn read_either(&mut self) -> Result<(), PgEnd> {
+    async fn read_either(&mut self) -> Result<(), CloseReason> {
         tokio::select! {
-            read = self.client.fill() => close_reason(read).map_or(Ok(()), |client_reason| Err(PgEnd::Client(client_reason))),
+            read = self.client.fill() => close_reason(read).map_or(Ok(()), |client_reason| Err(CloseReason::Client(client_reason))),
             read = self.upstream.fill() => match close_reason(read) {
                 Some(reason) => Err(self.handle_upstream_close(reason).await),
                 None => Ok(()),
             },
-            () = self.context.closing.cancelled() => Err(PgEnd::Closing),
+            () = self.context.closing.cancelled() => Err(CloseReason::Closing),
         }
     }
 
@@ -580,7 +580,7 @@ impl PgConnection {
         &mut self,
         round_trip: RoundTrip,
         reply: &PgReply,
-    ) -> Result<(), PgEnd> {
+    ) -> Result<(), CloseReason> {
         if reply.error.is_none() {
             return self
                 .deliver_instead(&round_trip.success_response(reply))
@@ -605,7 +605,7 @@ impl PgConnection {
         &mut self,
         round_trip: &RoundTrip,
         reply: &PgReply,
-    ) -> Result<(), PgEnd> {
+    ) -> Result<(), CloseReason> {
         if reply.error.is_none() {
             return self
                 .deliver_instead(&round_trip.success_response(reply))
@@ -625,7 +625,7 @@ impl PgConnection {
         &mut self,
         round_trip: &RoundTrip,
         reply: &PgReply,
-    ) -> Result<(), PgEnd> {
+    ) -> Result<(), CloseReason> {
         let mut response = BytesMut::new();
         if let Some(error) = &reply.error {
             frame::put_error(&mut response, "ERROR", error);
@@ -637,7 +637,7 @@ impl PgConnection {
     }
 
     /// Makes the server's transaction fail, and also ends it if `rollback` is set.
-    async fn abort(&mut self, end: SegmentEnd, rollback: bool) -> Result<(), PgEnd> {
+    async fn abort(&mut self, end: SegmentEnd, rollback: bool) -> Result<(), CloseReason> {
         let mut bytes = BytesMut::new();
         frame::put(&mut bytes, b'P', |body| {
             frame::put_text(body, INJECTED_ERROR_NAME);
@@ -668,7 +668,7 @@ impl PgConnection {
         segment: &Segment,
         round_trip: RoundTrip,
         call: &Arc<Call>,
-    ) -> Result<(), PgEnd> {
+    ) -> Result<(), CloseReason> {
         let strategy = match self.rollback_strategy(&round_trip) {
             Ok(strategy) => strategy,
             Err(reason) => {
@@ -693,7 +693,7 @@ impl PgConnection {
         self.send(segment.bytes.clone(), round_trip, Some(Arc::clone(call)))
             .await?;
         if let Some(reason) = self.client.close_reason.take() {
-            return Err(PgEnd::Client(reason));
+            return Err(CloseReason::Client(reason));
         }
         self.receive().await?;
         let Some(Outstanding { round_trip, .. }) = self.outstanding.take() else {
@@ -733,11 +733,11 @@ impl PgConnection {
         };
         match self.intercept_reply(call, Reply::new(reply)).await? {
             ReplyAction::Deliver => {}
-            ReplyAction::Disconnect(mode) => return Err(PgEnd::Discarded(mode)),
+            ReplyAction::Disconnect(mode) => return Err(CloseReason::Discarded(mode)),
             ReplyAction::Replace(ref reply) if let Some(reply) = reply.get::<PgReply>() => {
                 return self.replace(&round_trip, reply).await;
             }
-            ReplyAction::Replace(_) => return Err(PgEnd::Discarded(CloseMode::Close)),
+            ReplyAction::Replace(_) => return Err(CloseReason::Discarded(CloseMode::Close)),
         }
         self.deliver_instead(&response).await
     }
@@ -750,7 +750,7 @@ impl PgConnection {
         round_trip: RoundTrip,
         call: &Arc<Call>,
         delay: Duration,
-    ) -> Result<(), PgEnd> {
+    ) -> Result<(), CloseReason> {
         let strategy = self.rollback_strategy(&round_trip);
         if strategy != Ok(RollbackStrategy::Commit) {
             let reason = strategy
@@ -774,7 +774,7 @@ impl PgConnection {
             .await?;
         tokio::select! {
             () = tokio::time::sleep(delay) => {}
-            () = self.context.closing.cancelled() => return Err(PgEnd::Closing),
+            () = self.context.closing.cancelled() => return Err(CloseReason::Closing),
         }
         let bytes = segment.bytes.clone();
         self.send(bytes, round_trip, Some(Arc::clone(call))).await?;
@@ -794,7 +794,7 @@ impl PgConnection {
         segment: &Segment,
         round_trip: RoundTrip,
         call: &Arc<Call>,
-    ) -> Result<(), PgEnd> {
+    ) -> Result<(), CloseReason> {
         let corrupted = segment.corrupted();
         self.report_mutation(
             call,
@@ -847,7 +847,7 @@ impl PgConnection {
     }
 
     /// Runs a command on the proxy's own behalf, without replacing the unnamed statement.
-    async fn run_command(&mut self, text: &str) -> Result<(), PgEnd> {
+    async fn run_command(&mut self, text: &str) -> Result<(), CloseReason> {
         let mut bytes = BytesMut::new();
         frame::put(&mut bytes, b'P', |body| {
             frame::put_text(body, ROLLBACK_NAME);
@@ -882,7 +882,7 @@ impl PgConnection {
             let failure = done.as_ref().and_then(|done| done.round_trip.error());
             if let Some(error) = failure {
                 let reason = format!("rejected the proxy's `{text}` command: {}", error.message);
-                return Err(PgEnd::Upstream(reason));
+                return Err(CloseReason::Upstream(reason));
             }
         }
         // Deliver any asynchronous messages that arrived.
@@ -890,37 +890,37 @@ impl PgConnection {
     }
 
     /// Closes both sides and returns the reason that the connection ended.
-    pub(super) async fn close(mut self, end: PgEnd) -> String {
+    pub(super) async fn close(mut self, end: CloseReason) -> String {
         let end = match end {
-            PgEnd::Upstream(_) | PgEnd::Discarded(_) if self.context.proxy.gate.is_closed() => {
-                PgEnd::GateClosed
+            CloseReason::Upstream(_) | CloseReason::Discarded(_) if self.context.proxy.gate.is_closed() => {
+                CloseReason::GateClosed
             }
             end => end,
         };
         match &end {
-            PgEnd::Malformed(malformed) => reject(&mut self.client, malformed).await,
-            PgEnd::Upstream(_) | PgEnd::Discarded(CloseMode::Close) => {
+            CloseReason::Malformed(malformed) => reject(&mut self.client, malformed).await,
+            CloseReason::Upstream(_) | CloseReason::Discarded(CloseMode::Close) => {
                 self.client.shutdown().await;
             }
             // A client that is about to be killed must not see its connection close first.
-            PgEnd::GateClosed => tokio::select! {
+            CloseReason::GateClosed => tokio::select! {
                 () = self.client.drain() => {}
                 () = self.context.closing.cancelled() => {}
             },
-            PgEnd::Closing if self.context.reset.is_cancelled() => {
+            CloseReason::Closing if self.context.reset.is_cancelled() => {
                 let _ = self.client.stream.reset_on_close();
             }
-            PgEnd::Client(_)
-            | PgEnd::Terminated
-            | PgEnd::Closing
-            | PgEnd::Discarded(CloseMode::Reset) => {}
+            CloseReason::Client(_)
+            | CloseReason::Terminated
+            | CloseReason::Closing
+            | CloseReason::Discarded(CloseMode::Reset) => {}
         }
         let client = match end {
-            PgEnd::Discarded(CloseMode::Reset) => {
+            CloseReason::Discarded(CloseMode::Reset) => {
                 let _ = self.client.stream.reset_on_close();
                 None
             }
-            PgEnd::Client(_) | PgEnd::Closing | PgEnd::GateClosed => None,
+            CloseReason::Client(_) | CloseReason::Closing | CloseReason::GateClosed => None,
             _ => Some(()),
         };
         self.discard_scanned();
@@ -970,7 +970,7 @@ impl PgConnection {
     }
 
     /// Handles the server closing the connection in the middle of a round trip.
-    async fn handle_broken_round_trip(&mut self, reason: String) -> PgEnd {
+    async fn handle_broken_round_trip(&mut self, reason: String) -> CloseReason {
         let Some(Outstanding {
             call, round_trip, ..
         }) = self.outstanding.take()
@@ -992,7 +992,7 @@ impl PgConnection {
                 .await
             {
                 Ok(ReplyAction::Deliver) => {}
-                Ok(ReplyAction::Disconnect(mode)) => return PgEnd::Discarded(mode),
+                Ok(ReplyAction::Disconnect(mode)) => return CloseReason::Discarded(mode),
                 Ok(ReplyAction::Replace(reply)) => {
                     self.upstream.buffer.clear();
                     if let Some(PgReply {
@@ -1020,10 +1020,10 @@ pub(super) async fn table_effects(
     if !watcher.has_queues() {
         return Vec::new();
     }
-    let mut own = Vec::new();
+    let mut call_effects = Vec::new();
     for (other_call, effects) in watcher.on_reply(call, round_trip.take_summary()).await {
         if other_call.id == call.id {
-            own.extend(effects);
+            call_effects.extend(effects);
         } else {
             context
                 .proxy
@@ -1032,7 +1032,7 @@ pub(super) async fn table_effects(
         }
     }
     watcher.report_unrelated_rows(context.proxy.interceptor.as_ref());
-    own
+    call_effects
 }
 
 /// Waits until the client disconnects and returns the reason. If `copying` is set, it also returns
@@ -1045,8 +1045,8 @@ async fn watch_client(client: &mut BufferedSocket, copying: bool) -> Option<Stri
     }
 }
 
-fn not_postgres(malformed: &MalformedPg) -> PgEnd {
-    PgEnd::Upstream(format!("does not speak PostgreSQL: {malformed}"))
+fn not_postgres(malformed: &MalformedPg) -> CloseReason {
+    CloseReason::Upstream(format!("does not speak PostgreSQL: {malformed}"))
 }
 
 const CLEARTEXT: u32 = 3;
@@ -1066,8 +1066,8 @@ pub(super) fn offers_binding(body: &[u8]) -> bool {
     })
 }
 
-fn not_scram() -> PgEnd {
-    PgEnd::Upstream("did not complete the SCRAM exchange".to_owned())
+fn not_scram() -> CloseReason {
+    CloseReason::Upstream("did not complete the SCRAM exchange".to_owned())
 }
 
 /// The name of the invalid statement that the proxy sends to make a transaction fail. Using a name
@@ -1105,7 +1105,7 @@ fn set_status(response: &mut BytesMut, status: TransactionStatus) {
 
 /// The reason that a connection ends.
 #[derive(Debug)]
-pub(super) enum PgEnd {
+pub(super) enum CloseReason {
     /// The client disconnected.
     Client(String),
     /// The client sent `Terminate`.
@@ -1122,7 +1122,7 @@ pub(super) enum PgEnd {
     Malformed(MalformedPg),
 }
 
-impl From<Interrupted> for PgEnd {
+impl From<Interrupted> for CloseReason {
     fn from(interrupted: Interrupted) -> Self {
         match interrupted {
             Interrupted::GateClosed => Self::GateClosed,
@@ -1132,7 +1132,7 @@ impl From<Interrupted> for PgEnd {
     }
 }
 
-impl From<MalformedPg> for PgEnd {
+impl From<MalformedPg> for CloseReason {
     fn from(malformed: MalformedPg) -> Self {
         Self::Malformed(malformed)
     }
@@ -1195,15 +1195,15 @@ pub(super) async fn reject(client: &mut BufferedSocket, malformed: &MalformedPg)
     client.shutdown().await;
 }
 
-fn reason(end: &PgEnd) -> String {
+fn reason(end: &CloseReason) -> String {
     match end {
-        PgEnd::Client(reason) => format!("the client {reason}"),
-        PgEnd::Terminated => "the client sent Terminate".to_owned(),
-        PgEnd::Closing => "the proxy was closed".to_owned(),
-        PgEnd::Upstream(reason) => format!("the dependency {reason}"),
-        PgEnd::Discarded(CloseMode::Close) => "a fault closed the connection".to_owned(),
-        PgEnd::Discarded(CloseMode::Reset) => "a fault reset the connection".to_owned(),
-        PgEnd::GateClosed => "the gate was closed".to_owned(),
-        PgEnd::Malformed(malformed) => format!("the proxy rejected the client: {malformed}"),
+        CloseReason::Client(reason) => format!("the client {reason}"),
+        CloseReason::Terminated => "the client sent Terminate".to_owned(),
+        CloseReason::Closing => "the proxy was closed".to_owned(),
+        CloseReason::Upstream(reason) => format!("the dependency {reason}"),
+        CloseReason::Discarded(CloseMode::Close) => "a fault closed the connection".to_owned(),
+        CloseReason::Discarded(CloseMode::Reset) => "a fault reset the connection".to_owned(),
+        CloseReason::GateClosed => "the gate was closed".to_owned(),
+        CloseReason::Malformed(malformed) => format!("the proxy rejected the client: {malformed}"),
     }
 }

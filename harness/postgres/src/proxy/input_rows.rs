@@ -34,7 +34,7 @@ impl InputRow {
 
 /// Returns the input rows of a statement.
 pub(super) fn rows(statement: &Statement) -> Vec<InputRow> {
-    if let Some(copied) = &statement.copied {
+    if let Some(copied) = &statement.copied_rows {
         let read = |row: &Vec<Bind>| InputRow::new(row.iter().map(texts));
         return copied.rows.iter().map(read).collect();
     }
@@ -55,7 +55,7 @@ pub(super) fn rows(statement: &Statement) -> Vec<InputRow> {
 pub(super) fn duplicate_rows(statement: &Statement) -> Vec<InputRow> {
     let inserts = statement.sql.split(' ').next();
     let inserts = inserts.is_some_and(|verb| verb.eq_ignore_ascii_case("insert"));
-    if statement.row_count < Some(2) || !(inserts || statement.copied.is_some()) {
+    if statement.row_count < Some(2) || !(inserts || statement.copied_rows.is_some()) {
         return Vec::new();
     }
     let complete_rows = complete_rows(statement);
@@ -73,7 +73,7 @@ pub(super) fn duplicate_rows(statement: &Statement) -> Vec<InputRow> {
 
 /// Returns the complete values of each row, or `None` for a row with a computed value.
 fn complete_rows(statement: &Statement) -> Vec<Option<Vec<Bind>>> {
-    if let Some(copied) = &statement.copied {
+    if let Some(copied) = &statement.copied_rows {
         return copied.rows.iter().cloned().map(Some).collect();
     }
     let tuples = statement.sql.values();
@@ -373,7 +373,7 @@ mod tests {
     fn reads_copy_rows() {
         let row = |id: &str| vec![Bind::Text(id.to_owned()), Bind::Null];
         let statement = Statement {
-            copied: Some(Arc::new(CopiedRows {
+            copied_rows: Some(Arc::new(CopiedRows {
                 rows: vec![row("7"), row("8")],
                 is_truncated: false,
             })),

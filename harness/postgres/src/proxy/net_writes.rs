@@ -58,10 +58,10 @@ fn apply_delete(inserted: &mut Statement, delete_values: &[&str], deleted: Optio
     }
     let insert_values = values(inserted);
     let known: BTreeSet<_> = insert_values.iter().collect();
-    let same = insert_values.first() == delete_values.first()
+    let has_same_values = insert_values.first() == delete_values.first()
         && delete_values.iter().all(|value| known.contains(value));
-    let all = same && !delete_values.is_empty() && deleted >= row_count;
-    inserted.row_count = all.then_some(0);
+    let is_fully_removed = has_same_values && !delete_values.is_empty() && deleted >= row_count;
+    inserted.row_count = is_fully_removed.then_some(0);
 }
 
 /// Returns the bind values, followed by the literals.

@@ -426,7 +426,7 @@ impl RoundTrip {
         };
         if let Some(mut execution) = execution {
             let rows = self.rows.take().map(RowReader::finish);
-            execution.statement.copied = rows.map(Arc::new);
+            execution.statement.copied_rows = rows.map(Arc::new);
             execution.statement.returned = self.take_kept();
             self.on_completed(execution, &tag, session);
         }

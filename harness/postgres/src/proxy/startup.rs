@@ -10,7 +10,7 @@ use rehearsal_proxy::intercept::socket::{BufferedSocket, close_reason};
 use rehearsal_proxy::intercept::{ConnectionContext, ProxyContext};
 use rehearsal_proxy::tls::Stream;
 
-use super::connection::{PgConnection, PgEnd, reject};
+use super::connection::{PgConnection, CloseReason, reject};
 use super::frame::{Body, MalformedPg, lossy};
 use super::round_trip::RowHandling;
 use super::shared::DatabaseState;
@@ -89,8 +89,8 @@ pub(super) async fn serve(
         Ok(StartupRequest::Cancel { packet, key }) => {
             return cancel(&context, &keys, &packet, &key).await;
         }
-        Err(PgEnd::Client(reason)) => return format!("the client {reason}"),
-        Err(PgEnd::Malformed(malformed)) => {
+        Err(CloseReason::Client(reason)) => return format!("the client {reason}"),
+        Err(CloseReason::Malformed(malformed)) => {
             reject(&mut client, &malformed).await;
             drain(&mut client, &context).await;
             return format!("the proxy rejected the client: {malformed}");
@@ -156,20 +156,20 @@ async fn drain(client: &mut BufferedSocket, context: &ConnectionContext) {
 async fn read_startup(
     client: &mut BufferedSocket,
     proxy: &ProxyContext,
-) -> Result<StartupRequest, PgEnd> {
+) -> Result<StartupRequest, CloseReason> {
     loop {
         let packet = loop {
             if let Some(packet) = startup_packet(&client.buffer)? {
                 break client.buffer.split_to(packet).freeze();
             }
             if let Some(reason) = close_reason(client.fill().await) {
-                return Err(PgEnd::Client(reason));
+                return Err(CloseReason::Client(reason));
             }
         };
         match (&packet[4..]).get_u32() {
             request @ (SSL_REQUEST | GSS_REQUEST) => negotiate(request, client, proxy)
                 .await
-                .map_err(|error| PgEnd::Client(format!("lost its connection: {error}")))?,
+                .map_err(|error| CloseReason::Client(format!("lost its connection: {error}")))?,
             CANCEL_REQUEST => {
                 return Ok(StartupRequest::Cancel {
                     key: packet.slice(8..),

@@ -45,7 +45,7 @@ fn mentions_queue(request: &PgRequest, context: CallContext<'_>, queue: Option<&
         request
             .statements
             .iter()
-            .any(|one| crate::proxy::table::is_mentioned_in(table, one))
+            .any(|statement| crate::proxy::table::is_mentioned_in(table, statement))
     })
 }
 
@@ -101,9 +101,9 @@ impl Correlate for PgRequest {
     fn matches(&self, context: CallContext<'_>, pattern: &Pattern) -> bool {
         let has = |statement: &Statement, text| statement.sql.find(text).is_some();
         match pattern {
-            Pattern::Statement(text) => self.statements.iter().any(|one| has(one, text)),
+            Pattern::Statement(text) => self.statements.iter().any(|statement| has(statement, text)),
             Pattern::Transaction(text) => {
-                self.commits && transaction_statements(self).any(|one| has(one, text))
+                self.commits && transaction_statements(self).any(|statement| has(statement, text))
             }
             Pattern::Action { queue, .. } => mentions_queue(self, context, queue.as_deref()),
             Pattern::Row { queue, .. } => mentions_queue(self, context, Some(queue)),
@@ -120,8 +120,8 @@ impl Correlate for PgRequest {
         match pattern {
             Pattern::Statement(text) => statement_subjects(context, stage, &self.statements, text),
             Pattern::Transaction(text) if self.commits => {
-                let all: Vec<&Statement> = transaction_statements(self).collect();
-                transaction_subjects(context, stage, &all, text)
+                let statements: Vec<&Statement> = transaction_statements(self).collect();
+                transaction_subjects(context, stage, &statements, text)
             }
             _ => None,
         }
@@ -140,8 +140,8 @@ impl Correlate for PgRequest {
             }
             (Pattern::Row { .. }, Some(reply)) => matching_rows(stage, pattern, &reply.effects),
             (Pattern::Transaction(text), Some(reply)) => {
-                let all: Vec<&Statement> = reply.durable.iter().collect();
-                transaction_subjects(context, stage, &all, text)
+                let statements: Vec<&Statement> = reply.durable.iter().collect();
+                transaction_subjects(context, stage, &statements, text)
             }
             _ => None,
         }
@@ -179,10 +179,10 @@ fn statement_subjects(
 fn transaction_subjects(
     context: CallContext<'_>,
     stage: &Stage,
-    all: &[&Statement],
+    statements: &[&Statement],
     text: &Sql,
 ) -> Option<Vec<Subject>> {
-    let (matching, effects): (Vec<&Statement>, Vec<Effect>) = all
+    let (matching, effects): (Vec<&Statement>, Vec<Effect>) = statements
         .iter()
         .filter_map(|statement| Some((*statement, effect(statement, text)?)))
         .unzip();
@@ -190,11 +190,11 @@ fn transaction_subjects(
         return None;
     }
     let inherited: Arc<[IdCandidate]> =
-        ids(context.manifest, context.dependency, all.iter().copied()).into();
+        ids(context.manifest, context.dependency, statements.iter().copied()).into();
     let common = common_captures(stage, &matching);
     let mut found = Vec::new();
     for (statement, effect) in matching.iter().zip(effects) {
-        let mut subjects = subjects_of(context, stage, statement, &common);
+        let mut subjects = subjects_for_statement(context, stage, statement, &common);
         let rows = subjects.len();
         // If some rows have IDs, the other rows belong to no message and inherit nothing.
         let has_row_ids = rows > 1 && subjects.iter().any(|subject| !subject.ids.is_empty());
@@ -282,7 +282,7 @@ fn subjects(context: CallContext<'_>, stage: &Stage, statements: &[&Statement]) 
     let common = common_captures(stage, statements);
     statements
         .iter()
-        .flat_map(|statement| subjects_of(context, stage, statement, &common))
+        .flat_map(|statement| subjects_for_statement(context, stage, statement, &common))
         .collect()
 }
 
@@ -301,7 +301,7 @@ fn common_captures(stage: &Stage, statements: &[&Statement]) -> Captured {
 
 /// Returns one subject for the statement, or one per row if the stage captures values from several
 /// rows. A row's own values override those in `common`.
-fn subjects_of(
+fn subjects_for_statement(
     context: CallContext<'_>,
     stage: &Stage,
     statement: &Statement,
@@ -310,9 +310,9 @@ fn subjects_of(
     let rows = input_rows::rows(statement);
     let selector = IdSelector::new(context.manifest, context.dependency, statement);
     let binds = captured_binds(stage, statement);
-    let captured = |own: &[InputRow]| {
+    let captured = |subject_rows: &[InputRow]| {
         let mut captured = common.clone();
-        captured.extend(capture(&binds, own));
+        captured.extend(capture(&binds, subject_rows));
         captured
     };
     if let (Some(returned), Some(_)) = (&statement.returned, stage.columns().next()) {

@@ -17,7 +17,7 @@ use super::engine::{Engine, blocking};
 use super::error::EngineError;
 use super::image::{self, Image};
 use super::network::Network;
-use super::output::{Copied, pump_into};
+use super::output::{Copied, spawn_copy_to_logs};
 use super::pause::{PauseContainer, PausePool};
 use crate::output::Logs;
 
@@ -49,7 +49,7 @@ pub struct DependencyContainer {
     engine: Engine,
     options: ContainerOptions,
     container: String,
-    pauses: PausePool,
+    pause_pool: PausePool,
     /// `None` after the container has been removed.
     pause: Mutex<Option<PauseContainer>>,
     address: SocketAddr,
@@ -83,17 +83,17 @@ impl DependencyContainer {
             options.image.name(),
             options.name
         ));
-        let part = format!("dependency-{}", options.name);
-        let network = Network::create(engine, &part).await?;
-        let pauses = PausePool::new(engine.clone(), network, &part)?;
-        let pause = pauses.take().await?;
+        let purpose = format!("dependency-{}", options.name);
+        let network = Network::create(engine, &purpose).await?;
+        let pause_pool = PausePool::new(engine.clone(), network, &purpose)?;
+        let pause = pause_pool.take().await?;
         let volumes = create_volumes(engine, &options).await?;
-        let name = engine.labels.name(&format!("{part}-server"));
+        let name = engine.labels.name(&format!("{purpose}-server"));
         let (repository, tag) = image::split(options.image.name());
         let network_mode = format!("container:{}", pause.id());
         let mut request = GenericImage::new(repository, tag)
             .with_cmd(options.arguments.iter())
-            .with_labels(engine.labels.for_part(&part))
+            .with_labels(engine.labels.for_purpose(&purpose))
             .with_host_config_modifier(move |host| {
                 host.network_mode = Some(network_mode.clone());
                 host.publish_all_ports = Some(false);
@@ -109,7 +109,7 @@ impl DependencyContainer {
         }
         let container = engine.launch("start a dependency", &name, request).await?;
         let output = Output {
-            copying: pump_into(engine, &container, &options.logs, Copied::default()),
+            copying: spawn_copy_to_logs(engine, &container, &options.logs, Copied::default()),
             copied: Copied::default(),
         };
         let address = (pause.address(), options.port).into();
@@ -117,7 +117,7 @@ impl DependencyContainer {
             engine: engine.clone(),
             options,
             container,
-            pauses,
+            pause_pool,
             pause: Mutex::new(Some(pause)),
             address,
             volumes: volumes.into_iter().map(|(volume, _)| volume).collect(),
@@ -236,7 +236,7 @@ impl DependencyContainer {
                 output.copied = copying.await.unwrap_or_default();
             }
             let (engine, logs) = (&self.engine, &self.options.logs);
-            output.copying = pump_into(engine, &self.container, logs, output.copied);
+            output.copying = spawn_copy_to_logs(engine, &self.container, logs, output.copied);
         }
         self.wait_until_listening(timeout).await
     }
@@ -250,7 +250,7 @@ impl DependencyContainer {
             .unwrap_or_else(PoisonError::into_inner)
             .take();
         drop(pause);
-        self.pauses.close().await;
+        self.pause_pool.close().await;
         for volume in &self.volumes {
             let none = None::<testcontainers::bollard::query_parameters::RemoveVolumeOptions>;
             // If this fails, the cleanup at the end of the run finds the volume by its label.
@@ -275,7 +275,7 @@ async fn create_volumes(
         let name = engine.labels.name(&format!("{}-{number}", options.name));
         let request = testcontainers::bollard::models::VolumeCreateRequest {
             name: Some(name.clone()),
-            labels: Some(engine.labels.for_part("data")),
+            labels: Some(engine.labels.for_purpose("data")),
             ..Default::default()
         };
         let created = engine.docker().create_volume(request).await;

@@ -22,7 +22,7 @@ use crate::{Child, Driver, OpenFuture, Placement, PlacementError, Port, ProcessS
 #[derive(Clone, Debug)]
 pub struct Containers {
     engine: Engine,
-    pauses: PausePool,
+    pause_pool: PausePool,
     started: Arc<AtomicU32>,
     watchers: TaskTracker,
 }
@@ -63,7 +63,7 @@ impl Containers {
         let network = Network::create(engine, "processes").await?;
         Ok(Self {
             engine: engine.clone(),
-            pauses: PausePool::new(engine.clone(), network, "processes")?,
+            pause_pool: PausePool::new(engine.clone(), network, "processes")?,
             started: Arc::default(),
             watchers: TaskTracker::new(),
         })
@@ -72,13 +72,13 @@ impl Containers {
 
 impl Driver for Containers {
     fn host_address(&self) -> IpAddr {
-        self.pauses.network().gateway
+        self.pause_pool.network().gateway
     }
 
     fn placement(&self) -> BoxFuture<'_, Result<Arc<dyn Placement>, StartError>> {
         Box::pin(async {
             let pause = self
-                .pauses
+                .pause_pool
                 .take()
                 .await
                 .map_err(|source| StartError::Engine {
@@ -94,7 +94,7 @@ impl Driver for Containers {
         Box::pin(async {
             self.watchers.close();
             self.watchers.wait().await;
-            self.pauses.close().await;
+            self.pause_pool.close().await;
         })
     }
 }

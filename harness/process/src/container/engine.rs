@@ -109,7 +109,7 @@ impl Engine {
         name: &str,
         request: ContainerRequest<GenericImage>,
     ) -> Result<String, EngineError> {
-        ANCHOR.get_or_try_init(|| self.anchor()).await?;
+        KEEP_ALIVE_CONTAINER.get_or_try_init(|| self.pin_api_version()).await?;
         let container = self.run(action, name, request).await?;
         let id = container.id().to_owned();
         // Dropping the handle would remove the container, and would panic outside a runtime. The
@@ -140,11 +140,11 @@ impl Engine {
     /// client is also dropped with the last container handle, which loses the negotiated version.
     /// This function starts a throwaway container, negotiates the version during the start, and
     /// returns the handle to keep the client alive.
-    async fn anchor(&self) -> Result<ContainerAsync<GenericImage>, EngineError> {
+    async fn pin_api_version(&self) -> Result<ContainerAsync<GenericImage>, EngineError> {
         let name = self.labels.name("anchor");
         let (repository, tag) = image::split(Image::Process.name());
         let request = GenericImage::new(repository, tag)
-            .with_labels(self.labels.for_part("anchor"))
+            .with_labels(self.labels.for_purpose("anchor"))
             .with_host_config_modifier(|host| {
                 negotiate_version();
                 host.network_mode = Some("none".to_owned());
@@ -168,7 +168,7 @@ impl Engine {
 }
 
 /// Keeps the `testcontainers` client alive.
-static ANCHOR: OnceCell<ContainerAsync<GenericImage>> = OnceCell::const_new();
+static KEEP_ALIVE_CONTAINER: OnceCell<ContainerAsync<GenericImage>> = OnceCell::const_new();
 
 /// Negotiates the API version on another thread, because the caller is inside an async poll.
 fn negotiate_version() {

@@ -124,7 +124,7 @@ impl Image {
                 "LABELS",
                 engine
                     .labels
-                    .for_part("build")
+                    .for_purpose("build")
                     .iter()
                     .fold(String::new(), |labels, (name, value)| {
                         format!("{labels} --label {name}={value}")

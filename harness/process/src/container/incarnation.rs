@@ -24,7 +24,7 @@ use tokio_util::task::TaskTracker;
 use super::engine::{Engine, blocking};
 use super::error::{EngineError, has_status, is_missing};
 use super::image::{self, Image};
-use super::output::{Copied, pump};
+use super::output::{Copied, spawn_copy};
 use super::pause::PauseContainer;
 use crate::child::{Child, Control, ProcessSpec, ProcessState, Shared, StartError};
 use crate::driver::ContainerSettings;
@@ -75,7 +75,7 @@ pub(super) async fn start(
         .launch("start a process", container_name, request)
         .await
         .map_err(engine_error)?;
-    let pump = pump(engine, &container, stdout, stderr, Copied::default());
+    let pump = spawn_copy(engine, &container, stdout, stderr, Copied::default());
     let inspected = engine
         .docker()
         .inspect_container(&container, None::<InspectContainerOptions>)
@@ -155,7 +155,7 @@ fn request(
                 .iter()
                 .map(|argument| argument.to_string_lossy().into_owned()),
         )
-        .with_labels(engine.labels.for_part("process"))
+        .with_labels(engine.labels.for_purpose("process"))
         .with_host_config_modifier(move |host| {
             host.network_mode = Some(pause_namespace.clone());
             if is_built_in_image {

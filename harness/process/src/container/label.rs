@@ -9,24 +9,24 @@ use rehearsal_core::ids::RunId;
 pub(super) const RUN: &str = "rehearsal.run";
 /// The directory that holds the records of all runs. It tells our resources apart from those of
 /// other users or machines that share the engine.
-pub(super) const RECORDS: &str = "rehearsal.records";
+pub(super) const STATE_ROOT: &str = "rehearsal.records";
 /// The purpose of the resource, such as `process` or `data`.
-pub(super) const PART: &str = "rehearsal.part";
+pub(super) const PURPOSE: &str = "rehearsal.part";
 
 /// The labels of one run.
 #[derive(Clone, Debug)]
 pub(super) struct Labels {
     run: String,
-    records: String,
+    state_root: String,
 }
 
 impl Labels {
     /// Creates the labels for a run whose record is in `directory`.
     pub(super) fn new(run: &RunId, directory: &Path) -> Self {
-        let records = directory.parent().unwrap_or(directory);
+        let state_root = directory.parent().unwrap_or(directory);
         Self {
             run: run.to_string(),
-            records: records.display().to_string(),
+            state_root: state_root.display().to_string(),
         }
     }
 
@@ -40,11 +40,11 @@ impl Labels {
     }
 
     /// Returns the labels for a resource with the given purpose.
-    pub(super) fn for_part(&self, part: &str) -> HashMap<String, String> {
+    pub(super) fn for_purpose(&self, purpose: &str) -> HashMap<String, String> {
         [
             (RUN, self.run.as_str()),
-            (RECORDS, &self.records),
-            (PART, part),
+            (STATE_ROOT, &self.state_root),
+            (PURPOSE, purpose),
         ]
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .into()

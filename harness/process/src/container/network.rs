@@ -24,10 +24,10 @@ pub(super) struct Network {
 impl Network {
     /// Creates the network. It has an explicit subnet, because containers cannot request a fixed
     /// address otherwise.
-    pub(super) async fn create(engine: &Engine, part: &str) -> Result<Self, EngineError> {
-        let name = engine.labels.name(part);
+    pub(super) async fn create(engine: &Engine, purpose: &str) -> Result<Self, EngineError> {
+        let name = engine.labels.name(purpose);
         for _ in 0..MAX_ATTEMPTS {
-            let (subnet, gateway) = find_free_subnet(engine, &name, part).await?;
+            let (subnet, gateway) = find_free_subnet(engine, &name, purpose).await?;
             let range = IpamConfig {
                 subnet: Some(subnet.clone()),
                 gateway: Some(gateway.to_string()),
@@ -35,7 +35,7 @@ impl Network {
             };
             let created = engine
                 .docker()
-                .create_network(request(engine, &name, part, Some(range)));
+                .create_network(request(engine, &name, purpose, Some(range)));
             match created.await {
                 Ok(_) => {
                     let network = Self {
@@ -77,14 +77,14 @@ impl Network {
 fn request(
     engine: &Engine,
     name: &str,
-    part: &str,
+    purpose: &str,
     range: Option<IpamConfig>,
 ) -> NetworkCreateRequest {
     NetworkCreateRequest {
         name: name.to_owned(),
         driver: Some("bridge".to_owned()),
         internal: Some(true),
-        labels: Some(engine.labels.for_part(part)),
+        labels: Some(engine.labels.for_purpose(purpose)),
         ipam: range.map(|range| Ipam {
             config: Some(vec![range]),
             ..Ipam::default()
@@ -98,12 +98,12 @@ fn request(
 async fn find_free_subnet(
     engine: &Engine,
     name: &str,
-    part: &str,
+    purpose: &str,
 ) -> Result<(String, IpAddr), EngineError> {
     let docker = engine.docker();
     let probe = format!("{name}-probe");
     docker
-        .create_network(request(engine, &probe, part, None))
+        .create_network(request(engine, &probe, purpose, None))
         .await
         .map_err(engine.request_error("create a network"))?;
     let found = docker

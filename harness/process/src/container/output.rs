@@ -20,14 +20,14 @@ pub(super) struct Copied {
 
 /// Returns the part of a chunk that has not been copied yet, and advances `seen`.
 fn skip_copied<'p>(chunk: &'p [u8], copied: u64, seen: &mut u64) -> &'p [u8] {
-    let before = copied.saturating_sub(*seen).min(chunk.len() as u64);
+    let skipped = copied.saturating_sub(*seen).min(chunk.len() as u64);
     *seen += chunk.len() as u64;
-    &chunk[usize::try_from(before).unwrap_or(chunk.len())..]
+    &chunk[usize::try_from(skipped).unwrap_or(chunk.len())..]
 }
 
 /// Copies a container's output to its logs until it exits. Skips the `copied` bytes, because the
 /// engine replays the output from before a restart.
-pub(super) fn pump(
+pub(super) fn spawn_copy(
     engine: &Engine,
     id: &str,
     mut stdout: LogWriter,
@@ -60,12 +60,12 @@ pub(super) fn pump(
 }
 
 /// Opens the logs of a dependency container and starts copying its output.
-pub(super) fn pump_into(
+pub(super) fn spawn_copy_to_logs(
     engine: &Engine,
     id: &str,
     logs: &Logs,
     copied: Copied,
 ) -> Option<JoinHandle<Copied>> {
     let (stdout, stderr) = logs.open().ok()?;
-    Some(pump(engine, id, stdout, stderr, copied))
+    Some(spawn_copy(engine, id, stdout, stderr, copied))
 }

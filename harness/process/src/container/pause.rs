@@ -30,7 +30,7 @@ pub(super) struct PausePool(Arc<PoolInner>);
 struct PoolInner {
     engine: Engine,
     network: Network,
-    part: String,
+    purpose: String,
     created: AtomicU32,
     addresses: Mutex<AddressPool>,
     idle: Mutex<Vec<Endpoint>>,
@@ -59,7 +59,7 @@ struct Endpoint {
 }
 
 impl PausePool {
-    pub(super) fn new(engine: Engine, network: Network, part: &str) -> Result<Self, EngineError> {
+    pub(super) fn new(engine: Engine, network: Network, purpose: &str) -> Result<Self, EngineError> {
         let addresses = AddressPool::new(&network.subnet, network.gateway);
         let addresses = addresses.ok_or_else(|| {
             let (subnet, gateway) = (&network.subnet, network.gateway);
@@ -70,7 +70,7 @@ impl PausePool {
         Ok(Self(Arc::new(PoolInner {
             engine,
             network,
-            part: part.to_owned(),
+            purpose: purpose.to_owned(),
             created: AtomicU32::new(0),
             addresses: Mutex::new(addresses),
             idle: Mutex::default(),
@@ -104,17 +104,17 @@ impl PausePool {
     }
 
     async fn create(&self) -> Result<Endpoint, EngineError> {
-        let PoolInner { network, part, .. } = &*self.0;
+        let PoolInner { network, purpose, .. } = &*self.0;
         let number = self.0.created.fetch_add(1, Ordering::Relaxed) + 1;
         let address = self.addresses().allocate().ok_or_else(|| {
             start_error(&format!("all addresses in {} are in use", network.subnet))
         })?;
         let endpoint = Endpoint {
-            container: self.0.engine.labels.name(&format!("{part}-pause-{number}")),
+            container: self.0.engine.labels.name(&format!("{purpose}-pause-{number}")),
             address,
             port: AtomicU16::new(FIRST_PORT),
         };
-        match self.start(&endpoint, &format!("{part}-{number}")).await {
+        match self.start(&endpoint, &format!("{purpose}-{number}")).await {
             Ok(()) => Ok(endpoint),
             Err(error) => {
                 self.remove(&endpoint).await;
@@ -132,7 +132,7 @@ impl PausePool {
         let body = ContainerCreateBody {
             image: Some(Image::Process.name().to_owned()),
             hostname: Some(host_name.to_owned()),
-            labels: Some(engine.labels.for_part("pause")),
+            labels: Some(engine.labels.for_purpose("pause")),
             host_config: Some(HostConfig {
                 network_mode: Some(network.name.clone()),
                 ipc_mode: Some("shareable".to_owned()),

@@ -16,7 +16,7 @@ use testcontainers::bollard::{Docker, errors::Error as ApiError};
 
 use super::engine::blocking;
 use super::error::{has_status, is_missing};
-use super::label::{Filter, RECORDS, RUN, filter, has_run_prefix};
+use super::label::{Filter, STATE_ROOT, RUN, filter, has_run_prefix};
 
 /// The time to wait for the next resource to be removed.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -39,10 +39,10 @@ impl Removed {
 }
 
 /// Removes all resources of a run.
-pub(crate) fn remove_all(host: &str, run: &str, records: &str) -> Removed {
+pub(crate) fn remove_all(host: &str, run: &str, state_root: &str) -> Removed {
     let result = blocking(host, async |docker| {
         let is_owned =
-            |resource: &Resource| resource.run() == Some(run) && resource.has_state_root(records);
+            |resource: &Resource| resource.run() == Some(run) && resource.has_state_root(state_root);
         remove(docker, run, &is_owned).await
     });
     result.unwrap_or_else(|reason| Removed::failed(&reason))
@@ -52,15 +52,15 @@ pub(crate) fn remove_all(host: &str, run: &str, records: &str) -> Removed {
 ///
 /// These resources are not removed automatically, because their owner is unknown. A run always
 /// creates its record before any resource.
-pub(crate) fn unrecorded(host: &str, records: &Path) -> Vec<String> {
+pub(crate) fn unrecorded(host: &str, state_root: &Path) -> Vec<String> {
     let result = blocking(host, async |docker| {
-        find(docker, &filter(RECORDS, Some(&records.to_string_lossy()))).await
+        find(docker, &filter(STATE_ROOT, Some(&state_root.to_string_lossy()))).await
     });
     let found = result.ok().and_then(Result::ok).unwrap_or_default();
     let unknown = |resource: &Resource| {
         let run = resource.run();
-        resource.has_state_root(&records.to_string_lossy())
-            && run.is_some_and(|run| !records.join(run).exists())
+        resource.has_state_root(&state_root.to_string_lossy())
+            && run.is_some_and(|run| !state_root.join(run).exists())
     };
     let unknown = found.into_iter().filter(unknown);
     unknown.map(|resource| resource.skipped_message()).collect()
@@ -162,8 +162,8 @@ impl Resource {
         has_run_prefix(&self.name, run).then_some(run)
     }
 
-    fn has_state_root(&self, records: &str) -> bool {
-        self.labels.get(RECORDS).map(String::as_str) == Some(records)
+    fn has_state_root(&self, state_root: &str) -> bool {
+        self.labels.get(STATE_ROOT).map(String::as_str) == Some(state_root)
     }
 
     fn skipped_message(&self) -> String {

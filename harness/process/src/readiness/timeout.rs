@@ -28,13 +28,13 @@ pub(super) async fn expired(child: &Child, timeout: Duration, max_timeout: Durat
     let start = Instant::now();
     // Sampling scans all of `/proc`, and most processes are ready long before it is needed.
     tokio::time::sleep(3 * quarter).await;
-    let mut before = Activity::sample(child);
+    let mut previous = Activity::sample(child);
     loop {
         let began = Instant::now();
         tokio::time::sleep(quarter).await;
         let now = Activity::sample(child);
-        let busy = now.is_busier_than(&before, began.elapsed());
-        before = now;
+        let busy = now.is_busier_than(&previous, began.elapsed());
+        previous = now;
         let waited = start.elapsed();
         if waited >= timeout && (!busy || waited + quarter > max_timeout) {
             // Do not report timer jitter as an extension.
@@ -65,9 +65,9 @@ impl Activity {
         }
     }
 
-    fn is_busier_than(&self, before: &Self, interval: Duration) -> bool {
-        let cpu_used = self.cpu_time.saturating_sub(before.cpu_time);
-        self.bytes_written != before.bytes_written
+    fn is_busier_than(&self, previous: &Self, interval: Duration) -> bool {
+        let cpu_used = self.cpu_time.saturating_sub(previous.cpu_time);
+        self.bytes_written != previous.bytes_written
             || cpu_used.as_secs_f64() > interval.as_secs_f64() * MIN_BUSY_FRACTION
     }
 }
@@ -110,9 +110,9 @@ mod tests {
     #[test]
     fn measures_own_cpu_time() {
         let own = Pid::this();
-        let before = cpu_time(own);
+        let previous = cpu_time(own);
         let start = Instant::now();
-        while cpu_time(own) < before + Duration::from_millis(20) {
+        while cpu_time(own) < previous + Duration::from_millis(20) {
             assert!(
                 start.elapsed() < Duration::from_mins(1),
                 "the CPU time did not increase"

@@ -52,7 +52,7 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     }
 
     /// Returns whether the request matches the `only` filter of an outage.
-    fn matches_filter(&self, only: &str) -> bool;
+    fn matches_filter(&self, filter: &str) -> bool;
 
     /// Returns whether a read-only server would reject the request.
     fn needs_write_access(&self) -> bool {
@@ -122,17 +122,17 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     }
 
     /// Returns which part of the harness can replay the request later.
-    fn repeater(&self) -> Option<Repeater> {
+    fn replayer(&self) -> Option<Replayer> {
         None
     }
 
-    /// Sends the request directly to `address` and ignores the outcome. See [`Repeater::Engine`].
+    /// Sends the request directly to `address` and ignores the outcome. See [`Replayer::Engine`].
     fn resend(&self, _address: SocketAddr) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
 
-    /// Returns whether a proxy sent this request as a replay. See [`Repeater::Proxy`].
-    fn is_repetition(&self) -> bool {
+    /// Returns whether a proxy sent this request as a replay. See [`Replayer::Proxy`].
+    fn is_replay(&self) -> bool {
         false
     }
 
@@ -164,7 +164,7 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
 
 /// The component that replays a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Repeater {
+pub enum Replayer {
     /// The proxy replays the request on behalf of the process. The replay is recorded as a new
     /// call.
     Proxy,

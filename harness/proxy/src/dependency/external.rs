@@ -62,7 +62,7 @@ pub fn resolve_address(dependency: &DependencyName, url: &str) -> Result<SocketA
     let parsed = reqwest::Url::parse(url).map_err(|error| to_error(error.to_string()))?;
     let host = parsed.host_str().unwrap_or_default();
     let default = protocol::all()
-        .flat_map(|protocol| protocol.grammar().default_ports)
+        .flat_map(|protocol| protocol.syntax().default_ports)
         .find(|(scheme, _)| *scheme == parsed.scheme())
         .map_or(80, |(_, port)| *port);
     let port = parsed.port_or_known_default().unwrap_or(default);

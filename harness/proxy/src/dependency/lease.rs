@@ -117,7 +117,7 @@ pub trait Queues: Send + Sync {
 
     /// Makes a queue message's timer expire immediately. Returns `false` if the message or the
     /// timer does not exist.
-    fn end_timer<'a>(
+    fn expire_timer<'a>(
         &'a self,
         _server_name: &'a str,
         _message_id: &'a str,
@@ -182,7 +182,7 @@ pub trait SqlDatabase: Send + Sync {
     fn tables(&self) -> BoxFuture<'_, Result<Vec<TableContents>, QueryFailure>>;
 
     /// Advances every sequence by at least `by`, each by a different amount.
-    fn advance_sequences(&self, by: i64) -> BoxFuture<'_, Result<(), QueryFailure>>;
+    fn advance_sequences(&self, amount: i64) -> BoxFuture<'_, Result<(), QueryFailure>>;
 }
 
 /// All rows of a table.

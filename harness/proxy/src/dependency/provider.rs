@@ -140,9 +140,9 @@ impl ServerContext<'_> {
 
     /// Returns the path of the server's log. If all rehearsals share the server, the file is named
     /// after `shared_name`.
-    pub fn log_path(&self, shared: &str) -> PathBuf {
+    pub fn log_path(&self, shared_name: &str) -> PathBuf {
         let label = self.rehearsal.map(|_| self.label());
-        let name = label.as_deref().unwrap_or(shared);
+        let name = label.as_deref().unwrap_or(shared_name);
         self.resources.logs.join(format!("{name}.log"))
     }
 

@@ -19,7 +19,7 @@ pub trait ProtocolRuntime: Sync {
     /// Returns the provider for one dependency. `config` is the result of [`Protocol::read`].
     fn provider(&self, _config: &dyn Config) -> Box<dyn Provider> {
         Box::new(AddressOnly {
-            scheme: self.protocol().grammar().schemes[0],
+            scheme: self.protocol().syntax().schemes[0],
         })
     }
 

@@ -9,7 +9,7 @@ use rehearsal_core::redact::Redactor;
 use rehearsal_core::url::match_path;
 
 use super::HeaderList;
-use crate::call::{Announcement, ProtocolRequest, ProtocolResponse, Repeater};
+use crate::call::{Announcement, ProtocolRequest, ProtocolResponse, Replayer};
 use crate::intercept::{Reply, Request};
 use crate::protocol::INJECTED_ERROR_TEXT;
 
@@ -59,8 +59,8 @@ impl ProtocolRequest for HttpRequest {
         }
     }
 
-    fn matches_filter(&self, only: &str) -> bool {
-        let (method, path) = only.split_once(' ').unwrap_or(("*", only));
+    fn matches_filter(&self, filter: &str) -> bool {
+        let (method, path) = filter.split_once(' ').unwrap_or(("*", filter));
         (method == "*" || method == self.method) && match_path(path, &self.path).is_some()
     }
 
@@ -105,8 +105,8 @@ impl ProtocolRequest for HttpRequest {
         }))
     }
 
-    fn repeater(&self) -> Option<Repeater> {
-        Some(Repeater::Engine)
+    fn replayer(&self) -> Option<Replayer> {
+        Some(Replayer::Engine)
     }
 
     fn resend(&self, address: SocketAddr) -> BoxFuture<'_, ()> {

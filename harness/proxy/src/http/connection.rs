@@ -31,7 +31,7 @@ use crate::tls::Stream;
 
 /// Serves a connection until both sides have closed. Returns the reason that it ended.
 pub async fn serve<D: Dialect>(stream: Stream, context: ConnectionContext, dialect: D) -> String {
-    let stream_address = stream.local_addr().ok();
+    let listen_address = stream.local_addr().ok();
     let mut client = Client::new(stream, context.closing.clone());
     let mut upstream = Upstream::new(context.proxy.clone());
     let (closing, reset) = (context.closing.clone(), context.reset.clone());
@@ -39,7 +39,7 @@ pub async fn serve<D: Dialect>(stream: Stream, context: ConnectionContext, diale
     let mut end = Connection {
         context,
         dialect,
-        listen_address: stream_address,
+        listen_address,
     }
     .run(&mut client, &mut upstream)
     .await;
@@ -48,7 +48,7 @@ pub async fn serve<D: Dialect>(stream: Stream, context: ConnectionContext, diale
         end.close = ClientClose::AwaitExit;
     }
     if reset.is_cancelled() {
-        end = HttpEnd::new(
+        end = ConnectionEnd::new(
             ClientClose::Disconnect(CloseMode::Reset),
             "a fault reset the connection",
         );
@@ -108,7 +108,7 @@ impl<D: Dialect> Connection<D> {
         }
     }
 
-    async fn run(&self, client: &mut Client, upstream: &mut Upstream) -> HttpEnd {
+    async fn run(&self, client: &mut Client, upstream: &mut Upstream) -> ConnectionEnd {
         let max_buffered = self.request_buffer_limit();
         loop {
             let incoming = {
@@ -117,7 +117,7 @@ impl<D: Dialect> Connection<D> {
                 tokio::select! {
                     biased;
                     incoming = next => incoming,
-                    reason = upstream.wait_idle_close() => return HttpEnd::with_close(reason),
+                    reason = upstream.wait_idle_close() => return ConnectionEnd::with_close(reason),
                 }
             };
             let (mut request, mut rest) = match incoming {
@@ -127,27 +127,27 @@ impl<D: Dialect> Connection<D> {
                 Incoming::Request(..) => {
                     let malformed = MalformedHttp::BodyTooLong;
                     client.reject(&malformed).await;
-                    return HttpEnd::with_close(format!(
+                    return ConnectionEnd::with_close(format!(
                         "the proxy rejected the request: {malformed}"
                     ));
                 }
-                Incoming::Disconnected => return HttpEnd::client_closed(),
+                Incoming::Disconnected => return ConnectionEnd::client_closed(),
                 Incoming::Malformed(malformed) => {
                     client.reject(&malformed).await;
-                    return HttpEnd::with_close(format!(
+                    return ConnectionEnd::with_close(format!(
                         "the proxy rejected the request: {malformed}"
                     ));
                 }
             };
             // Data that a dead process left in its socket does not count as a call.
             if self.gate().is_closed() {
-                return HttpEnd::gate_closed();
+                return ConnectionEnd::gate_closed();
             }
             let parsed = match self.dialect.parse_request(&mut request) {
                 Ok(parsed) => parsed,
                 Err(rejection) => {
                     client.send(&rejection.response, &request, false).await;
-                    return HttpEnd::with_close(rejection.reason);
+                    return ConnectionEnd::with_close(rejection.reason);
                 }
             };
             let parsed = match parsed.get::<HttpRequest>() {
@@ -169,7 +169,7 @@ impl<D: Dialect> Connection<D> {
                 return end;
             }
             if rest.is_some() {
-                return HttpEnd::with_close("the reply arrived before the request was complete");
+                return ConnectionEnd::with_close("the reply arrived before the request was complete");
             }
         }
     }
@@ -192,19 +192,19 @@ impl<D: Dialect> Connection<D> {
         rest: &mut Option<BodyDecoder>,
         client: &mut Client,
         upstream: &mut Upstream,
-    ) -> ControlFlow<HttpEnd> {
+    ) -> ControlFlow<ConnectionEnd> {
         let altered;
         let mut call = call;
         let mut request = request;
-        let mut twice = false;
+        let mut forward_twice = false;
         match self.await_decision(&call, client).await {
             None => {
                 self.interceptor().on_abandoned(&call, Side::Before);
-                return Break(HttpEnd::client_closed());
+                return Break(ConnectionEnd::client_closed());
             }
             Some(RequestAction::Forward) => {}
             // A streamed body cannot be sent twice.
-            Some(RequestAction::ForwardTwice) => twice = rest.is_none(),
+            Some(RequestAction::ForwardTwice) => forward_twice = rest.is_none(),
             Some(RequestAction::ForwardAndReplay(delay)) => {
                 self.spawn_replay(&call, request, delay)
             }
@@ -230,18 +230,18 @@ impl<D: Dialect> Connection<D> {
                 };
                 request = &altered;
             }
-            Some(RequestAction::Disconnect(mode)) => return Break(HttpEnd::discarded(mode)),
+            Some(RequestAction::Disconnect(mode)) => return Break(ConnectionEnd::discarded(mode)),
             Some(RequestAction::Respond(reply)) => {
                 return match self.dialect.encode_reply(&reply) {
                     Some(response) => self.send(&call, request, &response, client).await,
-                    None => Break(HttpEnd::discarded(CloseMode::Close)),
+                    None => Break(ConnectionEnd::discarded(CloseMode::Close)),
                 };
             }
         }
 
         let tls_request = self.prepare_for_tls(request);
         let request = tls_request.as_ref().unwrap_or(request);
-        if twice {
+        if forward_twice {
             self.forward_duplicate(&call, request, client, upstream)
                 .await;
         }
@@ -282,7 +282,7 @@ impl<D: Dialect> Connection<D> {
         rest: &mut Option<BodyDecoder>,
         client: &mut Client,
         upstream: &mut Upstream,
-    ) -> ControlFlow<HttpEnd> {
+    ) -> ControlFlow<ConnectionEnd> {
         let forwarded = match rest {
             Some(_) => {
                 self.forward_stream(&call, request, rest, client, upstream)
@@ -323,9 +323,9 @@ impl<D: Dialect> Connection<D> {
                 self.report_undelivered(&call, reply).await;
             }
             return Break(if client_closed {
-                HttpEnd::client_closed()
+                ConnectionEnd::client_closed()
             } else {
-                HttpEnd::gate_closed()
+                ConnectionEnd::gate_closed()
             });
         }
 
@@ -348,7 +348,7 @@ impl<D: Dialect> Connection<D> {
         };
         if client_closed {
             self.report_undelivered(&call, reply).await;
-            return Break(HttpEnd::client_closed());
+            return Break(ConnectionEnd::client_closed());
         }
         self.deliver(call, request, reply, client, upstream).await
     }
@@ -424,13 +424,13 @@ impl<D: Dialect> Connection<D> {
         call: &Arc<Call>,
         reply: Result<StreamedResponse, ReplyError>,
     ) {
-        let (reply, _) = self.read_reply(call, reply);
+        let (reply, _) = self.parse_reply(call, reply);
         self.interceptor()
             .after(Arc::clone(call), reply, false)
             .await;
     }
 
-    fn read_reply(
+    fn parse_reply(
         &self,
         call: &Call,
         reply: Result<StreamedResponse, ReplyError>,
@@ -440,11 +440,11 @@ impl<D: Dialect> Connection<D> {
                 Arc::new(self.dialect.parse_reply(call, &mut response)),
                 Ok((response, rest)),
             ),
-            Err(broken) => (
+            Err(error) => (
                 Arc::new(Reply::Broken {
-                    reason: broken.reason.clone(),
+                    reason: error.reason.clone(),
                 }),
-                Err(broken),
+                Err(error),
             ),
         }
     }
@@ -456,8 +456,8 @@ impl<D: Dialect> Connection<D> {
         reply: Result<StreamedResponse, ReplyError>,
         client: &mut Client,
         upstream: &mut Upstream,
-    ) -> ControlFlow<HttpEnd> {
-        let (recorded, reply) = self.read_reply(&call, reply);
+    ) -> ControlFlow<ConnectionEnd> {
+        let (recorded, reply) = self.parse_reply(&call, reply);
         let deliverable = !self.gate().is_closed();
         // Keep a reference to the recorded reply, so that freeing it does not delay the client.
         let after = self
@@ -466,7 +466,7 @@ impl<D: Dialect> Connection<D> {
         match client.unless_closed(after).await {
             None => {
                 self.interceptor().on_abandoned(&call, Side::After);
-                Break(HttpEnd::client_closed())
+                Break(ConnectionEnd::client_closed())
             }
             Some(ReplyAction::Deliver) => match reply {
                 Ok((response, None)) => self.send(&call, request, &response, client).await,
@@ -477,22 +477,22 @@ impl<D: Dialect> Connection<D> {
                 Err(ReplyError {
                     reason,
                     fallback: Fallback::Disconnect(mode),
-                }) => Break(HttpEnd::new(ClientClose::Disconnect(mode), reason)),
+                }) => Break(ConnectionEnd::new(ClientClose::Disconnect(mode), reason)),
                 Err(ReplyError {
                     reason,
                     fallback: Fallback::Respond(response),
                 }) => self
                     .send(&call, request, &response, client)
                     .await
-                    .map_break(|end| HttpEnd { reason, ..end }),
+                    .map_break(|end| ConnectionEnd { reason, ..end }),
             },
             Some(ReplyAction::Disconnect(mode)) => {
                 Self::abandon_stream(&reply, upstream);
-                Break(HttpEnd::discarded(mode))
+                Break(ConnectionEnd::discarded(mode))
             }
-            Some(ReplyAction::Replace(instead)) => {
+            Some(ReplyAction::Replace(replacement)) => {
                 let is_incomplete = Self::abandon_stream(&reply, upstream);
-                match self.dialect.encode_reply(&instead) {
+                match self.dialect.encode_reply(&replacement) {
                     Some(response) if is_incomplete => {
                         let closing = ResponseMessage {
                             keep_alive: false,
@@ -501,7 +501,7 @@ impl<D: Dialect> Connection<D> {
                         self.send(&call, request, &closing, client).await
                     }
                     Some(response) => self.send(&call, request, &response, client).await,
-                    None => Break(HttpEnd::discarded(CloseMode::Close)),
+                    None => Break(ConnectionEnd::discarded(CloseMode::Close)),
                 }
             }
         }
@@ -526,21 +526,21 @@ impl<D: Dialect> Connection<D> {
         request: &RequestMessage,
         response: &ResponseMessage,
         client: &mut Client,
-    ) -> ControlFlow<HttpEnd> {
+    ) -> ControlFlow<ConnectionEnd> {
         if self.gate().is_closed() {
             self.interceptor().on_abandoned(call, Side::After);
-            return Break(HttpEnd::gate_closed());
+            return Break(ConnectionEnd::gate_closed());
         }
         let wants_keep_alive = request.keep_alive();
         let keep_alive = wants_keep_alive && response.keep_alive;
         if !client.send(response, request, keep_alive).await {
             self.interceptor().on_abandoned(call, Side::After);
-            return Break(HttpEnd::client_closed());
+            return Break(ConnectionEnd::client_closed());
         }
         match (wants_keep_alive, response.keep_alive) {
             (true, true) => Continue(()),
-            (false, _) => Break(HttpEnd::with_close("the client sent `Connection: close`")),
-            (true, false) => Break(HttpEnd::with_close(
+            (false, _) => Break(ConnectionEnd::with_close("the client sent `Connection: close`")),
+            (true, false) => Break(ConnectionEnd::with_close(
                 "the dependency closed the connection after its reply",
             )),
         }
@@ -612,10 +612,10 @@ impl<D: Dialect> Connection<D> {
         mut rest: BodyDecoder,
         client: &mut Client,
         upstream: &mut Upstream,
-    ) -> ControlFlow<HttpEnd> {
+    ) -> ControlFlow<ConnectionEnd> {
         if self.gate().is_closed() {
             self.interceptor().on_abandoned(call, Side::After);
-            return Break(HttpEnd::gate_closed());
+            return Break(ConnectionEnd::gate_closed());
         }
         let framing = match (rest.length(), request.version) {
             (Some(length), _) => StreamFraming::Length(length),
@@ -632,14 +632,14 @@ impl<D: Dialect> Connection<D> {
             .send_prefix(head, response.body.clone(), is_chunked)
             .await
         {
-            end = Some(HttpEnd::client_closed());
+            end = Some(ConnectionEnd::client_closed());
         }
         while end.is_none() {
             let piece = tokio::select! {
                 biased;
-                () = self.gate().closed() => { end = Some(HttpEnd::gate_closed()); break; }
+                () = self.gate().closed() => { end = Some(ConnectionEnd::gate_closed()); break; }
                 piece = upstream.read_body_piece(&mut rest) => piece,
-                () = client.wait_closed_with_limit(MAX_STREAM_READ_AHEAD) => { end = Some(HttpEnd::client_closed()); break; }
+                () = client.wait_closed_with_limit(MAX_STREAM_READ_AHEAD) => { end = Some(ConnectionEnd::client_closed()); break; }
             };
             match piece {
                 Ok(piece) => {
@@ -647,12 +647,12 @@ impl<D: Dialect> Connection<D> {
                         digest.update(piece);
                     }
                     if !client.send_piece(piece.as_ref(), is_chunked).await {
-                        end = Some(HttpEnd::client_closed());
+                        end = Some(ConnectionEnd::client_closed());
                     } else if piece.is_none() {
                         break;
                     }
                 }
-                Err(broken) => end = Some(truncated_reply(&broken)),
+                Err(error) => end = Some(truncated_reply(&error)),
             }
         }
         self.report_streamed(call, Side::After, digest, end.is_none());
@@ -665,8 +665,8 @@ impl<D: Dialect> Connection<D> {
         }
         match (request.keep_alive(), keep_alive) {
             (_, true) => Continue(()),
-            (false, _) => Break(HttpEnd::with_close("the client sent `Connection: close`")),
-            (true, false) => Break(HttpEnd::with_close(
+            (false, _) => Break(ConnectionEnd::with_close("the client sent `Connection: close`")),
+            (true, false) => Break(ConnectionEnd::with_close(
                 "the dependency closed the connection after its reply",
             )),
         }
@@ -689,7 +689,7 @@ pub const REPLAY_PREFIX: &str = "rehearsal-again-";
 type StreamedResponse = (ResponseMessage, Option<BodyDecoder>);
 
 /// Resets the client's connection, so that a truncated body does not look complete.
-fn truncated_reply(failure: &ReadError) -> HttpEnd {
+fn truncated_reply(failure: &ReadError) -> ConnectionEnd {
     let reason = match failure {
         ReadError::Ended(StreamEnd::Closed) => {
             "the dependency closed the connection in the middle of its reply".to_owned()
@@ -701,16 +701,16 @@ fn truncated_reply(failure: &ReadError) -> HttpEnd {
             format!("cannot forward the rest of the dependency's reply: {malformed}")
         }
     };
-    HttpEnd::new(ClientClose::Disconnect(CloseMode::Reset), reason)
+    ConnectionEnd::new(ClientClose::Disconnect(CloseMode::Reset), reason)
 }
 
 /// The reason that a connection ends, and the way to close it.
-pub(crate) struct HttpEnd {
+pub(crate) struct ConnectionEnd {
     pub(crate) close: ClientClose,
     pub(crate) reason: String,
 }
 
-impl HttpEnd {
+impl ConnectionEnd {
     pub(crate) fn new(close: ClientClose, reason: impl Into<String>) -> Self {
         Self {
             close,

@@ -47,7 +47,7 @@ async fn run_calls(interceptor: Arc<dyn Interceptor>) -> (Proxy, TcpStream, TcpS
             expect_bytes(&mut client, &message("HTTP/1.1 200 OK", length)).await;
         }
     };
-    let answering = async {
+    let responding = async {
         let (mut peer, _) = dependency.accept().await.unwrap();
         for length in LENGTHS {
             expect_bytes(&mut peer, &message("PUT /a HTTP/1.1", length)).await;
@@ -56,13 +56,13 @@ async fn run_calls(interceptor: Arc<dyn Interceptor>) -> (Proxy, TcpStream, TcpS
         }
         peer
     };
-    let ((), peer) = tokio::join!(calling, answering);
+    let ((), peer) = tokio::join!(calling, responding);
     (proxy, client, peer)
 }
 
 async fn close(proxy: Proxy, mut peer: TcpStream) {
-    let ending = async move { assert_eq!(peer.read(&mut [0]).await.unwrap(), 0) };
-    tokio::join!(proxy.close(), ending);
+    let closed = async move { assert_eq!(peer.read(&mut [0]).await.unwrap(), 0) };
+    tokio::join!(proxy.close(), closed);
 }
 
 #[tokio::test]

@@ -36,13 +36,13 @@ impl Provider for RedisProvider {
 
     fn start_embedded<'a>(
         &'a self,
-        site: &'a ServerContext<'a>,
+        context: &'a ServerContext<'a>,
     ) -> BoxFuture<'a, Result<Arc<dyn ManagedServer>, ProvideError>> {
         Box::pin(async {
-            let context = site.resources;
-            let (path, directory) = (context.path(), context.logs.join(site.label()));
-            let started = RedisServer::start(path, directory, context.registry.clone()).await;
-            Ok(Arc::new(started.map_err(|error| site.error(error))?) as _)
+            let resources = context.resources;
+            let (path, directory) = (resources.path(), resources.logs.join(context.label()));
+            let started = RedisServer::start(path, directory, resources.registry.clone()).await;
+            Ok(Arc::new(started.map_err(|error| context.error(error))?) as _)
         })
     }
 
@@ -63,10 +63,10 @@ impl Provider for RedisProvider {
 
     fn lease<'a>(
         &'a self,
-        site: &'a ServerContext<'a>,
-        tenancy: LeaseRequest<'a>,
+        context: &'a ServerContext<'a>,
+        request: LeaseRequest<'a>,
     ) -> BoxFuture<'a, Result<Box<dyn Lease>, ProvideError>> {
-        let (address, login) = (tenancy.server.address(), tenancy.server.login());
+        let (address, login) = (request.server.address(), request.server.login());
         let settings = ConnectionSettings {
             user: login.user,
             password: login.password,
@@ -74,13 +74,13 @@ impl Provider for RedisProvider {
         };
         Box::pin(async move {
             let queues = self.queues.clone();
-            if !tenancy.shared {
+            if !request.shared {
                 return Ok(Box::new(RedisService::new(address, settings, queues)) as _);
             }
-            let claimed = RedisService::claim(address, &settings, queues, &tenancy.tag).await;
+            let claimed = RedisService::claim(address, &settings, queues, &request.tag).await;
             let service = claimed.map_err(|source| ProvideError::Claim {
-                dependency: site.name.clone(),
-                address: site.resources.relays.server_address(address),
+                dependency: context.name.clone(),
+                address: context.resources.relays.server_address(address),
                 source: source.into(),
             })?;
             Ok(Box::new(service) as _)
@@ -89,8 +89,8 @@ impl Provider for RedisProvider {
 }
 
 impl Lease for RedisService {
-    fn placeholders(&self, at: SocketAddr) -> Vec<(String, String)> {
-        vec![("url".to_owned(), self.url(at))]
+    fn placeholders(&self, address: SocketAddr) -> Vec<(String, String)> {
+        vec![("url".to_owned(), self.url(address))]
     }
 
     fn client_ports<'a>(&'a self, server: &'a dyn Server) -> BoxFuture<'a, ClientPorts> {
@@ -159,8 +159,8 @@ impl Queues for RedisService {
         })
     }
 
-    fn fanned_out_messages(&self, queue: &str, copy: &str) -> Vec<(String, String)> {
-        self.view.sibling_messages(&self.queues[queue], copy)
+    fn fanned_out_messages(&self, queue: &str, message_id: &str) -> Vec<(String, String)> {
+        self.view.sibling_messages(&self.queues[queue], message_id)
     }
 
     fn expire<'a>(

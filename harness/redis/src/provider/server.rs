@@ -193,7 +193,7 @@ async fn launch(
     registry: &Registry,
     port: u16,
 ) -> Result<Child, ServerError> {
-    let start = ProcessSpec {
+    let spec = ProcessSpec {
         name: "Redis".to_owned(),
         program: program.to_owned(),
         arguments: arguments(port),
@@ -204,7 +204,7 @@ async fn launch(
         memory: None,
         namespace: false,
     };
-    let child = Child::start(start, registry).await?;
+    let child = Child::start(spec, registry).await?;
     let is_ready = readiness::output(&child, READY_MESSAGE);
     readiness::wait_until_ready(
         &child,

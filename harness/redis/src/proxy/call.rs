@@ -43,7 +43,7 @@ impl RedisRequest {
     }
 
     /// Returns the commands that took effect, each with its result.
-    pub fn effective<'r>(
+    pub fn effective_commands<'r>(
         &'r self,
         reply: &'r RedisReply,
     ) -> impl Iterator<Item = (&'r Command, &'r RespValue)> {
@@ -131,9 +131,9 @@ impl ProtocolRequest for RedisRequest {
         }
     }
 
-    fn matches_filter(&self, only: &str) -> bool {
-        let (name, key) = only.split_once(' ').unwrap_or((only, "*"));
-        let key = KeyPattern::parse(key).ok().filter(|_| only.contains(' '));
+    fn matches_filter(&self, filter: &str) -> bool {
+        let (name, key) = filter.split_once(' ').unwrap_or((filter, "*"));
+        let key = KeyPattern::parse(key).ok().filter(|_| filter.contains(' '));
         let mut commands = self.commands.iter();
         commands.any(|command| correlation::command_matches(command, name, key.as_ref()))
     }
@@ -182,8 +182,8 @@ impl ProtocolResponse for RedisReply {
         let Some(request) = request.get::<RedisRequest>() else {
             return false;
         };
-        let mut effective = request.effective(self);
-        effective.any(|(command, result)| command.wrote(result))
+        let mut effective_commands = request.effective_commands(self);
+        effective_commands.any(|(command, result)| command.wrote(result))
     }
 
     fn effects(&self) -> &[QueueEffect] {

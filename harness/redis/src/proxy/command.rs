@@ -46,11 +46,11 @@ impl CommandParser {
                     return Ok(None);
                 };
                 let bytes = buffer.split_to(length).freeze();
-                let words: Option<Vec<Bytes>> = match RespValue::parse(&bytes)? {
+                let args: Option<Vec<Bytes>> = match RespValue::parse(&bytes)? {
                     RespValue::List(items) => items.into_iter().map(RespValue::into_text).collect(),
                     _ => Some(Vec::new()),
                 };
-                let command = Command::from_args(words.ok_or(MalformedResp::Command)?);
+                let command = Command::from_args(args.ok_or(MalformedResp::Command)?);
                 Ok(Some((bytes, command)))
             }
             Some(0x16) => Err(MalformedResp::Tls),
@@ -107,7 +107,7 @@ impl Command {
     /// Returns the maximum number of elements that the command requests from `queue`, if it
     /// requests any.
     pub fn requested_count(&self, queue: &RedisQueue) -> Option<u32> {
-        let named = self.touches_key(queue.key());
+        let has_queue_key = self.touches_key(queue.key());
         let is_request = match &queue.kind {
             KeyKind::List { .. } => self.is_receive() || self.is_script(),
             KeyKind::Stream { group, .. } => {
@@ -117,7 +117,7 @@ impl Command {
                 self.is_receive() || self.name.starts_with("ZRANGE") || self.is_script()
             }
         };
-        (named && is_request).then(|| self.max_count())
+        (has_queue_key && is_request).then(|| self.max_count())
     }
 
     /// Returns `true` if the command runs a script that may write.
@@ -128,11 +128,11 @@ impl Command {
     /// Returns `true` if `key` is one of the command's keys. For a script, a namespace prefix of
     /// `key` also counts, because scripts can build keys from it.
     pub(super) fn touches_key(&self, key: &str) -> bool {
-        self.keys().into_iter().any(|named| {
+        self.keys().into_iter().any(|command_key| {
             key.as_bytes()
-                .strip_prefix(named.as_ref())
+                .strip_prefix(command_key.as_ref())
                 .is_some_and(|rest| {
-                    let is_in_namespace = rest.starts_with(b":") || named.ends_with(b":");
+                    let is_in_namespace = rest.starts_with(b":") || command_key.ends_with(b":");
                     rest.is_empty() || (is_in_namespace && self.is_script())
                 })
         })
@@ -140,11 +140,11 @@ impl Command {
 
     /// Returns the maximum number of elements that the command requests.
     fn max_count(&self) -> u32 {
-        let after = |option: &str| self.option(option).map(|at| at + 1);
+        let position_after = |option: &str| self.option(option).map(|at| at + 1);
         let count = match self.name.as_str() {
-            "XREADGROUP" | "XAUTOCLAIM" | "LMPOP" | "BLMPOP" | "ZMPOP" | "BZMPOP" => after("COUNT"),
+            "XREADGROUP" | "XAUTOCLAIM" | "LMPOP" | "BLMPOP" | "ZMPOP" | "BZMPOP" => position_after("COUNT"),
             "LPOP" | "RPOP" | "SPOP" | "ZPOPMIN" | "ZPOPMAX" => Some(1),
-            _ if self.name.starts_with("ZRANGE") => after("LIMIT").map(|at| at + 1),
+            _ if self.name.starts_with("ZRANGE") => position_after("LIMIT").map(|at| at + 1),
             _ => None,
         };
         let count = count.and_then(|at| number(self.arguments.get(at)?));
@@ -155,19 +155,19 @@ impl Command {
         })
     }
 
-    fn from_args(words: Vec<Bytes>) -> Option<Self> {
-        let mut words = words.into_iter();
-        let name = words.next()?;
+    fn from_args(args: Vec<Bytes>) -> Option<Self> {
+        let mut args = args.into_iter();
+        let name = args.next()?;
         Some(Self {
             name: String::from_utf8_lossy(&name).to_ascii_uppercase(),
-            arguments: words.collect(),
+            arguments: args.collect(),
         })
     }
 
     /// Creates a command from its name and arguments.
-    pub fn new(words: &[&[u8]]) -> Self {
-        let words = words.iter().map(|word| Bytes::copy_from_slice(word));
-        Self::from_args(words.collect()).expect("a command should have a name")
+    pub fn new(args: &[&[u8]]) -> Self {
+        let args = args.iter().map(|word| Bytes::copy_from_slice(word));
+        Self::from_args(args.collect()).expect("a command should have a name")
     }
 
     /// Returns an argument in upper case, for matching options and subcommands.
@@ -268,10 +268,10 @@ impl Command {
         is_idempotent.then(|| {
             let texts = self.arguments.iter();
             let texts = texts.map(|text| String::from_utf8_lossy(text));
-            let words: Vec<String> = texts
+            let args: Vec<String> = texts
                 .map(|text| mask_timestamps(&text).into_owned())
                 .collect();
-            format!("{} {words:?}", self.name)
+            format!("{} {args:?}", self.name)
         })
     }
 
@@ -397,7 +397,7 @@ impl Command {
     }
 
     /// Returns the elements in the reply to a receive command.
-    pub(crate) fn received(&self, reply: &RespValue) -> Vec<Element> {
+    pub(crate) fn received_elements(&self, reply: &RespValue) -> Vec<Element> {
         let key = self
             .keys()
             .first()

@@ -43,8 +43,8 @@ pub(super) enum CloseReason {
 }
 
 impl From<Interrupted> for CloseReason {
-    fn from(stopped: Interrupted) -> Self {
-        match stopped {
+    fn from(interrupted: Interrupted) -> Self {
+        match interrupted {
             Interrupted::GateClosed => Self::GateClosed,
             Interrupted::Client(reason) => Self::Client(reason),
             Interrupted::Closing => Self::Closing,
@@ -118,7 +118,7 @@ pub(super) async fn serve(
     };
     match connection.run().await {
         Ok(never) => match never {},
-        Err(ending) => connection.close(ending).await,
+        Err(cause) => connection.close(cause).await,
     }
 }
 
@@ -132,7 +132,7 @@ impl RedisConnection {
         loop {
             loop {
                 let next = self.commands.next(&mut self.client.buffer);
-                let Some((sent, command)) = next.map_err(CloseReason::Malformed)? else {
+                let Some((request_bytes, command)) = next.map_err(CloseReason::Malformed)? else {
                     break;
                 };
                 // Commands that a killed process left in its socket do not count as calls.
@@ -143,7 +143,7 @@ impl RedisConnection {
                     Some(Handling::Call(request)) => {
                         let transaction = request.transaction;
                         self.session.is_watching |= request.commands[0].name == "WATCH";
-                        let result = self.call(&sent, request).await;
+                        let result = self.call(&request_bytes, request).await;
                         if transaction {
                             self.session.close_transaction();
                         }
@@ -151,9 +151,9 @@ impl RedisConnection {
                     }
                     Some(Handling::PassThrough(command)) => {
                         let replaced = self.with_password(&command);
-                        self.forward(replaced.as_deref().unwrap_or(&sent)).await?;
+                        self.forward(replaced.as_deref().unwrap_or(&request_bytes)).await?;
                         let (frame, value) = self.read_reply().await?;
-                        self.session.on_reply(&command, &sent, &value);
+                        self.session.on_reply(&command, &request_bytes, &value);
                         if command.name == "RESET" {
                             self.log_in().await?;
                         }
@@ -161,13 +161,13 @@ impl RedisConnection {
                     }
                     Some(Handling::Subscription(command)) => {
                         self.session.on_subscription(&command);
-                        self.forward(&sent).await?;
+                        self.forward(&request_bytes).await?;
                     }
                     Some(Handling::Rejected(reason)) => {
                         self.send_reply(&RedisReply::failed(format!("ERR {reason}")))
                             .await?;
                     }
-                    None => self.forward(&sent).await?,
+                    None => self.forward(&request_bytes).await?,
                 }
             }
             // Forward pushed frames, such as pub/sub messages.
@@ -217,7 +217,7 @@ impl RedisConnection {
         Some(encode_command(&args))
     }
 
-    async fn call(&mut self, sent: &Bytes, request: RedisRequest) -> Result<(), CloseReason> {
+    async fn call(&mut self, request_bytes: &Bytes, request: RedisRequest) -> Result<(), CloseReason> {
         let transaction = request.transaction;
         let call = Arc::new(Call {
             id: self.interceptor().next_call_id(),
@@ -238,10 +238,10 @@ impl RedisConnection {
                 self.interceptor().on_mutation_result(&call, Err(reason));
             }
             RequestAction::ForwardTwice => {
-                self.send_first_of_duplicate(&call, sent, transaction)
+                self.send_first_of_duplicate(&call, request_bytes, transaction)
                     .await?
             }
-            RequestAction::Disconnect(how) => return Err(CloseReason::Discarded(how)),
+            RequestAction::Disconnect(mode) => return Err(CloseReason::Discarded(mode)),
             RequestAction::Respond(ref reply) if let Some(reply) = reply.get::<RedisReply>() => {
                 if transaction {
                     self.discard_transaction().await?;
@@ -251,7 +251,7 @@ impl RedisConnection {
             // The client could not understand a reply in another protocol.
             RequestAction::Respond(_) => return Err(CloseReason::Discarded(CloseMode::Close)),
         }
-        self.send(&call, sent).await?;
+        self.send(&call, request_bytes).await?;
         if let Some(reason) = self.client.close_reason.take() {
             return Err(CloseReason::Client(reason));
         }
@@ -259,7 +259,7 @@ impl RedisConnection {
         let reply = build_reply(&call, value, &self.view, self.script.as_ref()).await;
         match self.hold_after(&call, reply).await? {
             ReplyAction::Deliver => self.deliver(&frame).await,
-            ReplyAction::Disconnect(how) => Err(CloseReason::Discarded(how)),
+            ReplyAction::Disconnect(mode) => Err(CloseReason::Discarded(mode)),
             ReplyAction::Replace(ref reply) if let Some(reply) = reply.get::<RedisReply>() => {
                 self.send_reply(reply).await
             }
@@ -271,10 +271,10 @@ impl RedisConnection {
     async fn send_first_of_duplicate(
         &mut self,
         call: &Arc<Call>,
-        sent: &Bytes,
+        request_bytes: &Bytes,
         transaction: bool,
     ) -> Result<(), CloseReason> {
-        self.send(call, sent).await?;
+        self.send(call, request_bytes).await?;
         let (_, value) = self.await_outstanding().await?;
         let reply = build_reply(call, value, &self.view, self.script.as_ref()).await;
         let decision = self
@@ -306,49 +306,49 @@ impl RedisConnection {
         let interceptor = &self.context.proxy.interceptor;
         let decision = interceptor.after(Arc::clone(call), Arc::new(reply), true);
         self.script = None;
-        let ending = tokio::select! {
+        let cause = tokio::select! {
             biased;
             decision = decision => return Ok(decision),
             reason = self.client.wait_closed(MAX_BUFFERED_BYTES) => CloseReason::Client(reason),
             () = self.context.closing.cancelled() => CloseReason::Closing,
         };
         interceptor.on_abandoned(call, Side::After);
-        Err(ending)
+        Err(cause)
     }
 
     /// Forwards a call and marks it as outstanding.
-    async fn send(&mut self, call: &Arc<Call>, sent: &[u8]) -> Result<(), CloseReason> {
-        let wrapped = self.wrap(call, sent).await;
-        let sent = wrapped.as_deref().unwrap_or(sent);
+    async fn send(&mut self, call: &Arc<Call>, request_bytes: &[u8]) -> Result<(), CloseReason> {
+        let wrapped = self.wrap(call, request_bytes).await;
+        let request_bytes = wrapped.as_deref().unwrap_or(request_bytes);
         self.outstanding = Some(Arc::clone(call));
         if let Some(request) = call.request.get::<RedisRequest>() {
             self.view.on_send(&call.caller, call.id, request);
         }
-        let (extent, stopped) = self.write_upstream(sent).await;
+        let (extent, interrupted) = self.write_upstream(request_bytes).await;
         self.interceptor().on_forwarded(call, extent);
         if extent == Extent::Nothing {
             self.view.on_unsent(call.id);
             self.outstanding = None;
             self.script = None;
         }
-        stopped.map_or(Ok(()), |stopped| Err(stopped.into()))
+        interrupted.map_or(Ok(()), |interrupted| Err(interrupted.into()))
     }
 
     /// Wraps a script in two snapshots of the queues, if that is necessary and possible.
-    async fn wrap(&mut self, call: &Call, sent: &[u8]) -> Option<Vec<u8>> {
+    async fn wrap(&mut self, call: &Call, request_bytes: &[u8]) -> Option<Vec<u8>> {
         let request = call.request.get::<RedisRequest>()?;
         if request.transaction || self.session.is_watching || !request.commands[0].is_script() {
             return None;
         }
         let globs = Some(self.view.globs()).filter(|globs| !globs.is_empty())?;
-        let (bytes, script) = Script::wrap(sent, &globs, self.view.lock_scripts().await);
+        let (bytes, script) = Script::wrap(request_bytes, &globs, self.view.lock_scripts().await);
         self.script = Some(script);
         Some(bytes)
     }
 
     async fn forward(&mut self, bytes: &[u8]) -> Result<(), CloseReason> {
-        let (_, stopped) = self.write_upstream(bytes).await;
-        stopped.map_or(Ok(()), |stopped| Err(stopped.into()))
+        let (_, interrupted) = self.write_upstream(bytes).await;
+        interrupted.map_or(Ok(()), |interrupted| Err(interrupted.into()))
     }
 
     /// Writes to the dependency through the gate.
@@ -374,7 +374,7 @@ impl RedisConnection {
                 Ok(response)
             }
             Err(CloseReason::Upstream(reason)) => Err(self.on_upstream_closed(reason).await),
-            Err(ending) => Err(ending),
+            Err(cause) => Err(cause),
         }
     }
 
@@ -409,15 +409,15 @@ impl RedisConnection {
         };
         match self.hold_after(&call, broken).await {
             Ok(ReplyAction::Deliver) => {}
-            Ok(ReplyAction::Disconnect(how)) => return CloseReason::Discarded(how),
+            Ok(ReplyAction::Disconnect(mode)) => return CloseReason::Discarded(mode),
             Ok(ReplyAction::Replace(reply)) => {
                 if let Some(reply) = reply.get::<RedisReply>()
-                    && let Err(ending) = self.send_reply(reply).await
+                    && let Err(cause) = self.send_reply(reply).await
                 {
-                    return ending;
+                    return cause;
                 }
             }
-            Err(ending) => return ending,
+            Err(cause) => return cause,
         }
         CloseReason::Upstream(reason)
     }
@@ -445,8 +445,8 @@ impl RedisConnection {
     }
 
     /// Closes both sides and returns the reason.
-    async fn close(mut self, ending: CloseReason) -> String {
-        match &ending {
+    async fn close(mut self, cause: CloseReason) -> String {
+        match &cause {
             CloseReason::Malformed(malformed) => {
                 let response = format!("-ERR Protocol error: {malformed}\r\n");
                 // Ignore errors, because the connection closes either way.
@@ -469,7 +469,7 @@ impl RedisConnection {
             CloseReason::Client(_) => {}
         }
         let needs_drain = matches!(
-            ending,
+            cause,
             CloseReason::Malformed(_)
                 | CloseReason::Upstream(_)
                 | CloseReason::Discarded(CloseMode::Close)
@@ -520,10 +520,10 @@ impl RedisConnection {
                 // This reply is never delivered, so the decision on it is ignored.
                 _ = &mut decision, if is_deciding => is_deciding = false,
                 read = upstream.fill() => if matches!(read, Ok(0) | Err(_)) { break },
-                () = drained(&mut client) => client = None,
+                () = drain_client(&mut client) => client = None,
             }
         }
-        reason(&ending)
+        reason(&cause)
     }
 }
 
@@ -580,15 +580,15 @@ async fn build_reply(
 }
 
 /// Waits for the client to close its side, so that unread bytes do not turn the close into a reset.
-async fn drained(client: &mut Option<BufferedSocket>) {
+async fn drain_client(client: &mut Option<BufferedSocket>) {
     match client {
         Some(client) => client.drain().await,
         None => std::future::pending().await,
     }
 }
 
-fn reason(ending: &CloseReason) -> String {
-    match ending {
+fn reason(cause: &CloseReason) -> String {
+    match cause {
         CloseReason::Client(reason) => format!("the client {reason}"),
         CloseReason::Closing => "the proxy was closed".to_owned(),
         CloseReason::Upstream(reason) => format!("the dependency {reason}"),

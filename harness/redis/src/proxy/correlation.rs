@@ -45,7 +45,7 @@ impl Correlate for RedisRequest {
         let Some(reply) = reply.get::<RedisReply>() else {
             return Some(self.subjects_before(manifest, dependency));
         };
-        self.effective(reply).next()?;
+        self.effective_commands(reply).next()?;
         Some(subjects(manifest, dependency, self, Some(reply)))
     }
 
@@ -61,13 +61,13 @@ impl Correlate for RedisRequest {
         }
     }
 
-    fn matches(&self, wire: CallContext<'_>, pattern: &Pattern) -> bool {
+    fn matches(&self, context: CallContext<'_>, pattern: &Pattern) -> bool {
         match pattern {
             // An action pattern matches a consumer's first receive.
             Pattern::Action { queue, .. } => {
-                let mut candidates = wire.queues.iter().filter(|((dependency, name), _)| {
+                let mut candidates = context.queues.iter().filter(|((dependency, name), _)| {
                     let is_wanted = queue.as_ref().is_none_or(|queue| queue == name);
-                    dependency == wire.dependency && is_wanted
+                    dependency == context.dependency && is_wanted
                 });
                 candidates.any(|(_, name)| receives_from(name, self))
             }
@@ -81,33 +81,33 @@ impl Correlate for RedisRequest {
 
     fn stage_hit_before(
         &self,
-        wire: CallContext<'_>,
+        context: CallContext<'_>,
         stage: &Stage,
         pattern: &Pattern,
     ) -> Option<Vec<Subject>> {
         match pattern {
             Pattern::Command { command, key } if !(stage.is_global() && pattern.is_receive()) => {
-                stage_hits(wire, stage, (command, key.as_ref()), self, None)
+                stage_hits(context, stage, (command, key.as_ref()), self, None)
             }
             _ => self
-                .matches(wire, pattern)
+                .matches(context, pattern)
                 .then(|| vec![Subject::default()]),
         }
     }
 
     fn stage_hit_after(
         &self,
-        wire: CallContext<'_>,
+        context: CallContext<'_>,
         stage: &Stage,
         pattern: &Pattern,
         reply: &Reply,
     ) -> Option<Vec<Subject>> {
         let (Pattern::Command { command, key }, Some(reply)) = (pattern, reply.get::<RedisReply>())
         else {
-            let matches = self.matches(wire, pattern);
-            return matches.then(|| self.stage_subjects(wire, stage));
+            let matches = self.matches(context, pattern);
+            return matches.then(|| self.stage_subjects(context, stage));
         };
-        let stage_hits = stage_hits(wire, stage, (command, key.as_ref()), self, Some(reply));
+        let stage_hits = stage_hits(context, stage, (command, key.as_ref()), self, Some(reply));
         if stage.is_global() && pattern.is_receive() {
             return stage_hits.map(|subjects| vec![Subject::without_message(subjects)]);
         }
@@ -165,7 +165,7 @@ pub(crate) fn effective_ids(
     reply: &RedisReply,
 ) -> Vec<IdCandidate> {
     let parts = request
-        .effective(reply)
+        .effective_commands(reply)
         .flat_map(|(command, result)| parts_after_reply(command, result));
     parts
         .flat_map(|part| part_ids(manifest, dependency, &part))
@@ -177,7 +177,7 @@ fn parts_after_reply(command: &Command, result: &RespValue) -> Vec<Part> {
     if !command.is_receive() {
         return command.parts();
     }
-    let received = command.received(result).into_iter();
+    let received = command.received_elements(result).into_iter();
     received.map(|element| element.into_part(command)).collect()
 }
 
@@ -191,7 +191,7 @@ pub(crate) fn subjects(
     let parts: Vec<Part> = match reply {
         None => request.commands.iter().flat_map(Command::parts).collect(),
         Some(reply) => request
-            .effective(reply)
+            .effective_commands(reply)
             .flat_map(|(command, result)| parts_after_reply(command, result))
             .collect(),
     };
@@ -207,7 +207,7 @@ pub(crate) fn subjects(
 /// Returns the subjects of the commands that match a stage, or `None` if no command matches. If
 /// there is a reply, only commands that took effect count.
 fn stage_hits(
-    wire: CallContext<'_>,
+    context: CallContext<'_>,
     stage: &Stage,
     (name, key): (&str, Option<&KeyPattern>),
     request: &RedisRequest,
@@ -223,7 +223,7 @@ fn stage_hits(
         }
         Some(reply) => {
             let matching = request
-                .effective(reply)
+                .effective_commands(reply)
                 .filter(|(it, _)| command_matches(it, name, key));
             matching
                 .map(|(command, result)| (command, parts_after_reply(command, result)))
@@ -233,7 +233,7 @@ fn stage_hits(
     if matching.is_empty() {
         return None;
     }
-    let (manifest, dependency) = (wire.manifest, wire.dependency);
+    let (manifest, dependency) = (context.manifest, context.dependency);
     // A matching command without an ID inherits the IDs of the whole transaction.
     let inherited: Arc<[IdCandidate]> = if request.transaction {
         ids(manifest, dependency, request).into()

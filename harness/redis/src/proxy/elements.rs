@@ -74,7 +74,7 @@ mod tests {
 
     fn received(line: &str, reply: &RespValue) -> Vec<(String, String)> {
         let lossy = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
-        let elements = command(line).received(reply).into_iter();
+        let elements = command(line).received_elements(reply).into_iter();
         elements
             .map(|element| {
                 let value = element.entry.as_ref().unwrap_or(&element.text);

@@ -116,7 +116,7 @@ impl RedisService {
     }
 
     /// Returns the URL for a client that connects to `address`.
-    pub(crate) fn url(&self, at: SocketAddr) -> String {
+    pub(crate) fn url(&self, address: SocketAddr) -> String {
         let ConnectionSettings {
             user,
             password,
@@ -130,7 +130,7 @@ impl RedisService {
             ),
             None => String::new(),
         };
-        format!("redis://{login}{at}/{database}")
+        format!("redis://{login}{address}/{database}")
     }
 
     /// Returns the local ports of the harness's own connections.
@@ -166,7 +166,7 @@ impl RedisService {
     /// because it was popped, or stays in place for the system to recover.
     pub(crate) async fn expire(&self, receipt: &str) -> Result<Expiry, ClientError> {
         match self.view.handle_orphan(receipt) {
-            OrphanAction::Stays => Ok(Expiry::Unchanged),
+            OrphanAction::Leave => Ok(Expiry::Unchanged),
             OrphanAction::Lost(call) => Ok(Expiry::Lost(call)),
             OrphanAction::RunCommand(args) => {
                 let args: Vec<&[u8]> = args.iter().map(std::convert::AsRef::as_ref).collect();

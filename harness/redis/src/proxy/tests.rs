@@ -75,7 +75,7 @@ impl Fixture {
             .spawn();
         let Ok(child) = started else {
             let required = std::env::var("REHEARSE_REQUIRE").unwrap_or_default();
-            let required = required.split(',').any(|wanted| wanted.trim() == "redis");
+            let required = required.split(',').any(|name| name.trim() == "redis");
             assert!(
                 !required,
                 "REHEARSE_REQUIRE includes redis, but redis-server is not installed"
@@ -115,7 +115,7 @@ impl Fixture {
         TcpStream::connect(self.proxy.address()).await.unwrap()
     }
 
-    fn decide(&self, before: RequestAction) {
+    fn decide_before(&self, before: RequestAction) {
         self.recorder.decide_before(before);
     }
 
@@ -145,21 +145,21 @@ impl Fixture {
 }
 
 /// Sends `sent` and reads until the reply ends with `end`.
-async fn exchange(stream: &mut TcpStream, sent: &str, end: &str) -> String {
-    stream.write_all(sent.as_bytes()).await.unwrap();
+async fn exchange(stream: &mut TcpStream, request: &str, end: &str) -> String {
+    stream.write_all(request.as_bytes()).await.unwrap();
     let mut received = Vec::new();
-    let reading = async {
+    let read_reply = async {
         while !String::from_utf8_lossy(&received).ends_with(end) {
             if stream.read_buf(&mut received).await.unwrap_or(0) == 0 {
                 break;
             }
         }
     };
-    let done = tokio::time::timeout(Duration::from_secs(20), reading).await;
+    let result = tokio::time::timeout(Duration::from_secs(20), read_reply).await;
     let received = String::from_utf8_lossy(&received).into_owned();
     assert!(
-        done.is_ok(),
-        "timed out after sending {sent:?}; received {received:?}"
+        result.is_ok(),
+        "timed out after sending {request:?}; received {received:?}"
     );
     received
 }
@@ -170,10 +170,10 @@ async fn pipeline_is_forwarded_as_separate_calls() {
         return;
     };
     let sent = "LPUSH jobs a b\r\n*2\r\n$4\r\nLLEN\r\n$4\r\njobs\r\nLRANGE jobs 0 -1\r\nNOSUCH\r\nECHO z\r\n";
-    let through = exchange(&mut fixture.client().await, sent, "$1\r\nz\r\n").await;
+    let proxied_reply = exchange(&mut fixture.client().await, sent, "$1\r\nz\r\n").await;
     fixture.query_directly("FLUSHALL").await;
     let mut direct = TcpStream::connect(fixture.server).await.unwrap();
-    assert_eq!(through, exchange(&mut direct, sent, "$1\r\nz\r\n").await);
+    assert_eq!(proxied_reply, exchange(&mut direct, sent, "$1\r\nz\r\n").await);
     let seen = fixture.events();
     let expected = [
         "before LPUSH jobs",
@@ -202,7 +202,7 @@ async fn transaction_is_one_call_at_exec() {
         ["before LPUSH jobs; SET k", "after 1; OK"]
     );
     // A rejected transaction is discarded on the server.
-    fixture.decide(RequestAction::Respond(Reply::new(RedisReply::failed(
+    fixture.decide_before(RequestAction::Respond(Reply::new(RedisReply::failed(
         "LOADING rehearsal injected error LOADING",
     ))));
     let reply = exchange(&mut client, sent, "LOADING\r\n").await;
@@ -215,7 +215,7 @@ async fn transaction_is_one_call_at_exec() {
         ":1\r\n"
     );
     // A duplicated transaction runs twice, but the client gets one reply.
-    fixture.decide(RequestAction::ForwardTwice);
+    fixture.decide_before(RequestAction::ForwardTwice);
     let reply = exchange(&mut client, sent, ":3\r\n+OK\r\n").await;
     assert_eq!(reply, "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:3\r\n+OK\r\n");
     assert_eq!(
@@ -251,7 +251,7 @@ async fn lost_reply_takes_effect_but_lost_request_does_not() {
         ""
     );
     assert!(fixture.query_directly("LLEN jobs").await.starts_with(":1"));
-    fixture.decide(RequestAction::Disconnect(CloseMode::Close));
+    fixture.decide_before(RequestAction::Disconnect(CloseMode::Close));
     assert_eq!(
         exchange(&mut fixture.client().await, "LPUSH jobs a\r\n", "never").await,
         ""
@@ -295,7 +295,7 @@ async fn blocked_pop_is_canceled_on_disconnect() {
 }
 
 #[tokio::test]
-async fn late_call_is_forwarded_after_disconnect() {
+async fn delayed_call_is_forwarded_after_disconnect() {
     let Some(fixture) = Fixture::new().await else {
         return;
     };

@@ -43,8 +43,8 @@ async fn run<W>(
 where
     W: cucumber::World + AsMut<Rehearsal>,
 {
-    let kept = world.custom_state().take();
-    let mut state: Box<W> = match kept.and_then(|state| state.downcast().ok()) {
+    let saved_state = world.custom_state().take();
+    let mut state: Box<W> = match saved_state.and_then(|state| state.downcast().ok()) {
         Some(state) => state,
         None => W::new().await.map(Box::new).map_err(|error| {
             StepError::harness_error(format!(

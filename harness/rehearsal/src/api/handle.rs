@@ -151,10 +151,10 @@ impl Rehearsal {
             // still going, so the file looks truncated. That is only an error if entries are
             // missing.
             let last = live.last();
-            let (entries, end) =
+            let (entries, truncation) =
                 history::read_partial(live.path()).map_err(StepError::harness_error)?;
-            if let Some(end) = end.filter(|_| entries.last().is_none_or(|entry| entry.seq < last)) {
-                return Err(StepError::harness_error(end));
+            if let Some(truncation) = truncation.filter(|_| entries.last().is_none_or(|entry| entry.seq < last)) {
+                return Err(StepError::harness_error(truncation));
             }
             let entries = entries
                 .iter()
@@ -178,9 +178,9 @@ impl Rehearsal {
         self.call(async move |world| {
             let feature = gherkin::read(&FeatureText::new("run_steps", &text));
             let feature = feature.map_err(|problems| invalid(Problems { problems }))?;
-            let vocabulary = steps::checked_at_run_time(world.manifest()).compile();
-            let vocabulary = vocabulary.map_err(StepError::harness_error)?;
-            let plan = Plan::new(&feature.scenarios, &vocabulary, 0).map_err(invalid)?;
+            let library = steps::checked_at_run_time(world.manifest()).compile();
+            let library = library.map_err(StepError::harness_error)?;
+            let plan = Plan::new(&feature.scenarios, &library, 0).map_err(invalid)?;
             plan.warnings().iter().for_each(|it| warn_once(it));
             plan.run_steps(world).await
         })
@@ -204,7 +204,7 @@ impl Rehearsal {
         let sent = self
             .requests
             .as_ref()
-            .is_some_and(|to| to.send(Request::Run(action)).is_ok());
+            .is_some_and(|sender| sender.send(Request::Run(action)).is_ok());
         assert!(
             sent,
             "a `Rehearsal` can only be used inside a step or a test"

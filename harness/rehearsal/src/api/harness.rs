@@ -176,11 +176,11 @@ impl Harness {
         let thread = std::thread::current();
         let name = thread.name().unwrap_or("test");
         let command = format!("cargo test -- --exact {name}");
-        let repeat = RerunCommand::Recorded(Arc::new(vec![command]));
+        let rerun_command = RerunCommand::Recorded(Arc::new(vec![command]));
         // The runner creates and drops runtimes, which Tokio forbids inside `#[tokio::test]`.
         let joined = std::thread::scope(|scope| {
             scope
-                .spawn(|| self.run_step(step, name, caller, &repeat))
+                .spawn(|| self.run_step(step, name, caller, &rerun_command))
                 .join()
         });
         let result = match joined {
@@ -193,7 +193,7 @@ impl Harness {
         assert!(
             verdict == expected,
             "expected the verdict {expected:?}, got {verdict:?}\n{}",
-            describe(&result, &repeat)
+            describe(&result, &rerun_command)
         );
         outcome
     }
@@ -204,7 +204,7 @@ impl Harness {
         step: Step,
         name: &str,
         caller: &Location<'_>,
-        repeat: &RerunCommand,
+        rerun_command: &RerunCommand,
     ) -> Result<RunResult, Report> {
         let suite = Arc::new(self.suite()?);
         // Pad with blank lines so that the step's line number is that of the calling Rust code.
@@ -213,15 +213,15 @@ impl Harness {
         let text = format!("Feature: Rust tests\n{padding}Scenario: {name}\nWhen {TEST_STEP}\n");
         let feature = gherkin::read(&FeatureText::new(caller.file(), &text));
         let feature = feature.map_err(|problems| Problems { problems })?;
-        let vocabulary = StepLibrary::new(Parameters::new()).with([step]);
-        let vocabulary = vocabulary.compile().into_diagnostic()?;
-        let plan = Plan::new(&feature.scenarios, &vocabulary, self.target.seed)?;
+        let library = StepLibrary::new(Parameters::new()).with([step]);
+        let library = library.compile().into_diagnostic()?;
+        let plan = Plan::new(&feature.scenarios, &library, self.target.seed)?;
         let run = test_target::new_run(&self.target, suite.system(), false);
         let mut limits = suite.limits();
         limits.step = limits.scenario;
         let options = RunOptions::new(Some(NonZeroUsize::MIN), limits);
         let mut reports =
-            test_target::report_options(&self.target, repeat.clone()).into_reports(&run);
+            test_target::report_options(&self.target, rerun_command.clone()).into_reports(&run);
         let mut listener = |event: &_| reports.event(event);
         let result = gherkin::rehearse(
             &suite,
@@ -267,7 +267,7 @@ fn target_name() -> String {
         .to_owned()
 }
 
-fn describe(result: &RunResult, repeat: &RerunCommand) -> String {
+fn describe(result: &RunResult, rerun_command: &RerunCommand) -> String {
     let mut text = String::new();
     for evidence in &result.evidence {
         let _ = writeln!(text, "{}: {}", evidence.verdict, evidence.message);
@@ -277,7 +277,7 @@ fn describe(result: &RunResult, repeat: &RerunCommand) -> String {
             scenario,
             outcome,
             Painter { color: false },
-            repeat,
+            rerun_command,
         ));
     }
     text

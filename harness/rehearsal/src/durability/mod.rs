@@ -200,8 +200,8 @@ fn join_sorted(mut lines: Vec<String>) -> String {
 
 /// Returns the rows of a table that contain a message ID, or all of its rows if `whole` is set.
 pub fn rows<'d>(durable: &'d DurableState, table: &str, whole: bool) -> Vec<&'d Row> {
-    let unnamed = if whole { &durable.other_rows[..] } else { &[] };
-    let rows = durable.rows.iter().chain(unnamed);
+    let uncorrelated = if whole { &durable.other_rows[..] } else { &[] };
+    let rows = durable.rows.iter().chain(uncorrelated);
     rows.filter(|row| row.table == table).collect()
 }
 

@@ -7,7 +7,7 @@ use rehearsal_core::ids::{DependencyName, StageName};
 use rehearsal_gherkin::{Arguments, ProcessRef, Row, StepDefinition, StepError, Table};
 use rehearsal_manifest::protocol::CallPattern;
 use rehearsal_manifest::protocol::sqs::SQS;
-use rehearsal_manifest::{Binding, Manifest};
+use rehearsal_manifest::{StageTrigger, Manifest};
 
 use super::call_fault::check_supported;
 use super::count::Count;
@@ -105,8 +105,8 @@ fn stages_of_total(manifest: &Manifest, name: &str) -> Vec<StageName> {
 }
 
 fn attempted_dependencies(manifest: &Manifest, stages: &[StageName]) -> Vec<DependencyName> {
-    let dependency_of = |stage: &StageName| match &manifest.stages.get(stage)?.binding {
-        Binding::Call {
+    let dependency_of = |stage: &StageName| match &manifest.stages.get(stage)?.trigger {
+        StageTrigger::Call {
             side: Side::Before,
             dependency,
             ..

@@ -174,7 +174,7 @@ pub(super) fn check_supported(manifest: &Manifest, pattern: &CallPattern) -> Ste
         .keys()
         .any(|dependency| manifest.protocol_of(dependency) == protocol);
     if !is_supported {
-        let call_kind = protocol.wording().call;
+        let call_kind = protocol.terms().call;
         return Err(StepError::invalid(format!(
             "\"{pattern}\" is {call_kind}, but no dependency in the manifest uses that protocol"
         ))
@@ -188,7 +188,7 @@ pub(super) fn check_supported(manifest: &Manifest, pattern: &CallPattern) -> Ste
     };
     let actions = protocol.actions();
     if !actions.contains(&action) {
-        let call = protocol.wording().call;
+        let call = protocol.terms().call;
         let call_kind = call.split_once(' ').map_or(call, |(_article, noun)| noun);
         let error = StepError::invalid(format!("unknown {call_kind} `{action}`"));
         return Err(match nearest(action, actions) {

@@ -239,11 +239,11 @@ async fn submit(
     Ok(response)
 }
 
-async fn post(world: &mut ScenarioWorld, posting: SubmissionRequest) -> StepResult {
-    world.check_declared([&posting.content, &posting.key])?;
+async fn post(world: &mut ScenarioWorld, request: SubmissionRequest) -> StepResult {
+    world.check_declared([&request.content, &request.key])?;
     let rehearsal = world.running().await?;
     let response = rehearsal
-        .post(&posting)
+        .post(&request)
         .await
         .map_err(StepError::harness_error)?;
     world.record_responses(vec![response]);
@@ -253,11 +253,11 @@ async fn post(world: &mut ScenarioWorld, posting: SubmissionRequest) -> StepResu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_checker::check::story::{Story, packer};
+    use rehearsal_checker::check::story::{HistoryBuilder, packer};
     use rehearsal_checker::history::{Attribution, Text};
     use rehearsal_core::ids::ConnectionId;
 
-    fn with_call(story: Story, call: u64, caller: Caller, request: &str, response: &str) -> Story {
+    fn with_call(story: HistoryBuilder, call: u64, caller: Caller, request: &str, response: &str) -> HistoryBuilder {
         story
             .then(Event::Called {
                 kind: None,
@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn reports_only_client_server_errors() {
-        let story = Story::new();
+        let story = HistoryBuilder::new();
         assert_eq!(server_errors(&story.entries()), None);
         let story = with_call(story, 1, Caller::Process(packer(1)), "POST", "503");
         assert_eq!(server_errors(&story.entries()), None);

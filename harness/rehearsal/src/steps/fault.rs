@@ -10,7 +10,7 @@ use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_engine::fault::{Effect, Fault, HoldCondition, Point, Times};
 use rehearsal_gherkin::{ProcessRef, StepDefinition, StepError, StepKind};
 use rehearsal_manifest::protocol::{Capability, Protocol, Unsupported};
-use rehearsal_manifest::{Binding, Manifest, Pattern, nearest};
+use rehearsal_manifest::{StageTrigger, Manifest, Pattern, nearest};
 
 use super::parameters::Frequency;
 use super::{ScenarioWorld, Step, StepResult};
@@ -117,8 +117,8 @@ pub(super) fn other_faults(manifest: &Arc<Manifest>) -> Vec<Step> {
             )
             .example("Given the publisher is killed at 10 of its first 100 stages")
             .run(
-                async |world: &mut ScenarioWorld, role: RoleName, count: u64, among: u64| {
-                    let numbers = world.choose(count, among)?;
+                async |world: &mut ScenarioWorld, role: RoleName, count: u64, total: u64| {
+                    let numbers = world.choose(count, total)?;
                     check_has_stages(world.manifest(), &role)?;
                     world.arm(Fault::new(
                         KILL,
@@ -360,11 +360,11 @@ fn check_effect(manifest: &Manifest, stage: &StageName, effect: &Effect) -> Step
     if effect.side().is_none() {
         return Ok(());
     }
-    let Binding::Call {
+    let StageTrigger::Call {
         dependency,
         pattern,
         ..
-    } = &manifest.stages[stage].binding
+    } = &manifest.stages[stage].trigger
     else {
         return Err(StepError::invalid(format!(
             "this fault requires a network call, but stage `{stage}` is a checkpoint"
@@ -381,9 +381,9 @@ fn check_effect(manifest: &Manifest, stage: &StageName, effect: &Effect) -> Step
     check_call(manifest, dependency, effect)
 }
 
-pub(super) fn to_step_error(error_detail: Unsupported) -> StepError {
-    let error = StepError::invalid(error_detail.reason);
-    match error_detail.help {
+pub(super) fn to_step_error(unsupported: Unsupported) -> StepError {
+    let error = StepError::invalid(unsupported.reason);
+    match unsupported.help {
         Some(help) => error.with_help(help),
         None => error,
     }

@@ -165,7 +165,7 @@ pub(super) fn excerpt_lines(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_checker::check::story::Story;
+    use rehearsal_checker::check::story::HistoryBuilder;
     use rehearsal_checker::history::Event;
 
     #[test]
@@ -190,7 +190,7 @@ mod tests {
         let harness_error = || Event::HarnessError {
             reason: "a connection was lost".to_owned(),
         };
-        let story = Story::new()
+        let story = HistoryBuilder::new()
             .shipped("M1")
             .then(harness_error())
             .then(harness_error());
@@ -209,7 +209,7 @@ mod tests {
 
     #[test]
     fn excerpt_marks_cited_entries() {
-        let story = Story::new().shipped("M1").reached("shipped", "M1").idle();
+        let story = HistoryBuilder::new().shipped("M1").reached("shipped", "M1").idle();
         let result = story.check();
         let outcome = ScenarioOutcome::skipped();
         let evidence = collect_evidence(&result, &outcome);

@@ -17,27 +17,27 @@ pub(super) fn live_steps() -> Vec<Step> {
             .doc("Polls the observation until it has this value. Fails if that takes longer than the \
              duration.")
             .example("Then the client state of M1 becomes \"succeeded\" within 10s")
-            .run(async |world: &mut ScenarioWorld, name: String, subject: MessageName, expected: String, timeout: Duration| {
-                let actual = poll(world, &name, &subject, &expected, timeout).await?;
-                check_equal(&name, &subject, &expected, &actual, &format!(" within {timeout:?}"))
+            .run(async |world: &mut ScenarioWorld, name: String, message: MessageName, expected: String, timeout: Duration| {
+                let actual = poll(world, &name, &message, &expected, timeout).await?;
+                check_equal(&name, &message, &expected, &actual, &format!(" within {timeout:?}"))
             }),
         StepDefinition::when("the {observation} of {message} becomes {string}")
             .also(StepKind::Then)
             .doc("Polls the observation until it has this value.")
             .example("When the client state of M1 becomes \"succeeded\"")
-            .run(async |world: &mut ScenarioWorld, name: String, subject: MessageName, expected: String| {
+            .run(async |world: &mut ScenarioWorld, name: String, message: MessageName, expected: String| {
                 let timeout = world.wait_timeout();
-                match poll(world, &name, &subject, &expected, timeout).await? {
+                match poll(world, &name, &message, &expected, timeout).await? {
                     actual if actual == expected => Ok(()),
-                    actual => Err(StepError::timed_out(format!("the {name} of {subject} is still {actual:?} after {timeout:?}"))),
+                    actual => Err(StepError::timed_out(format!("the {name} of {message} is still {actual:?} after {timeout:?}"))),
                 }
             }),
         StepDefinition::then("the {observation} of {message} is still {string}")
             .also(StepKind::When)
             .doc("Checks the observation immediately, without waiting for the system to be idle.")
             .example("Then the client state of M1 is still \"pending\"")
-            .run(async |world: &mut ScenarioWorld, name: String, subject: MessageName, expected: String| {
-                check_equal(&name, &subject, &expected, &read_now(world, &name, &subject).await?, "")
+            .run(async |world: &mut ScenarioWorld, name: String, message: MessageName, expected: String| {
+                check_equal(&name, &message, &expected, &read_now(world, &name, &message).await?, "")
             }),
     ]
 }
@@ -52,24 +52,24 @@ pub(super) fn idle_steps() -> Vec<Step> {
         StepDefinition::then("the {observation} of {message} is {int}")
             .doc("Waits until the system is idle, then compares the observation with a number.")
             .example("Then the stored failure count of M3 is 3")
-            .run(async |world: &mut ScenarioWorld, name: String, subject: MessageName, expected: i64| {
-                compare(world, name, subject, expected.to_string()).await
+            .run(async |world: &mut ScenarioWorld, name: String, message: MessageName, expected: i64| {
+                compare(world, name, message, expected.to_string()).await
             }),
         StepDefinition::then("the {observation} of {message} equals the submitted content")
             .doc("Checks that the observation is byte-for-byte equal to the content that was submitted.")
             .example("Then the stored content of M3 equals the submitted content")
-            .run(async |world: &mut ScenarioWorld, name: String, subject: MessageName| {
-                let submitted = world.wait_until_idle().await?.content_of(&subject);
-                check_bytes(world, &name, &subject, submitted.unwrap_or_default()).await
+            .run(async |world: &mut ScenarioWorld, name: String, message: MessageName| {
+                let submitted = world.wait_until_idle().await?.content_of(&message);
+                check_bytes(world, &name, &message, submitted.unwrap_or_default()).await
             }),
         StepDefinition::then("the {observation} of {message} equals the delivered body")
             .doc("Checks that the observation is byte-for-byte equal to the body that the queue delivered.")
             .example("Then the stored body of M3 equals the delivered body")
-            .run(async |world: &mut ScenarioWorld, name: String, subject: MessageName| {
-                let Some(delivered) = world.wait_until_idle().await?.delivered_body(&subject) else {
-                    return Err(StepError::failed(format!("{subject} was never delivered by a queue")));
+            .run(async |world: &mut ScenarioWorld, name: String, message: MessageName| {
+                let Some(delivered) = world.wait_until_idle().await?.delivered_body(&message) else {
+                    return Err(StepError::failed(format!("{message} was never delivered by a queue")));
                 };
-                check_bytes(world, &name, &subject, delivered.into_bytes()).await
+                check_bytes(world, &name, &message, delivered.into_bytes()).await
             }),
     ]
 }

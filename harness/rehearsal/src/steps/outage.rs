@@ -354,7 +354,7 @@ fn read_row(
     (key, value): (&str, &str),
 ) -> StepResult {
     match key {
-        "only" => outage.calls.only = Some(value.to_owned()),
+        "only" => outage.calls.call_pattern = Some(value.to_owned()),
         "of" if value == "triggering process" => outage.calls.triggering_instance_only = true,
         "of" => outage.calls.caller = Some(parse_process(manifest, value)?),
         "for" => outage.messages.extend(messages(value)?),

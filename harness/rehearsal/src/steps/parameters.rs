@@ -40,7 +40,7 @@ pub(super) fn from_manifest(manifest: &Manifest) -> Parameters {
     };
     let names = stages.chain(settings).fold(Parameters::new(), with_doc);
     names
-        .with_types(forms())
+        .with_types(parameter_types())
         .with("dependency", manifest.dependencies.keys())
         .with("stage", manifest.stages.keys())
         .with("setting", manifest.settings.keys())
@@ -53,7 +53,7 @@ pub(super) fn from_manifest(manifest: &Manifest) -> Parameters {
         .with("observation", manifest.observations.keys())
 }
 
-fn forms() -> [ParameterType; 5] {
+fn parameter_types() -> [ParameterType; 5] {
     [
         ParameterType {
             kind: "target",

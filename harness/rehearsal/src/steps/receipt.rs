@@ -69,7 +69,7 @@ pub(super) fn definitions() -> Vec<Step> {
 
 /// Returns the number of incarnations that got the signal, and the sequence number of the first
 /// receive that one of them started afterwards.
-fn received_after(entries: &[Entry], role: &RoleName, target: &str) -> (usize, Option<u64>) {
+fn received_after(entries: &[Entry], role: &RoleName, signal_name: &str) -> (usize, Option<u64>) {
     let mut signaled: FxHashSet<&Incarnation> = FxHashSet::default();
     for entry in entries {
         match &entry.event {
@@ -77,7 +77,7 @@ fn received_after(entries: &[Entry], role: &RoleName, target: &str) -> (usize, O
                 incarnation,
                 signal,
                 ..
-            } if incarnation.role == *role && signal == target => {
+            } if incarnation.role == *role && signal == signal_name => {
                 signaled.insert(incarnation);
             }
             Event::Receiving { incarnation, .. } if signaled.contains(incarnation) => {
@@ -114,7 +114,7 @@ fn find_reused_receipt(entries: &[Entry]) -> (usize, Option<(u64, u64)>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_checker::check::story::{Story, packer};
+    use rehearsal_checker::check::story::{HistoryBuilder, packer};
     use rehearsal_core::ids::CallId;
 
     #[test]
@@ -125,8 +125,8 @@ mod tests {
             message: None,
             seconds: 0,
         };
-        assert_eq!(find_reused_receipt(&Story::new().entries()), (0, None));
-        let story = Story::new().then(released("one"));
+        assert_eq!(find_reused_receipt(&HistoryBuilder::new().entries()), (0, None));
+        let story = HistoryBuilder::new().then(released("one"));
         assert_eq!(find_reused_receipt(&story.entries()), (1, None));
         let story = story.then(released("one"));
         assert_eq!(find_reused_receipt(&story.entries()), (1, Some((2, 3))));
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn only_signaled_incarnation_must_stop_polling() {
-        let with_receive = |story: Story, start| {
+        let with_receive = |story: HistoryBuilder, start| {
             story.then(Event::Receiving {
                 call: CallId(9),
                 incarnation: packer(start),
@@ -142,7 +142,7 @@ mod tests {
                 visibility_timeout: None,
             })
         };
-        let received = with_receive(Story::new(), 1);
+        let received = with_receive(HistoryBuilder::new(), 1);
         let role = RoleName::from("packer");
         assert_eq!(
             received_after(&received.entries(), &role, "SIGTERM"),

@@ -160,10 +160,10 @@ fn hits_after(
             continue;
         };
         if stage == later
-            && let Some(known) = after.get_mut(message)
-            && matches!(known, After::LaterNotReached)
+            && let Some(status) = after.get_mut(message)
+            && matches!(status, After::LaterNotReached)
         {
-            *known = After::Reached(entry.seq);
+            *status = After::Reached(entry.seq);
         } else if stage == earlier && !after.contains_key(message) {
             after.insert(message.clone(), After::LaterNotReached);
         }
@@ -174,16 +174,16 @@ fn hits_after(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_checker::check::story::Story;
+    use rehearsal_checker::check::story::HistoryBuilder;
 
     #[test]
     fn distinguishes_missing_earlier_and_later_stage() {
-        let after = |story: &Story| {
+        let after = |story: &HistoryBuilder| {
             let after = hits_after(&story.entries(), &"tried".into(), &"shipped".into());
             let result = after.get(&MessageName::from("M1")).copied();
             result.unwrap_or(After::EarlierNotReached)
         };
-        let story = Story::new().reached("tried", "M1").reached("shipped", "M2");
+        let story = HistoryBuilder::new().reached("tried", "M1").reached("shipped", "M2");
         assert_eq!(after(&story), After::EarlierNotReached);
         let story = story.reached("shipped", "M1").reached("tried", "M2");
         assert_eq!(after(&story), After::LaterNotReached);

@@ -194,13 +194,13 @@ fn seconds(duration: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_checker::check::story::Story;
+    use rehearsal_checker::check::story::HistoryBuilder;
 
     const SECOND: Duration = Duration::from_secs(1);
 
     /// Checks stage hits, given as second, stage and message, and returns the verdict.
     fn verdict(hits: &[(u64, &str, &str)], bound: Bound) -> &'static str {
-        let mut story = Story::new();
+        let mut story = HistoryBuilder::new();
         for (_, stage, message) in hits {
             story = story.reached(stage, message);
         }

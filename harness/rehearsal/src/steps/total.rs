@@ -336,7 +336,7 @@ fn evidence_for(world: &ScenarioWorld, total: &str, subject: Option<&MessageName
 
 /// Returns the latest history entry about the progress of a message.
 fn latest_entry(world: &ScenarioWorld, message: &MessageName) -> Vec<u64> {
-    let is_step = |event: &Event| match event {
+    let is_progress = |event: &Event| match event {
         Event::Stage {
             message: Some(subject),
             ..
@@ -355,7 +355,7 @@ fn latest_entry(world: &ScenarioWorld, message: &MessageName) -> Vec<u64> {
         _ => false,
     };
     world
-        .find_entries(is_step)
+        .find_entries(is_progress)
         .into_iter()
         .next_back()
         .into_iter()

@@ -17,7 +17,7 @@ use rehearsal_core::excerpt::TIMELINE_FILE;
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
 use rehearsal_engine::fault::{Effect, Fault};
 use rehearsal_engine::rehearsal::{
-    Blame, ClientResponse, Environment, ExpectedExit, OperatorOutput, PendingWork, Plan, Rehearsal,
+    Blame, ClientResponse, Environment, ExpectedExit, OperatorOutput, IdleError, Plan, Rehearsal,
     RehearsalInfo, Snapshot,
 };
 use rehearsal_gherkin::{
@@ -35,7 +35,7 @@ use super::outage::STOPS_SERVER;
 /// The state that the steps of one scenario share.
 pub struct ScenarioWorld {
     environment: Arc<Environment>,
-    title: RehearsalInfo,
+    info: RehearsalInfo,
     directory: PathBuf,
     notes: Notes,
     plan: Plan,
@@ -46,9 +46,9 @@ pub struct ScenarioWorld {
     /// Dependencies for which a step counts attempted calls.
     counted: BTreeSet<DependencyName>,
     /// Dependencies that refused connections. No proxy saw those attempts.
-    refused: BTreeSet<DependencyName>,
+    refused_dependencies: BTreeSet<DependencyName>,
     /// Whether custom Rust code ran, in which case the scenario was not fully checked in advance.
-    custom: bool,
+    has_custom_code: bool,
     /// The user's `cucumber::World`, kept between custom steps.
     custom_state: Option<Box<dyn Any>>,
 }
@@ -123,7 +123,7 @@ impl ScenarioWorld {
         &self,
         counted: &[DependencyName],
     ) -> Result<(), StepError> {
-        let Some(name) = counted.iter().find(|name| self.refused.contains(*name)) else {
+        let Some(name) = counted.iter().find(|name| self.refused_dependencies.contains(*name)) else {
             return Ok(());
         };
         let message =
@@ -133,7 +133,7 @@ impl ScenarioWorld {
 
     /// Records that custom Rust code runs in this scenario.
     pub(crate) fn mark_custom(&mut self) {
-        self.custom = true;
+        self.has_custom_code = true;
     }
 
     /// Returns the state of the custom steps.
@@ -220,7 +220,7 @@ impl ScenarioWorld {
             outage.effect = Effect::Reset;
         }
         if outage.effect == Effect::Refuse {
-            self.refused.insert(name.clone());
+            self.refused_dependencies.insert(name.clone());
         }
         self.check_declared(outage.scope.messages.named())?;
         let Some(rehearsal) = &mut self.rehearsal else {
@@ -245,7 +245,7 @@ impl ScenarioWorld {
             let started = Rehearsal::start(
                 &self.environment,
                 &self.plan,
-                &self.title,
+                &self.info,
                 self.directory.clone(),
             );
             let rehearsal = started.await.map_err(StepError::harness_error)?;
@@ -294,19 +294,19 @@ impl ScenarioWorld {
     }
 
     /// Picks `count` distinct numbers from 1 to `max`, using the scenario's seed.
-    pub(super) fn choose(&self, count: u64, among: u64) -> Result<BTreeSet<u32>, StepError> {
-        let (Ok(count), Ok(among)) = (usize::try_from(count), u32::try_from(among)) else {
-            return Err(StepError::invalid(format!("{among} is too large")));
+    pub(super) fn choose(&self, count: u64, max: u64) -> Result<BTreeSet<u32>, StepError> {
+        let (Ok(count), Ok(max)) = (usize::try_from(count), u32::try_from(max)) else {
+            return Err(StepError::invalid(format!("{max} is too large")));
         };
-        if count == 0 || count > among as usize {
+        if count == 0 || count > max as usize {
             return Err(StepError::invalid(format!(
-                "cannot choose {count} of {among}; use a number from 1 to {among}"
+                "cannot choose {count} of {max}; use a number from 1 to {max}"
             )));
         }
-        let mut random = StdRng::seed_from_u64(self.title.seed);
+        let mut random = StdRng::seed_from_u64(self.info.seed);
         let mut chosen = BTreeSet::new();
         while chosen.len() < count {
-            chosen.insert(random.random_range(1..=among));
+            chosen.insert(random.random_range(1..=max));
         }
         Ok(chosen)
     }
@@ -416,9 +416,9 @@ impl ScenarioWorld {
             .with_history(path)
     }
 
-    fn closing(&self, rehearsal: &Rehearsal, outcome: &ScenarioOutcome) -> CloseResult {
+    fn close_result(&self, rehearsal: &Rehearsal, outcome: &ScenarioOutcome) -> CloseResult {
         let result = rehearsal.check();
-        let mut closing = CloseResult::empty().with_history(rehearsal.history().path());
+        let mut close_result = CloseResult::empty().with_history(rehearsal.history().path());
         for (name, values) in self
             .last_snapshot
             .iter()
@@ -437,29 +437,29 @@ impl ScenarioWorld {
                 } else {
                     format!("{name} ({label})")
                 };
-                closing = closing.with_total(name, value);
+                close_result = close_result.with_total(name, value);
             }
         }
         for evidence in collect_evidence(&result, outcome) {
-            closing = closing.with_evidence(evidence);
+            close_result = close_result.with_evidence(evidence);
         }
-        if !closing.evidence.is_empty() || outcome.verdict != Exit::Passed {
+        if !close_result.evidence.is_empty() || outcome.verdict != Exit::Passed {
             for message in rehearsal.unreached_stages() {
-                closing = closing.with_evidence(Evidence::new(Exit::Inconclusive, message));
+                close_result = close_result.with_evidence(Evidence::new(Exit::Inconclusive, message));
             }
         }
         let excerpt = rehearsal
             .history()
-            .read(|entries| excerpt_lines(entries, outcome, &closing.evidence));
-        let passed = outcome.verdict == Exit::Passed && closing.evidence.is_empty();
+            .read(|entries| excerpt_lines(entries, outcome, &close_result.evidence));
+        let passed = outcome.verdict == Exit::Passed && close_result.evidence.is_empty();
         self.environment.record_reached_stages(rehearsal.history());
-        let found = outcome.evidence.iter().chain(&closing.evidence);
-        let cited: Vec<u64> = found.flat_map(|one| &one.entries).copied().collect();
+        let all_evidence = outcome.evidence.iter().chain(&close_result.evidence);
+        let cited: Vec<u64> = all_evidence.flat_map(|one| &one.entries).copied().collect();
         if let Err(error) = self.write_record(rehearsal, passed, &cited) {
             let message = format!("cannot write the timeline for the report: {error}");
-            closing = closing.with_evidence(Evidence::new(Exit::HarnessError, message));
+            close_result = close_result.with_evidence(Evidence::new(Exit::HarnessError, message));
         }
-        closing
+        close_result
             .with_warnings(collect_warnings(&result))
             .with_excerpt(excerpt)
             .ambiguous(!result.ambiguities.is_empty())
@@ -470,9 +470,9 @@ impl ScenarioWorld {
 ///
 /// The result is inconclusive if the scenario caused it, for example by holding a call. It is a
 /// harness error if the system was still making progress, and a failure if the system is stuck.
-fn not_idle_error(pending: &PendingWork) -> StepError {
+fn not_idle_error(pending: &IdleError) -> StepError {
     match pending {
-        PendingWork::NotIdle(not_idle) => match not_idle.blame() {
+        IdleError::NotIdle(not_idle) => match not_idle.blame() {
             Blame::Scenario => StepError::inconclusive(pending.to_string()),
             Blame::Harness => StepError::harness_error(std::io::Error::other(pending.to_string())),
             Blame::System if not_idle.has_undeleted_finished_message() => {
@@ -480,7 +480,7 @@ fn not_idle_error(pending: &PendingWork) -> StepError {
             }
             Blame::System => StepError::timed_out(pending.to_string()),
         },
-        PendingWork::Stopped(_) => StepError::failed(pending.to_string()),
+        IdleError::Stopped(_) => StepError::failed(pending.to_string()),
     }
 }
 
@@ -497,16 +497,16 @@ impl World for ScenarioWorld {
         context: &Context<Self::Shared>,
         scenario: &ScenarioInfo,
     ) -> Result<Self, StepError> {
-        let title = RehearsalInfo {
+        let info = RehearsalInfo {
             run: context.run.id.to_string(),
             scenario: scenario.name.clone(),
-            location: scenario.selector(),
+            location: scenario.location(),
             seed: scenario.seed,
             real_time: context.run.real_time,
         };
         Ok(Self {
             environment: Arc::clone(&context.shared),
-            title,
+            info,
             directory: context.directory.clone(),
             notes: context.notes.clone(),
             plan: Plan::default(),
@@ -515,8 +515,8 @@ impl World for ScenarioWorld {
             last_command: None,
             client_responses: Vec::new(),
             counted: BTreeSet::new(),
-            refused: BTreeSet::new(),
-            custom: false,
+            refused_dependencies: BTreeSet::new(),
+            has_custom_code: false,
             custom_state: None,
         })
     }
@@ -529,7 +529,7 @@ impl World for ScenarioWorld {
         }
     }
 
-    async fn settle(&mut self, outcome: &ScenarioOutcome) -> Vec<Evidence> {
+    async fn run_final_checks(&mut self, outcome: &ScenarioOutcome) -> Vec<Evidence> {
         if outcome.verdict != Exit::Passed {
             return Vec::new();
         }
@@ -538,7 +538,7 @@ impl World for ScenarioWorld {
         };
         let mut problem = self.final_snapshot(&mut rehearsal).await;
         let history = rehearsal.history();
-        if self.custom && history.read(|entries| check::submitted(entries).is_empty()) {
+        if self.has_custom_code && history.read(|entries| check::submitted(entries).is_empty()) {
             let reason = "no message was submitted, so nothing was tested";
             problem.get_or_insert(Evidence::new(Exit::Inconclusive, reason));
         }
@@ -569,8 +569,8 @@ impl World for ScenarioWorld {
                 self.startup_failure(outcome)
             };
         };
-        let found = outcome.evidence.iter();
-        let reasons = found.map(|evidence| evidence.message.clone()).collect();
+        let step_evidence = outcome.evidence.iter();
+        let reasons = step_evidence.map(|evidence| evidence.message.clone()).collect();
         let harness_error = rehearsal.history().write_error();
         let concluded = match &harness_error {
             Some(_) => Exit::HarnessError,
@@ -580,10 +580,10 @@ impl World for ScenarioWorld {
         self.notes.send("shutting down");
         rehearsal.end().await;
         let harness_error = harness_error.or_else(|| rehearsal.history().write_error());
-        let void_reason = harness_error.map(|error| {
+        let invalid_reason = harness_error.map(|error| {
             format!("cannot check the scenario because its history is incomplete: {error}")
         });
-        self.closing(&rehearsal, outcome)
-            .with_invalid_reason(void_reason)
+        self.close_result(&rehearsal, outcome)
+            .with_invalid_reason(invalid_reason)
     }
 }

@@ -17,7 +17,7 @@ use rehearsal_gherkin::report::{
 };
 use rehearsal_gherkin::{
     Exit, Interrupt, Plan, Project, RunEvent, RunInfo, RunOptions, RunResult, Scenario, Selection,
-    Selector, new_run_id,
+    PathFilter, new_run_id,
 };
 
 use self::arguments::TestOptions;
@@ -135,7 +135,7 @@ fn try_run<P: Project>(
         )
     };
     let selection = Selection {
-        selectors: vec![Selector::Path(target.features.clone())],
+        paths: vec![PathFilter::Path(target.features.clone())],
         ..Selection::default()
     };
     let scenarios = selection.select().map_err(|error| invalid(error.into()))?;
@@ -152,12 +152,12 @@ fn try_run<P: Project>(
     let (running, ignored): (Vec<_>, Vec<_>) = selected
         .into_iter()
         .partition(|scenario| arguments.runs_ignored() || !is_ignored(&scenario.tags));
-    let repeat = RerunCommand::Test {
+    let rerun_command = RerunCommand::Test {
         target: target.name.clone(),
         features: target.features.clone(),
     };
     let names = running.iter().map(|scenario| name(scenario)).collect();
-    let mut progress = Progress::new(&mut *out, arguments.terse, repeat.clone(), names);
+    let mut progress = Progress::new(&mut *out, arguments.terse, rerun_command.clone(), names);
     progress
         .begin(ignored.iter().map(|scenario| name(scenario)))
         .map_err(write_error)?;
@@ -166,11 +166,11 @@ fn try_run<P: Project>(
         return Ok(Exit::Passed);
     }
     let project = Arc::new(project().map_err(invalid)?);
-    let vocabulary = project
+    let library = project
         .step_library()
         .compile()
         .map_err(|errors| (Exit::HarnessError, miette::miette!("{errors}")))?;
-    let plan = Plan::new(&running, &vocabulary, target.seed)
+    let plan = Plan::new(&running, &library, target.seed)
         .map_err(|problems| invalid(problems.into()))?;
     for warning in plan.warnings() {
         writeln!(err, "warning: {warning}").map_err(write_error)?;
@@ -181,7 +181,7 @@ fn try_run<P: Project>(
         others.is_empty() && ignored.is_empty(),
     );
     let options = RunOptions::new(arguments.threads, project.limits());
-    let mut reports = report_options(target, repeat).into_reports(&run);
+    let mut reports = report_options(target, rerun_command).into_reports(&run);
     let result = gherkin::rehearse(
         &project,
         &plan,

@@ -13,7 +13,7 @@ use rehearsal_gherkin::{Exit, RunEvent, ScenarioInfo, ScenarioOutcome};
 pub(super) struct Progress<'a> {
     out: &'a mut (dyn Write + Send),
     terse: bool,
-    repeat: RerunCommand,
+    rerun_command: RerunCommand,
     names: Vec<String>,
     infos: Vec<Arc<ScenarioInfo>>,
     failures: BTreeMap<usize, Arc<ScenarioOutcome>>,
@@ -28,13 +28,13 @@ impl<'a> Progress<'a> {
     pub(super) fn new(
         out: &'a mut (dyn Write + Send),
         terse: bool,
-        repeat: RerunCommand,
+        rerun_command: RerunCommand,
         names: Vec<String>,
     ) -> Self {
         Self {
             out,
             terse,
-            repeat,
+            rerun_command,
             names,
             infos: Vec::new(),
             failures: BTreeMap::new(),
@@ -116,8 +116,8 @@ impl<'a> Progress<'a> {
         if !self.failures.is_empty() {
             writeln!(self.out, "\nfailures:\n")?;
             for (number, outcome) in &self.failures {
-                let plain = Painter { color: false };
-                let text = format_scenario(&self.infos[*number], outcome, plain, &self.repeat);
+                let painter = Painter { color: false };
+                let text = format_scenario(&self.infos[*number], outcome, painter, &self.rerun_command);
                 writeln!(
                     self.out,
                     "---- {} stdout ----\n{text}\n",

@@ -122,7 +122,7 @@ pub(super) fn list(shared: &Shared, request: &ListTasks) -> Result<ListedTasks, 
     shared.broker.read(|state, now| {
         state.advance_all(now);
         let results = state
-            .move_tasks_of(source)?
+            .move_tasks_for(source)?
             .into_iter()
             .take(count as usize)
             .map(|task| Task {

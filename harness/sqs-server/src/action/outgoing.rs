@@ -262,19 +262,19 @@ pub(super) fn prepare_for_queue(
             ),
         ));
     }
-    let other_type = "The request include parameter that is not valid for this queue type.";
+    let wrong_queue_type = "The request include parameter that is not valid for this queue type.";
     let Some(fifo) = settings.fifo else {
         return match &outgoing.deduplication {
             Some(id) => Err(ApiError::invalid_value(
                 id,
                 "MessageDeduplicationId",
-                other_type,
+                wrong_queue_type,
             )),
             None => Ok(()),
         };
     };
     if let Some(delay) = outgoing.delay.take_if(|delay| *delay > 0) {
-        return Err(ApiError::invalid_value(delay, "DelaySeconds", other_type));
+        return Err(ApiError::invalid_value(delay, "DelaySeconds", wrong_queue_type));
     }
     // A zero delay is treated as unset.
     outgoing.delay = None;

@@ -455,10 +455,10 @@ impl QueueStore {
         tags: &BTreeMap<String, String>,
     ) -> Result<(), ApiError> {
         let queue = self.queue_mut(name)?;
-        let mut all = queue.tags.clone();
-        all.extend(tags.clone());
-        check_tags(&all)?;
-        queue.tags = all;
+        let mut merged = queue.tags.clone();
+        merged.extend(tags.clone());
+        check_tags(&merged)?;
+        queue.tags = merged;
         Ok(())
     }
 
@@ -551,7 +551,7 @@ impl QueueStore {
     }
 
     /// Returns the move tasks of a source queue, newest first.
-    pub(crate) fn move_tasks_of(&self, source_arn: &str) -> Result<Vec<&MoveTask>, ApiError> {
+    pub(crate) fn move_tasks_for(&self, source_arn: &str) -> Result<Vec<&MoveTask>, ApiError> {
         let source = self.resolve_arn(source_arn)?;
         Ok(self
             .transfers

@@ -89,8 +89,8 @@ impl Queue {
             }
             self.ages.insert((message.sent, key));
             match message.state {
-                MessageState::Visible(ticket) => {
-                    self.visible.insert(ticket, key);
+                MessageState::Visible(position) => {
+                    self.visible.insert(position, key);
                 }
                 MessageState::Delayed(until) => {
                     self.timers.insert((until, key));
@@ -106,7 +106,7 @@ impl Queue {
         }
         let keys: Vec<u64> = self.messages.keys().copied().collect();
         for key in keys {
-            self.refresh_group_of(key);
+            self.refresh_message_group(key);
         }
     }
 
@@ -387,8 +387,8 @@ impl Queue {
             return;
         };
         match message.state {
-            MessageState::Visible(ticket) => {
-                self.visible.remove(&ticket);
+            MessageState::Visible(position) => {
+                self.visible.remove(&position);
             }
             MessageState::Delayed(until) => {
                 self.timers.remove(&(until, key));
@@ -411,16 +411,16 @@ impl Queue {
         let Some(message) = self.messages.get_mut(&key) else {
             return;
         };
-        let ticket = if self.fifo.is_some() {
+        let position = if self.fifo.is_some() {
             key
         } else {
             self.next_ticket += 1;
             self.next_ticket - 1
         };
-        message.state = MessageState::Visible(ticket);
-        self.visible.insert(ticket, key);
+        message.state = MessageState::Visible(position);
+        self.visible.insert(position, key);
         self.newly_visible += 1;
-        self.refresh_group_of(key);
+        self.refresh_message_group(key);
     }
 
     pub(super) fn make_invisible(&mut self, key: u64, state: MessageState) {
@@ -439,7 +439,7 @@ impl Queue {
                 fifo.increment_in_flight(message.group());
             }
         }
-        self.refresh_group_of(key);
+        self.refresh_message_group(key);
     }
 
     /// Returns the next FIFO message to deliver. It continues with the current group as long as
@@ -455,8 +455,8 @@ impl Queue {
                 *last = key;
                 return Some(key);
             }
-            let (first, group) = fifo.open_after(batch.after)?;
-            batch.after = first;
+            let (first_key, group) = fifo.open_after(batch.after)?;
+            batch.after = first_key;
             batch.current_group = batch
                 .visited
                 .insert(group.to_owned())
@@ -465,7 +465,7 @@ impl Queue {
     }
 
     /// Updates whether a message's group is open.
-    pub(super) fn refresh_group_of(&mut self, key: u64) {
+    pub(super) fn refresh_message_group(&mut self, key: u64) {
         if let (Some(fifo), Some(message)) = (&mut self.fifo, self.messages.get(&key)) {
             self.newly_visible += Self::refresh_group(fifo, message.group(), &self.messages);
         }

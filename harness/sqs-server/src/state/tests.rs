@@ -340,7 +340,7 @@ fn move_task_returns_dead_letters_as_new_messages() {
     state
         .start_move_task(Uuid::from_u128(7), &dead, None, None, at(40))
         .unwrap();
-    let task = state.move_tasks_of(&dead).unwrap()[0].clone();
+    let task = state.move_tasks_for(&dead).unwrap()[0].clone();
     assert_eq!((task.status, task.moved), (Status::Completed, 2));
     let back = receive(&mut state, "q", at(40));
     assert_eq!(bodies(&back), ["a", "b"]);
@@ -379,7 +379,7 @@ fn move_task_fails_without_source_queue() {
     state
         .start_move_task(Uuid::from_u128(7), &dead, None, None, at(0))
         .unwrap();
-    let task = state.move_tasks_of(&dead).unwrap()[0];
+    let task = state.move_tasks_for(&dead).unwrap()[0];
     assert_eq!(task.status, Status::Failed);
     assert_eq!(
         task.failure.as_deref(),

@@ -13,22 +13,22 @@ impl Batch for SqsRequest {
     fn entries(&self, manifest: &Manifest, dependency: &DependencyName) -> Option<Vec<BatchEntry>> {
         let entries = self.body.get("Entries")?.as_array()?.iter();
         let entries = entries.map(|entry| BatchEntry {
-            id: id_of(entry).to_owned(),
+            id: entry_id(entry).to_owned(),
             candidates: correlation::ids(manifest, dependency, entry),
         });
         Some(entries.collect())
     }
 
-    fn body_without(&self, rejected: &[RefusedEntry]) -> Bytes {
+    fn body_without(&self, refused: &[RefusedEntry]) -> Bytes {
         let mut body = self.body.clone();
         if let Some(entries) = body.get_mut("Entries").and_then(Value::as_array_mut) {
-            entries.retain(|entry| rejected.iter().all(|it| it.id != id_of(entry)));
+            entries.retain(|entry| refused.iter().all(|it| it.id != entry_id(entry)));
         }
         Bytes::from(body.to_string())
     }
 
-    fn all_failed(&self, rejected: &[RefusedEntry]) -> Reply {
-        let failed: Vec<Value> = rejected.iter().map(failure).collect();
+    fn all_failed(&self, refused: &[RefusedEntry]) -> Reply {
+        let failed: Vec<Value> = refused.iter().map(failure).collect();
         Reply::new(SqsReply {
             status: 200,
             error: None,
@@ -37,18 +37,18 @@ impl Batch for SqsRequest {
         })
     }
 
-    fn add_failures(&self, reply: &Reply, rejected: &[RefusedEntry]) -> Option<Reply> {
+    fn add_failures(&self, reply: &Reply, refused: &[RefusedEntry]) -> Option<Reply> {
         let mut reply = reply.get::<SqsReply>()?.clone();
         let mut failures = reply.body.get("Failed").cloned().unwrap_or(json!([]));
         if let Some(failures) = failures.as_array_mut() {
-            failures.extend(rejected.iter().map(failure));
+            failures.extend(refused.iter().map(failure));
         }
         reply.body["Failed"] = failures;
         Some(Reply::new(reply))
     }
 }
 
-fn id_of(entry: &Value) -> &str {
+fn entry_id(entry: &Value) -> &str {
     entry["Id"].as_str().unwrap_or_default()
 }
 

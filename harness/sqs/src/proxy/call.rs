@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use rehearsal_core::call::Payload;
 use rehearsal_core::redact::Redactor;
-use rehearsal_proxy::call::{Batch, ProtocolRequest, ProtocolResponse, Repeater};
+use rehearsal_proxy::call::{Batch, ProtocolRequest, ProtocolResponse, Replayer};
 use rehearsal_proxy::http::connection::REPLAY_PREFIX;
 use rehearsal_proxy::intercept::Reply;
 use rehearsal_proxy::protocol::INJECTED_ERROR_TEXT;
@@ -94,8 +94,8 @@ impl ProtocolRequest for SqsRequest {
             .collect()
     }
 
-    fn matches_filter(&self, only: &str) -> bool {
-        self.action == only || self.action.strip_suffix("Batch") == Some(only)
+    fn matches_filter(&self, filter: &str) -> bool {
+        self.action == filter || self.action.strip_suffix("Batch") == Some(filter)
     }
 
     /// Builds an error reply. A numeric `code` is an HTTP status, which is mapped to the matching
@@ -140,11 +140,11 @@ impl ProtocolRequest for SqsRequest {
         Some(super::mutation::with_visibility_timeout(self, seconds))
     }
 
-    fn repeater(&self) -> Option<Repeater> {
-        Some(Repeater::Proxy)
+    fn replayer(&self) -> Option<Replayer> {
+        Some(Replayer::Proxy)
     }
 
-    fn is_repetition(&self) -> bool {
+    fn is_replay(&self) -> bool {
         self.invocation_id()
             .is_some_and(|id| id.starts_with(REPLAY_PREFIX))
     }

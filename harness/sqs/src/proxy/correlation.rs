@@ -52,35 +52,35 @@ impl Correlate for SqsRequest {
         (!messages.is_empty()).then(|| subjects_from_ids(found))
     }
 
-    fn matches(&self, wire: CallContext<'_>, pattern: &Pattern) -> bool {
+    fn matches(&self, context: CallContext<'_>, pattern: &Pattern) -> bool {
         let Pattern::Action { action, queue } = pattern else {
             return false;
         };
         let same = self.action == *action || self.action.strip_suffix("Batch") == Some(action);
         same && queue.as_ref().is_none_or(|queue| {
-            let key = (wire.dependency.clone(), queue.clone());
-            wire.queues.get(&key) == self.queue.as_ref()
+            let key = (context.dependency.clone(), queue.clone());
+            context.queues.get(&key) == self.queue.as_ref()
         })
     }
 
-    fn stage_subjects(&self, wire: CallContext<'_>, stage: &Stage) -> Vec<Subject> {
-        subjects(wire, stage, self, None)
+    fn stage_subjects(&self, context: CallContext<'_>, stage: &Stage) -> Vec<Subject> {
+        subjects(context, stage, self, None)
     }
 
     fn stage_hit_after(
         &self,
-        wire: CallContext<'_>,
+        context: CallContext<'_>,
         stage: &Stage,
         pattern: &Pattern,
         reply: &Reply,
     ) -> Option<Vec<Subject>> {
-        if !self.matches(wire, pattern) {
+        if !self.matches(context, pattern) {
             return None;
         }
         let Some(reply) = reply.get::<SqsReply>() else {
-            return Some(subjects(wire, stage, self, None));
+            return Some(subjects(context, stage, self, None));
         };
-        let subjects = subjects(wire, stage, self, Some(&reply.body));
+        let subjects = subjects(context, stage, self, Some(&reply.body));
         // A global stage is hit once per call, regardless of the messages that the call received.
         Some(if stage.is_global() && pattern.is_receive() {
             vec![Subject::without_message(subjects)]
@@ -89,11 +89,11 @@ impl Correlate for SqsRequest {
         })
     }
 
-    fn normalize(&self, wire: CallContext<'_>) -> Signature {
+    fn normalize(&self, context: CallContext<'_>) -> Signature {
         let in_manifest = |actual: &String| {
-            let mut queues = wire.queues.iter();
+            let mut queues = context.queues.iter();
             let named = queues
-                .find(|((dependency, _), name)| dependency == wire.dependency && *name == actual);
+                .find(|((dependency, _), name)| dependency == context.dependency && *name == actual);
             named.map_or(actual, |((_, name), _)| name).clone()
         };
         Signature::Action {
@@ -158,7 +158,7 @@ fn confirmed_entries(body: &Value) -> Vec<&str> {
 }
 
 fn subjects(
-    wire: CallContext<'_>,
+    context: CallContext<'_>,
     stage: &Stage,
     request: &SqsRequest,
     reply: Option<&Value>,
@@ -176,7 +176,7 @@ fn subjects(
                 CaptureSource::Bind(_) | CaptureSource::Column(_) => None,
             })
             .collect();
-        let ids = ids(wire.manifest, wire.dependency, item);
+        let ids = ids(context.manifest, context.dependency, item);
         Subject {
             ids,
             captured,
@@ -224,8 +224,8 @@ fn ids_in_message(
             let attributes = message.get("MessageAttributes").and_then(Value::as_object);
             let attributes = attributes.into_iter().flatten();
             let texts = attributes.filter_map(|(_, value)| value.get("StringValue")?.as_str());
-            let all = lookup::message_body(message).into_iter().chain(texts);
-            all.map(|text| IdCandidate::text(text.as_bytes())).collect()
+            let texts_to_search = lookup::message_body(message).into_iter().chain(texts);
+            texts_to_search.map(|text| IdCandidate::text(text.as_bytes())).collect()
         }
         _ => Vec::new(),
     }

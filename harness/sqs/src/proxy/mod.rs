@@ -31,7 +31,7 @@ use serde_json::Value;
 
 pub use self::call::{Deletion, SqsReply, SqsRequest};
 pub use self::names::{QueueNames, Undeclared};
-use self::rewrite::{Audience, Origin, Rewriter, may_name_queues};
+use self::rewrite::{Recipient, Origin, Rewriter, may_name_queues};
 pub use self::signer::Signer;
 use rehearsal_core::redact::redactor;
 pub use rehearsal_manifest::protocol::sqs::{FIFO_QUEUE, FIFO_SUFFIX, Queue, SQS, SqsConfig};
@@ -47,11 +47,11 @@ use rehearsal_sqs_server::admin::DELETIONS;
 /// # Errors
 /// Fails if no port can be bound.
 pub async fn open(context: ProxyContext, names: Arc<QueueNames>) -> io::Result<Proxy> {
-    open_signing(context, names, None).await
+    open_with_signer(context, names, None).await
 }
 
 /// Works like [`open`], but signs requests if `signer` is set.
-pub async fn open_signing(
+pub async fn open_with_signer(
     context: ProxyContext,
     names: Arc<QueueNames>,
     signer: Option<Arc<Signer>>,
@@ -99,7 +99,7 @@ struct SqsDialect {
 impl SqsDialect {
     fn to_server(&self, action: &str, body: &mut Bytes) -> serde_json::Result<Value> {
         let rewriter = Rewriter {
-            audience: Audience::Server,
+            recipient: Recipient::Server,
             origin: &self.dependency,
             names: &self.names,
         };
@@ -108,7 +108,7 @@ impl SqsDialect {
 
     fn to_system(&self, action: &str, body: &Bytes) -> Option<Bytes> {
         let rewriter = Rewriter {
-            audience: Audience::System,
+            recipient: Recipient::System,
             origin: &self.proxy,
             names: &self.names,
         };
@@ -186,8 +186,8 @@ impl Dialect for SqsDialect {
         {
             message.body = body;
         }
-        let words = message.headers.tokens(DELETIONS);
-        let deletions = words.filter_map(parse_deletion).collect();
+        let tokens = message.headers.tokens(DELETIONS);
+        let deletions = tokens.filter_map(parse_deletion).collect();
         message.headers.remove(DELETIONS);
         Reply::new(SqsReply {
             status: message.status,
@@ -234,8 +234,8 @@ impl SqsDialect {
     }
 }
 
-fn parse_deletion(word: &[u8]) -> Option<Deletion> {
-    match word {
+fn parse_deletion(token: &[u8]) -> Option<Deletion> {
+    match token {
         b"deleted" => Some(Deletion::Deleted),
         b"kept" => Some(Deletion::Kept),
         b"gone" => Some(Deletion::Gone),

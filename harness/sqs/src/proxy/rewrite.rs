@@ -17,14 +17,14 @@ use super::names::QueueNames;
 
 /// The side that will read a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Audience {
+pub(super) enum Recipient {
     Server,
     System,
 }
 
 /// Rewrites bodies for one audience, using the origin and queue names that this audience knows.
 pub(super) struct Rewriter<'r> {
-    pub(super) audience: Audience,
+    pub(super) recipient: Recipient,
     pub(super) origin: &'r Origin,
     pub(super) names: &'r QueueNames,
 }
@@ -125,7 +125,7 @@ impl Rewriter<'_> {
     }
 
     fn is_list_request(&self, action: &str) -> bool {
-        action == "ListQueues" && self.audience == Audience::Server
+        action == "ListQueues" && self.recipient == Recipient::Server
     }
 
     /// Returns the rewritten body, or `None` if it is unchanged.
@@ -183,9 +183,9 @@ impl Rewriter<'_> {
     }
 
     fn name(&self, name: &str) -> Option<String> {
-        let new = match self.audience {
-            Audience::Server => self.names.server_name(name),
-            Audience::System => self.names.system_name(name)?,
+        let new = match self.recipient {
+            Recipient::Server => self.names.server_name(name),
+            Recipient::System => self.names.system_name(name)?,
         };
         (new != name).then_some(new)
     }
@@ -282,18 +282,18 @@ mod tests {
     use super::*;
 
     fn rewritten(
-        audience: Audience,
+        recipient: Recipient,
         names: &QueueNames,
         action: &str,
         body: &str,
     ) -> Option<String> {
         let rewriter = Rewriter {
-            audience,
+            recipient,
             origin: &Origin("http://127.0.0.1:9".to_owned()),
             names,
         };
         let bytes = rewriter.rewrite(action, &Bytes::copy_from_slice(body.as_bytes()))?;
-        if audience == Audience::System {
+        if recipient == Recipient::System {
             assert!(may_name_queues(&serde_json::from_str(body).unwrap()));
         }
         Some(String::from_utf8(bytes.to_vec()).unwrap())
@@ -301,7 +301,7 @@ mod tests {
 
     fn without_prefix(body: &str) -> Option<String> {
         rewritten(
-            Audience::Server,
+            Recipient::Server,
             &QueueNames::default(),
             "SendMessage",
             body,
@@ -348,16 +348,16 @@ mod tests {
         ] {
             let ours = body.replace("NAME", "jobs");
             let theirs = body.replace("NAME", "run-1-jobs");
-            assert_eq!(rewritten(Audience::Server, &names, action, &ours).unwrap(), theirs);
-            assert_eq!(rewritten(Audience::Server, &names, action, &theirs), None);
-            assert_eq!(rewritten(Audience::System, &names, action, &theirs).unwrap(), ours);
+            assert_eq!(rewritten(Recipient::Server, &names, action, &ours).unwrap(), theirs);
+            assert_eq!(rewritten(Recipient::Server, &names, action, &theirs), None);
+            assert_eq!(rewritten(Recipient::System, &names, action, &theirs).unwrap(), ours);
         }
     }
 
     #[test]
     fn list_queues_is_limited_to_prefix() {
         let names = QueueNames::with_prefix("run-1");
-        let rewrite_list = |body| rewritten(Audience::Server, &names, "ListQueues", body);
+        let rewrite_list = |body| rewritten(Recipient::Server, &names, "ListQueues", body);
         assert_eq!(
             rewrite_list("{}").unwrap(),
             r#"{"QueueNamePrefix":"run-1-"}"#
@@ -378,7 +378,7 @@ mod tests {
             )
         };
         let seen = rewritten(
-            Audience::System,
+            Recipient::System,
             &names,
             "ReceiveMessage",
             &message("run-1-jobs"),

@@ -22,7 +22,7 @@ use crate::proxy::{BrokerView, open_with_view};
 const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Returns a recorder that lets one request or reply through per permit.
-fn turnstile(permits: &Arc<Semaphore>) -> Arc<Recorder> {
+fn permit_recorder(permits: &Arc<Semaphore>) -> Arc<Recorder> {
     async fn pass<T>(permits: Arc<Semaphore>, decision: T) -> T {
         permits.acquire().await.unwrap().forget();
         decision
@@ -79,7 +79,7 @@ async fn fixture(permits: usize) -> Fixture {
         dependency: "broker".into(),
         upstream: listener.local_addr().unwrap(),
         listen_ip: Ipv4Addr::LOCALHOST.into(),
-        interceptor: turnstile(&permits),
+        interceptor: permit_recorder(&permits),
         gate: Arc::clone(&gate),
         tls: Tls::default(),
     };
@@ -115,8 +115,8 @@ fn barrier() -> (Bytes, Bytes) {
 #[tokio::test]
 async fn heartbeats_bypass_held_call_and_reply() {
     let mut it = fixture(0).await;
-    let commit = frame::method(1, id::TX_COMMIT, |none| none);
-    let committed = frame::method(1, (90, 21), |none| none);
+    let commit = frame::method(1, id::TX_COMMIT, |fields| fields);
+    let committed = frame::method(1, (90, 21), |fields| fields);
     it.client.send(&[&commit]).await;
     for _ in 0..2 {
         it.client.send(&[HEARTBEAT]).await;
@@ -165,7 +165,7 @@ async fn closed_gate_blocks_traffic() {
 async fn order_lock_blocks_deliveries_but_not_confirms() {
     let mut it = fixture(usize::from(u8::MAX)).await;
     let select = frame::method(1, id::CONFIRM_SELECT, |it| it.u8(0));
-    let selected = frame::method(1, (85, 11), |none| none);
+    let selected = frame::method(1, (85, 11), |fields| fields);
     let confirm = frame::method(1, id::ACK, |it| it.u64(1).u8(0));
     it.client.send(&[&select]).await;
     it.broker.expect_bytes(&[&select]).await;

@@ -57,7 +57,7 @@ pub(super) struct QueueTotals {
 /// All queue messages. Every update goes through `update`, which keeps the indexes consistent.
 #[derive(Default)]
 pub(super) struct MessageTable {
-    all: Vec<QueuedMessage>,
+    messages: Vec<QueuedMessage>,
     counts: IndexMap<String, QueueTotals>,
     /// Tuples of fingerprint, queue position in `counts`, state kind and message index.
     sorted: BTreeSet<(u64, usize, u8, usize)>,
@@ -69,7 +69,7 @@ impl Index<usize> for MessageTable {
     type Output = QueuedMessage;
 
     fn index(&self, index: usize) -> &QueuedMessage {
-        &self.all[index]
+        &self.messages[index]
     }
 }
 
@@ -89,10 +89,10 @@ fn replace_body(message: &AmqpMessage, body: Bytes) -> Arc<AmqpMessage> {
 
 impl MessageTable {
     pub(super) fn add(&mut self, queue: String, message: &Arc<AmqpMessage>) -> usize {
-        let index = self.all.len();
+        let index = self.messages.len();
         let body = hash(&String::from_utf8_lossy(&message.body));
         self.first_with_body.entry(body).or_insert(index);
-        self.all.push(QueuedMessage {
+        self.messages.push(QueuedMessage {
             queue,
             message: Arc::clone(message),
             state: MessageState::Fresh,
@@ -107,7 +107,7 @@ impl MessageTable {
     /// fingerprint.
     pub(super) fn update(&mut self, index: usize, apply: impl FnOnce(&mut QueuedMessage)) {
         self.update_indexes(index, false);
-        let queued = &mut self.all[index];
+        let queued = &mut self.messages[index];
         apply(queued);
         // Drop the body to save memory. `find_by_body` can restore it from its argument, but only
         // if the body is text.
@@ -122,7 +122,7 @@ impl MessageTable {
 
     /// Adds a message to the indexes, or removes it if `insert` is `false`.
     fn update_indexes(&mut self, index: usize, insert: bool) {
-        let queued = &self.all[index];
+        let queued = &self.messages[index];
         let entry = self.counts.entry(queued.queue.clone());
         let key = (
             queued.fingerprint,
@@ -170,7 +170,7 @@ impl MessageTable {
     }
 
     pub(super) fn find_by_body(&self, body: &str) -> Option<Arc<AmqpMessage>> {
-        let message = &self.all[*self.first_with_body.get(&hash(body))?].message;
+        let message = &self.messages[*self.first_with_body.get(&hash(body))?].message;
         Some(if message.body.is_empty() {
             replace_body(message, body.to_owned().into())
         } else {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rehearsal_core::ids::{DependencyName, MessageName, RoleName, StageName};
 use rehearsal_core::text::plural;
-use rehearsal_manifest::{Binding, Pattern};
+use rehearsal_manifest::{StageTrigger, Pattern};
 use rustc_hash::FxHashSet;
 
 use super::{format_entries, format_messages};
@@ -132,8 +132,8 @@ impl<'e> UndeliveredHits<'e> {
 /// applies to databases without selectors, where an unrelated value can be mistaken for a known ID.
 fn stages_without_delivery(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Finding> {
     let manifest = evidence.manifest;
-    let inferred = |stage: &StageName| match manifest.stages.get(stage).map(|it| &it.binding) {
-        Some(Binding::Call {
+    let dependency_without_selector = |stage: &StageName| match manifest.stages.get(stage).map(|it| &it.trigger) {
+        Some(StageTrigger::Call {
             dependency,
             pattern: Pattern::Statement(_) | Pattern::Transaction(_),
             ..
@@ -143,17 +143,17 @@ fn stages_without_delivery(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Findi
     if manifest
         .stages
         .keys()
-        .all(|stage| inferred(stage).is_none())
+        .all(|stage| dependency_without_selector(stage).is_none())
     {
         return Vec::new();
     }
     let delivered = ledger.messages_by_delivery();
     let mut received: BTreeMap<&RoleName, FxHashSet<&MessageName>> = BTreeMap::new();
     for delivery in ledger.deliveries().records() {
-        if let (Some(by), Some(messages)) =
+        if let (Some(receiver), Some(messages)) =
             (delivery.receiver.incarnation(), delivered.get(&delivery.at))
         {
-            received.entry(&by.role).or_default().extend(messages);
+            received.entry(&receiver.role).or_default().extend(messages);
         }
     }
     let created = evidence.entries.iter().filter_map(|it| match &it.event {
@@ -175,7 +175,7 @@ fn stages_without_delivery(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Findi
         let received_by_role = received.get(&incarnation.role);
         let is_undelivered = received_by_role.is_some_and(|all| !all.contains(message))
             && !created.contains(message);
-        if let (true, Some(dependency)) = (is_undelivered, inferred(stage)) {
+        if let (true, Some(dependency)) = (is_undelivered, dependency_without_selector(stage)) {
             let hits = found.entry((stage, &incarnation.role));
             let hits = hits.or_insert_with(|| UndeliveredHits::new(dependency));
             hits.seqs.push(entry.seq);

@@ -9,7 +9,7 @@ use rehearsal_core::text::plural;
 use rehearsal_manifest::protocol::CallPattern;
 use rehearsal_manifest::protocol::redis::KeyPattern;
 use rehearsal_manifest::similar_calls_hint;
-use rehearsal_manifest::{Binding, Pattern, Stage, Terminal};
+use rehearsal_manifest::{StageTrigger, Pattern, Stage, Terminal};
 use rustc_hash::FxHashSet;
 
 use super::{format_entries, format_messages};
@@ -145,24 +145,24 @@ fn undeclared_terminal_calls(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Fin
     let totals = evidence.manifest.totals.iter();
     let ambiguities = totals.filter_map(|(name, total)| {
         let added = &total.observed.as_ref()?.add;
-        let state = added
+        let terminal_stage = added
             .iter()
             .find(|stage| evidence.manifest.is_terminal(stage))?;
         let sources = snapshot.get(name.as_str())?;
-        let (seen, reports) = (
+        let (observed, reports) = (
             sources.get(&CountSource::Observed)?,
             sources.get(&CountSource::Reported)?,
         );
-        let seen: i64 = seen.values().map(|(value, _)| value).sum();
+        let observed: i64 = observed.values().map(|(value, _)| value).sum();
         let reported: i64 = reports.values().map(|(value, _)| value).sum();
-        let is_explained = usize::try_from(reported - seen) == Ok(unsettled.len());
-        (seen > 0 && reported > seen && is_explained).then(|| {
+        let is_explained = usize::try_from(reported - observed) == Ok(unsettled.len());
+        (observed > 0 && reported > observed && is_explained).then(|| {
             let text = format!(
-                "the system reports {reported} for `{name}`, but the harness observed {seen} and \
+                "the system reports {reported} for `{name}`, but the harness observed {observed} and \
                  never saw {} finish; if a call other than {} finishes messages, give it a \
                  stage and list that under `terminal`",
                 format_messages(&unsettled),
-                describe_stage(evidence, state)
+                describe_stage(evidence, terminal_stage)
             );
             Finding::new(
                 FindingKind::UndeclaredTerminalCall,
@@ -186,13 +186,13 @@ fn describe_stage(evidence: Evidence<'_>, name: &StageName) -> String {
             Event::Called {
                 caller, normalized, ..
             } => {
-                let by = caller.incarnation()?;
+                let process = caller.incarnation()?;
                 let normalized: &NormalizedCall = normalized.as_ref()?;
-                stage.roles.contains(&by.role).then_some(normalized)
+                stage.roles.contains(&process.role).then_some(normalized)
             }
             _ => None,
         });
-    let Binding::Call { pattern, .. } = &stage.binding else {
+    let StageTrigger::Call { pattern, .. } = &stage.trigger else {
         return format!("`{name}`");
     };
     let mut described = pattern.describe();
@@ -200,7 +200,7 @@ fn describe_stage(evidence: Evidence<'_>, name: &StageName) -> String {
         described.push_str(", if its `when` condition holds");
     }
     match similar_calls_hint(stage, calls_made) {
-        Some(seen) => format!("`{name}` ({described}; {seen})"),
+        Some(hint) => format!("`{name}` ({described}; {hint})"),
         None => format!("`{name}` ({described})"),
     }
 }
@@ -215,15 +215,15 @@ fn unmatched_terminal_stages(
     let unsettled = BTreeSet::from_iter(ledger.unsettled(None));
     let terminal = &evidence.manifest.terminal;
     // Check each subscriber separately: a hit for one says nothing about the patterns of another.
-    let is_unseen = |state: &&Terminal| {
+    let is_unreached = |state: &&Terminal| {
         let all = terminal.values();
-        let mut alike =
+        let mut same_subscriber =
             all.filter(|it| state.subscriber.is_none() || it.subscriber == state.subscriber);
-        !alike.any(|it| stages.reached.contains(&it.stage))
+        !same_subscriber.any(|it| stages.reached.contains(&it.stage))
     };
-    let unseen = terminal.values().filter(is_unseen);
-    let unseen: Vec<&StageName> = unseen.map(|state| &state.stage).collect();
-    if unsettled.is_empty() || unseen.is_empty() {
+    let unreached = terminal.values().filter(is_unreached);
+    let unreached: Vec<&StageName> = unreached.map(|state| &state.stage).collect();
+    if unsettled.is_empty() || unreached.is_empty() {
         return Vec::new();
     }
     let stage_call = |entry: &Entry| match entry.event {
@@ -255,7 +255,7 @@ fn unmatched_terminal_stages(
                 else {
                     continue;
                 };
-                for stage in similar_stages(evidence, &unseen, caller, dependency, actions) {
+                for stage in similar_stages(evidence, &unreached, caller, dependency, actions) {
                     found.entry(stage).or_default().push(seq);
                 }
             }
@@ -285,7 +285,7 @@ fn similar_stages<'e>(
     dependency: &DependencyName,
     actions: &[String],
 ) -> Vec<&'e StageName> {
-    let Some(by) = caller.incarnation() else {
+    let Some(process) = caller.incarnation() else {
         return Vec::new();
     };
     terminals
@@ -293,14 +293,14 @@ fn similar_stages<'e>(
         .copied()
         .filter(|name| {
             evidence.manifest.stages.get(*name).is_some_and(|stage| {
-                stage.roles.contains(&by.role)
-                    && match &stage.binding {
-                        Binding::Call {
+                stage.roles.contains(&process.role)
+                    && match &stage.trigger {
+                        StageTrigger::Call {
                             dependency: stage_dependency,
                             pattern,
                             ..
                         } => stage_dependency == dependency && is_similar(pattern, actions),
-                        Binding::Checkpoint(_) => false,
+                        StageTrigger::Checkpoint(_) => false,
                     }
             })
         })
@@ -314,7 +314,7 @@ const TYPO_SIMILARITY: f64 = 0.85;
 /// call must have the same method or action, or a statement whose first words differ only in
 /// spelling.
 fn is_similar(pattern: &Pattern, actions: &[String]) -> bool {
-    let wanted = match pattern {
+    let expected = match pattern {
         Pattern::Statement(text) | Pattern::Transaction(text) => text.to_lowercase(),
         Pattern::Action { action, .. } => return actions.contains(action),
         Pattern::Request { method, .. } => return actions.contains(method),
@@ -324,28 +324,28 @@ fn is_similar(pattern: &Pattern, actions: &[String]) -> bool {
             return actions.iter().any(|action| {
                 let (name, actual) = action.split_once(' ').unwrap_or((action, ""));
                 // If the key matches exactly, the pattern is right and the call had no effect.
-                let near = |key: &KeyPattern| {
+                let is_similar_key = |key: &KeyPattern| {
                     key.matches(actual).is_none()
                         && strsim::jaro_winkler(&key.to_string(), actual) >= TYPO_SIMILARITY
                 };
-                name == command && key.as_ref().is_some_and(near)
+                name == command && key.as_ref().is_some_and(is_similar_key)
             });
         }
     };
     let is_typo = |action: &String| {
         // If the spelling matches, the pattern is right and the call made no durable change.
-        if action.starts_with(&wanted) {
+        if action.starts_with(&expected) {
             return false;
         }
-        let mut words = wanted.split_whitespace().zip(action.split_whitespace());
-        words.all(|(wanted, actual)| strsim::jaro_winkler(wanted, actual) >= TYPO_SIMILARITY)
+        let mut words = expected.split_whitespace().zip(action.split_whitespace());
+        words.all(|(expected, actual)| strsim::jaro_winkler(expected, actual) >= TYPO_SIMILARITY)
     };
     actions.iter().any(is_typo)
 }
 
 /// Detects stages that were never reached although a call differs from their pattern by one
 /// misspelled word.
-pub(super) fn misspelled(evidence: Evidence<'_>) -> Vec<Finding> {
+pub(super) fn misspelled_stages(evidence: Evidence<'_>) -> Vec<Finding> {
     let mut reached: BTreeSet<&StageName> = BTreeSet::new();
     // The first call of each normalized form.
     let mut calls_made: BTreeMap<(&RoleName, &NormalizedCall), u64> = BTreeMap::new();
@@ -359,10 +359,10 @@ pub(super) fn misspelled(evidence: Evidence<'_>) -> Vec<Finding> {
                 normalized: Some(normalized),
                 ..
             } => {
-                if let Some(by) = caller.incarnation() {
+                if let Some(process) = caller.incarnation() {
                     let normalized: &NormalizedCall = normalized;
                     calls_made
-                        .entry((&by.role, normalized))
+                        .entry((&process.role, normalized))
                         .or_insert(entry.seq);
                 }
             }
@@ -376,11 +376,11 @@ pub(super) fn misspelled(evidence: Evidence<'_>) -> Vec<Finding> {
         .iter()
         .filter(|(name, _)| !reached.contains(name) && !manifest.is_terminal(name));
     let ambiguities = unreached.filter_map(|(name, stage)| {
-        let Binding::Call {
+        let StageTrigger::Call {
             dependency,
             side,
             pattern,
-        } = &stage.binding
+        } = &stage.trigger
         else {
             return None;
         };
@@ -396,11 +396,11 @@ pub(super) fn misspelled(evidence: Evidence<'_>) -> Vec<Finding> {
             .map(|(_, first)| *first)
             .collect();
         // If the similar call has its own stage, the difference is intentional.
-        let has_own_stage = |other: &Stage| match &other.binding {
-            Binding::Call {
+        let has_own_stage = |other: &Stage| match &other.trigger {
+            StageTrigger::Call {
                 side: at, pattern, ..
             } => at == side && other.when.is_empty() && pattern.to_step_syntax() == suggestion.to_string(),
-            Binding::Checkpoint(_) => false,
+            StageTrigger::Checkpoint(_) => false,
         };
         if manifest.stages.values().any(has_own_stage) {
             return None;

@@ -130,8 +130,8 @@ impl<'h> Fork<'h> {
             let together = sends.iter().filter(|it| it.call == own.call);
             let before = sends[..index].iter().rfind(|it| it.sender == own.sender);
             let after = sends[index + 1..].iter().find(|it| it.sender == own.sender);
-            let near = together.chain(before).chain(after);
-            let mut parallel = near.filter(|it| job.are_parallel(own, it));
+            let neighbors = together.chain(before).chain(after);
+            let mut parallel = neighbors.filter(|it| job.are_parallel(own, it));
             let other = parallel.find(|other| job.needs_terminal_state(own, deletion, other))?;
             Some([own, other])
         })?;
@@ -166,15 +166,15 @@ impl Job<'_> {
     /// Returns whether two sends are a fan-out. They must be in one call, or come from a process
     /// that did not receive the job in between.
     fn are_parallel(&self, one: &SendRecord<'_>, other: &SendRecord<'_>) -> bool {
-        let in_a_row = || {
+        let is_consecutive = || {
             let between = one.at.min(other.at)..one.at.max(other.at);
             let message_ids = self.account.sent.keys();
             let mut receives = message_ids.flat_map(|message_id| self.hops.receives(message_id));
-            one.sender.is_some_and(|by| by.incarnation().is_some())
+            one.sender.is_some_and(|process| process.incarnation().is_some())
                 && self.account.generation_at(one.at) == self.account.generation_at(other.at)
                 && !receives.any(|it| Some(&it.receiver) == one.sender && between.contains(&it.at))
         };
-        let is_for_work = |send: &SendRecord<'_>| {
+        let is_work_queue = |send: &SendRecord<'_>| {
             let manifest = self.evidence.manifest;
             let queue = manifest.find_queue(None, send.queue);
             queue.is_none_or(|(owner, queue)| {
@@ -183,9 +183,9 @@ impl Job<'_> {
             })
         };
         one.queue != other.queue
-            && (one.call == other.call || in_a_row())
-            && is_for_work(one)
-            && is_for_work(other)
+            && (one.call == other.call || is_consecutive())
+            && is_work_queue(one)
+            && is_work_queue(other)
     }
 
     /// Returns whether the deleted message `own` needs its own terminal state, given the parallel
@@ -206,7 +206,7 @@ impl Job<'_> {
                 .shared
                 .terminals
                 .iter()
-                .any(|(at, _)| *at < deletion.began);
+                .any(|(at, _)| *at < deletion.started_at);
             return is_subscribed
                 || self.receivers(other).next().is_some()
                 || !(has_finished || self.can_finish(own));
@@ -221,7 +221,7 @@ impl Job<'_> {
         }
         let is_by_other_receiver = |(at, _): &(u64, String)| {
             matches!(self.evidence.at(*at), Some(Event::Stage { incarnation, .. })
-                if *at > other.at && self.receivers(other).any(|by| *by == incarnation.role))
+                if *at > other.at && self.receivers(other).any(|process| *process == incarnation.role))
         };
         !continues
             && !self.can_finish(own)
@@ -242,7 +242,7 @@ impl Job<'_> {
             let later = self.hops.sends(self.message).iter();
             let later = later.filter(|it| it.call != send.call && it.at > send.at);
             let mut senders = later.filter_map(|it| it.sender?.incarnation());
-            stages.any(|stage| stage.roles.contains(role)) || senders.any(|by| by.role == *role)
+            stages.any(|stage| stage.roles.contains(role)) || senders.any(|process| process.role == *role)
         })
     }
 }

@@ -3,13 +3,13 @@
 use rehearsal_core::ids::{Caller, ConnectionId};
 use rehearsal_core::normalized::{NormalizedCall, Signature};
 
-use crate::check::story::{Story, packer};
+use crate::check::story::{HistoryBuilder, packer};
 use crate::check::{Finding, FindingKind, Verdict};
 use crate::history::{Attribution, CountSource, Event, Shared, Text};
 
 /// Builds a history in which M1 is received and attempted but reaches no terminal stage.
-fn received() -> Story {
-    Story::new()
+fn received() -> HistoryBuilder {
+    HistoryBuilder::new()
         .accepted("M1")
         .sent("M1", "copy")
         .delivered("M1", "copy")
@@ -17,14 +17,14 @@ fn received() -> Story {
         .wrote("M1")
 }
 
-fn ambiguities(story: &Story) -> Vec<Finding> {
-    story.check().ambiguities
+fn ambiguities(history: &HistoryBuilder) -> Vec<Finding> {
+    history.check().ambiguities
 }
 
 /// Asserts that the verdict is `error`, and returns the texts of the ambiguities of this kind.
 #[track_caller]
-fn assert_ambiguous(story: &Story, kind: FindingKind) -> String {
-    let result = story.check();
+fn assert_ambiguous(history: &HistoryBuilder, kind: FindingKind) -> String {
+    let result = history.check();
     assert_eq!(result.verdict, Verdict::Error, "{result:#?}");
     let ambiguities = result
         .ambiguities
@@ -35,12 +35,12 @@ fn assert_ambiguous(story: &Story, kind: FindingKind) -> String {
 }
 
 /// Appends a write for M1 that matches no stage.
-fn with_unstaged_write(story: Story, actions: &[&str]) -> Story {
-    let called = story.called(&packer(1), "");
+fn with_unstaged_write(history: HistoryBuilder, actions: &[&str]) -> HistoryBuilder {
+    let called = history.called(&packer(1), "");
     let call = called.last_call();
     let mut events = called.events().to_vec();
     events.pop();
-    Story::from_events(events)
+    HistoryBuilder::from_events(events)
         .with_last_call_id(call.0)
         .then(Event::Called {
             kind: None,
@@ -70,15 +70,15 @@ fn with_unstaged_write(story: Story, actions: &[&str]) -> Story {
 
 #[test]
 fn unattributed_terminal_hit_is_ambiguous() {
-    let story = received()
+    let history = received()
         .reached_unattributed("shipped")
         .deleted("M1", "copy")
         .idle();
-    insta::assert_snapshot!(assert_ambiguous(&story, FindingKind::TerminalStageWithoutMessage), @"terminal stage `shipped` was reached 1 time for an unknown message (history: 10), and M1 \
+    insta::assert_snapshot!(assert_ambiguous(&history, FindingKind::TerminalStageWithoutMessage), @"terminal stage `shipped` was reached 1 time for an unknown message (history: 10), and M1 \
      never finished; what `messages.correlate.database` names held no known id there: name the \
      place in that call that does, or have the call carry the id");
     // If every message has finished, an extra unattributed hit is harmless.
-    let all = Story::new()
+    let all = HistoryBuilder::new()
         .shipped("M1")
         .reached_unattributed("shipped")
         .idle();
@@ -87,19 +87,19 @@ fn unattributed_terminal_hit_is_ambiguous() {
 
 #[test]
 fn unambiguous_loss_fails() {
-    let story = received().deleted("M1", "copy").idle();
-    assert_eq!(story.check().verdict, Verdict::Failed);
-    assert!(ambiguities(&story).is_empty());
+    let history = received().deleted("M1", "copy").idle();
+    assert_eq!(history.check().verdict, Verdict::Failed);
+    assert!(ambiguities(&history).is_empty());
 }
 
 #[test]
 fn reported_total_without_stage_hits_is_ambiguous() {
-    let story = received()
+    let history = received()
         .deleted("M1", "copy")
         .idle()
         .counted("shipments", None, CountSource::Observed, 0)
         .counted("shipments", None, CountSource::Reported, 1);
-    insta::assert_snapshot!(assert_ambiguous(&story, FindingKind::TotalNotObserved), @"the system reports 1 for `shipments`, but none of its stages was reached: `shipped` (a \
+    insta::assert_snapshot!(assert_ambiguous(&history, FindingKind::TotalNotObserved), @"the system reports 1 for `shipments`, but none of its stages was reached: `shipped` (a \
      transaction with `insert into shipments`); check the call patterns in the manifest");
     let none = received()
         .deleted("M1", "copy")
@@ -108,7 +108,7 @@ fn reported_total_without_stage_hits_is_ambiguous() {
         .counted("shipments", None, CountSource::Reported, 0);
     assert_eq!(none.check().verdict, Verdict::Failed);
     // Once the stage was observed, its pattern is right and a mismatch is a violation.
-    let seen = Story::new()
+    let seen = HistoryBuilder::new()
         .shipped("M1")
         .idle()
         .counted("shipments", None, CountSource::Observed, 1)
@@ -138,11 +138,11 @@ fn unreached_terminal_stage_with_similar_write_is_ambiguous() {
 
 #[test]
 fn unused_job_ids_are_ambiguous() {
-    let story = Story::new()
+    let history = HistoryBuilder::new()
         .accepted("M1")
         .called(&packer(1), "ReceiveMessage orders");
-    let call = story.last_call();
-    let unattributed = story.clone().then(Event::Sent {
+    let call = history.last_call();
+    let unattributed = history.clone().then(Event::Sent {
         call,
         queue: "orders".into(),
         message_id: "copy".into(),
@@ -151,13 +151,13 @@ fn unused_job_ids_are_ambiguous() {
     });
     insta::assert_snapshot!(assert_ambiguous(&unattributed.idle(), FindingKind::JobIdNotObserved), @r#"the job IDs that clients received (M1 is "job-of-M1") never appear in the system's calls, and some queue messages match no job (history: 6); check that `messages.submit.job` selects the right ID"#);
     // If the system does nothing at all, the message is lost.
-    assert_eq!(story.idle().check().verdict, Verdict::Failed);
+    assert_eq!(history.idle().check().verdict, Verdict::Failed);
 }
 
 #[test]
 fn write_without_job_is_ambiguous() {
     let with_write = |job: Option<&str>| {
-        Story::new().shipped("M1").idle().then(Event::Performed {
+        HistoryBuilder::new().shipped("M1").idle().then(Event::Performed {
             route: None,
             dependency: "carrier".into(),
             request: "POST /parcels".into(),
@@ -178,17 +178,17 @@ fn write_without_job_is_ambiguous() {
 
 #[test]
 fn observed_violation_overrides_ambiguity() {
-    let story = received()
+    let history = received()
         .wrote("M1")
         .reached_unattributed("shipped")
         .deleted("M1", "copy")
         .idle();
-    assert_eq!(story.check().verdict, Verdict::Failed);
+    assert_eq!(history.check().verdict, Verdict::Failed);
 }
 
 /// Builds a history in which the packer receives M1 but reaches a stage for M2.
-fn stage_for_other_message() -> Story {
-    Story::new()
+fn stage_for_other_message() -> HistoryBuilder {
+    HistoryBuilder::new()
         .accepted("M2")
         .accepted("M1")
         .sent("M1", "copy")
@@ -200,7 +200,7 @@ fn stage_for_other_message() -> Story {
 fn stage_without_delivery_is_ambiguous_without_selector() {
     use crate::check::story::MANIFEST;
     use crate::check::{Evidence, check_history};
-    let count_findings = |story: &Story, has_selector: bool| {
+    let count_findings = |history: &HistoryBuilder, has_selector: bool| {
         let mut manifest = MANIFEST.clone();
         if !has_selector {
             manifest
@@ -210,7 +210,7 @@ fn stage_without_delivery_is_ambiguous_without_selector() {
         }
         let result = check_history(Evidence {
             manifest: &manifest,
-            entries: &story.entries(),
+            entries: &history.entries(),
         });
         let ambiguities = result.ambiguities.iter();
         ambiguities
@@ -229,8 +229,8 @@ fn stage_without_delivery_is_ambiguous_without_selector() {
 }
 
 /// Builds a history in which the packer runs `statement` and then finishes its message.
-fn shipped_after(statement: &str) -> Story {
-    let called = Story::new().called(&packer(1), "");
+fn shipped_after(statement: &str) -> HistoryBuilder {
+    let called = HistoryBuilder::new().called(&packer(1), "");
     let mut events = called.events().to_vec();
     if let Some(Event::Called {
         normalized,
@@ -244,8 +244,8 @@ fn shipped_after(statement: &str) -> Story {
             signature: Signature::Statements(statement.to_owned()),
         }));
     }
-    let story = Story::from_events(events).with_last_call_id(called.last_call().0);
-    let received = story.accepted("M1").sent("M1", "copy");
+    let history = HistoryBuilder::from_events(events).with_last_call_id(called.last_call().0);
+    let received = history.accepted("M1").sent("M1", "copy");
     let received = received.delivered("M1", "copy").wrote("M1");
     received
         .reached("shipped", "M1")
@@ -269,7 +269,7 @@ fn detects_misspelled_stage() {
 #[test]
 fn detects_undeclared_terminal_call() {
     let reporting = |reported| {
-        let second = Story::new().shipped("M2").accepted("M1").sent("M1", "copy");
+        let second = HistoryBuilder::new().shipped("M2").accepted("M1").sent("M1", "copy");
         let gone = second.delivered("M1", "copy").deleted("M1", "copy").idle();
         let seen = gone.counted("shipments", None, CountSource::Observed, 1);
         seen.counted("shipments", None, CountSource::Reported, reported)

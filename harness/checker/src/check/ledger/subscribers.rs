@@ -61,8 +61,8 @@ impl Subscribers {
         dependency: Option<&DependencyName>,
         queue: &Text,
     ) -> Option<usize> {
-        let known = self.queues.entry((dependency.cloned(), queue.clone()));
-        *known.or_insert_with(|| {
+        let cached = self.queues.entry((dependency.cloned(), queue.clone()));
+        *cached.or_insert_with(|| {
             let (dependency, queue) = manifest.find_queue(dependency, queue)?;
             let named = (dependency.clone(), queue.clone());
             let mut all = manifest.subscribers.iter();
@@ -78,11 +78,11 @@ impl Subscribers {
                 queue,
                 message_id,
                 ..
-            } => match calls.began(*call).and_then(|at| evidence.at(at)) {
+            } => match calls.started_at(*call).and_then(|at| evidence.at(at)) {
                 Some(Event::Called {
                     caller, dependency, ..
                 }) => {
-                    let sender = caller.incarnation().map(|by| (by.clone(), *call));
+                    let sender = caller.incarnation().map(|process| (process.clone(), *call));
                     (message_id, queue, Some(dependency), sender)
                 }
                 _ => (message_id, queue, None, None),
@@ -180,7 +180,7 @@ struct Held<'a> {
 
 struct Splitter<'a> {
     evidence: Evidence<'a>,
-    known: &'a Subscribers,
+    subscribers: &'a Subscribers,
     job: &'a Account,
     split: Split,
     owners: FxHashMap<&'a Text, SubscriberIndex>,
@@ -190,14 +190,14 @@ struct Splitter<'a> {
 /// Splits the account of one job. Returns `None` if the job reached no subscriber.
 fn split_account(
     evidence: Evidence<'_>,
-    known: &Subscribers,
+    subscribers: &Subscribers,
     deliveries: &Deliveries,
     message: &MessageName,
     job: &Account,
 ) -> Option<Split> {
     let sent = job.sent.pairs().map(|(id, at)| (*at, Step::Sent(id)));
     let deleted = job.deletions.iter().map(|it| (it.at, Step::Deleted(it)));
-    let stage_hits = known.stage_hits.get(message).into_iter().flatten();
+    let stage_hits = subscribers.stage_hits.get(message).into_iter().flatten();
     let stage_hits = stage_hits.filter_map(|at| Some((*at, Step::Stage(evidence.at(*at)?))));
     let delivered = job.delivered.iter();
     let delivered = delivered.filter_map(|at| Some((*at, Step::Delivered(deliveries.at(*at)?))));
@@ -211,7 +211,7 @@ fn split_account(
     steps.sort_by_key(|(at, _)| *at);
     let mut splitter = Splitter {
         evidence,
-        known,
+        subscribers,
         job,
         split: Split {
             shared: empty_account(job),
@@ -259,7 +259,7 @@ impl<'a> Splitter<'a> {
     }
 
     fn on_sent(&mut self, at: u64, id: &'a Text) {
-        let origin = self.known.origins.get(id);
+        let origin = self.subscribers.origins.get(id);
         let owner = origin.and_then(|origin| {
             origin.subscriber.or_else(|| {
                 let (sender, call) = origin.sender.as_ref()?;
@@ -275,8 +275,8 @@ impl<'a> Splitter<'a> {
         let owner = self.owners.get(id).copied().flatten();
         self.account(owner)
             .record(Some(id), QueueEvent::Delivered(delivery.at));
-        if let Some(by) = delivery.receiver.incarnation() {
-            let held_messages = self.received_by.entry(by).or_default();
+        if let Some(process) = delivery.receiver.incarnation() {
+            let held_messages = self.received_by.entry(process).or_default();
             held_messages.retain(|held| held.message_id != id);
             held_messages.push(Held {
                 message_id: id,
@@ -292,9 +292,9 @@ impl<'a> Splitter<'a> {
         self.account(owner)
             .record(id, QueueEvent::Deleted(deletion.clone()));
         let held_messages = deletion
-            .by
+            .deleter
             .as_ref()
-            .and_then(|by| self.received_by.get_mut(by));
+            .and_then(|process| self.received_by.get_mut(process));
         let mut held_messages = held_messages.into_iter().flatten();
         if let Some(held) = held_messages.find(|held| Some(held.message_id) == id) {
             held.deleted_by = Some(deletion.call);
@@ -342,8 +342,8 @@ impl<'a> Splitter<'a> {
     ///
     /// It prefers messages that this call deletes, then in-flight ones, then unfinished ones, and
     /// then any.
-    fn subscriber_of_call(&mut self, at: u64, by: &Incarnation, call: CallId) -> SubscriberIndex {
-        let held_messages = self.received_by.get(by)?;
+    fn subscriber_of_call(&mut self, at: u64, process: &Incarnation, call: CallId) -> SubscriberIndex {
+        let held_messages = self.received_by.get(process)?;
         let is_open = |held: &Held<'_>| {
             let mut parts = self.split.parts.iter();
             parts.any(|(subscriber, account)| {
@@ -377,9 +377,9 @@ impl<'a> Splitter<'a> {
             self.split.is_fanned_out |= has_part_in(account, job.current_generation());
             // A replay for one subscriber does not start a new generation for the others.
             let all = job.generations.iter().enumerate();
-            let own =
+            let own_generations =
                 all.filter(|(generation, _)| *generation == 0 || has_part_in(account, *generation));
-            account.generations = own.map(|(_, start)| *start).collect();
+            account.generations = own_generations.map(|(_, start)| *start).collect();
         }
         if !self.may_skip_subscribers() {
             let all = self.evidence.manifest.subscribers.iter().enumerate();

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::check::check_history;
-use crate::check::story::{MANIFEST, Story, job, packer};
+use crate::check::story::{MANIFEST, HistoryBuilder, job, packer};
 
 fn evidence(entries: &[Entry]) -> Evidence<'_> {
     Evidence {
@@ -39,8 +39,8 @@ fn build_incrementally(entries: &[Entry]) -> Ledger {
 
 /// Rewrites a history so that no message is attributed until the clients get their job IDs at the
 /// end.
-fn with_late_attribution(story: &Story) -> Story {
-    let events = story.events().iter().cloned();
+fn with_late_attribution(history: &HistoryBuilder) -> HistoryBuilder {
+    let events = history.events().iter().cloned();
     let mut accepted = Vec::new();
     let mut events: Vec<Event> = events
         .filter_map(|mut event| {
@@ -62,7 +62,7 @@ fn with_late_attribution(story: &Story) -> Story {
         })
         .collect();
     events.extend(accepted);
-    Story::from_events(events)
+    HistoryBuilder::from_events(events)
 }
 
 fn account<'l>(ledger: &'l Ledger, message: &str) -> &'l Account {
@@ -71,12 +71,12 @@ fn account<'l>(ledger: &'l Ledger, message: &str) -> &'l Account {
 
 #[test]
 fn late_attribution_keeps_event_order() {
-    let story = Story::new()
+    let history = HistoryBuilder::new()
         .shipped("M1")
         .delivered("M1", "copy-of-M1")
         .shipped("M2");
-    let known = build_incrementally(&story.entries());
-    let late = build_incrementally(&with_late_attribution(&story).entries());
+    let known = build_incrementally(&history.entries());
+    let late = build_incrementally(&with_late_attribution(&history).entries());
     for message in ["M1", "M2"] {
         let (known, late) = (account(&known, message), account(&late, message));
         assert_eq!(known.delivered.len(), late.delivered.len());
@@ -97,9 +97,9 @@ fn late_attribution_keeps_event_order() {
 
 #[test]
 fn write_for_unknown_job_stays_unattributed() {
-    let story = with_late_attribution(&Story::new().shipped("M1"));
-    let events = story.events();
-    let truncated = Story::from_events(events[..events.len() - 1].to_vec());
+    let history = with_late_attribution(&HistoryBuilder::new().shipped("M1"));
+    let events = history.events();
+    let truncated = HistoryBuilder::from_events(events[..events.len() - 1].to_vec());
     let ledger = build_incrementally(&truncated.entries());
     let jobs: Vec<_> = ledger
         .unattributed_writes
@@ -111,18 +111,18 @@ fn write_for_unknown_job_stays_unattributed() {
 
 #[test]
 fn conflicting_id_resolves_to_last_message() {
-    let twice = |story: Story| {
-        story.then(Event::Accepted {
+    let twice = |history: HistoryBuilder| {
+        history.then(Event::Accepted {
             message: "M2".into(),
             job: job("M1").into(),
         })
     };
-    let story = with_late_attribution(&Story::new().shipped("M1").accepted("M2"));
-    let ledger = build_incrementally(&twice(story.clone()).entries());
+    let history = with_late_attribution(&HistoryBuilder::new().shipped("M1").accepted("M2"));
+    let ledger = build_incrementally(&twice(history.clone()).entries());
     assert_eq!(account(&ledger, "M2").writes.len(), 1);
     assert!(account(&ledger, "M1").writes.is_empty());
     // Later entries are still attributed correctly.
-    let later = twice(story).sent("M3", "another").idle();
+    let later = twice(history).sent("M3", "another").idle();
     assert_eq!(
         account(&build_incrementally(&later.entries()), "M3")
             .sent
@@ -133,23 +133,23 @@ fn conflicting_id_resolves_to_last_message() {
 
 /// Builds a history in which every message exhausts its two attempts and has a matching record.
 fn exhausted_history(messages: usize) -> Vec<Entry> {
-    let mut story = Story::new();
+    let mut history = HistoryBuilder::new();
     for number in 0..messages {
         let (message, message_id) = (format!("M{number}"), format!("copy-{number}"));
-        story = story.accepted(&message).sent(&message, &message_id);
+        history = history.accepted(&message).sent(&message, &message_id);
         for _ in 0..2 {
-            story = story
+            history = history
                 .delivered(&message, &message_id)
                 .reached("tried", &message);
         }
-        story = story
+        history = history
             .delivered(&message, &message_id)
             .reached_with("put-aside", &message, "label", "worn out")
             .deleted(&message, &message_id);
     }
-    story = story.idle();
+    history = history.idle();
     for number in 0..messages {
-        story = story.then(Event::Exhausted {
+        history = history.then(Event::Exhausted {
             message: MessageName::new(format!("M{number}")),
             limit: 2,
             counted: Some(2),
@@ -157,7 +157,7 @@ fn exhausted_history(messages: usize) -> Vec<Entry> {
             last_stage: Some("weighing".to_owned()),
         });
     }
-    story.entries()
+    history.entries()
 }
 
 #[test]
@@ -188,8 +188,8 @@ fn catch_up_reads_each_entry_once() {
 }
 
 /// Builds a history in which M1 is received twice, and returns it with the first receipt.
-fn received_twice() -> (Story, String) {
-    let first = Story::new()
+fn received_twice() -> (HistoryBuilder, String) {
+    let first = HistoryBuilder::new()
         .accepted("M1")
         .sent("M1", "copy")
         .delivered("M1", "copy");
@@ -197,13 +197,13 @@ fn received_twice() -> (Story, String) {
     (first.delivered("M1", "copy"), receipt)
 }
 
-fn delete(story: Story, receipt: &str) -> Story {
-    delete_with_outcome(story, receipt, None)
+fn delete(history: HistoryBuilder, receipt: &str) -> HistoryBuilder {
+    delete_with_outcome(history, receipt, None)
 }
 
 /// Appends a delete with this receipt. `kept` says whether the queue kept the message.
-fn delete_with_outcome(story: Story, receipt: &str, kept: Option<bool>) -> Story {
-    let with_call = story.called(&crate::check::story::packer(1), "DeleteMessage orders");
+fn delete_with_outcome(history: HistoryBuilder, receipt: &str, kept: Option<bool>) -> HistoryBuilder {
+    let with_call = history.called(&crate::check::story::packer(1), "DeleteMessage orders");
     let call = with_call.last_call();
     with_call.then(Event::Deleted {
         call,
@@ -218,7 +218,7 @@ fn delete_with_outcome(story: Story, receipt: &str, kept: Option<bool>) -> Story
 #[test]
 fn kept_flag_decides_deletion() {
     // The receipt is current, but the message has moved to the dead-letter queue.
-    let received = Story::new()
+    let received = HistoryBuilder::new()
         .accepted("M1")
         .sent("M1", "copy")
         .delivered("M1", "copy");
@@ -227,38 +227,38 @@ fn kept_flag_decides_deletion() {
     assert_eq!(kept.remaining_queue_messages(), (1, 1));
     assert!(account(&kept, "M1").deletions.is_empty());
     // The receipt is stale, but the queue deleted the message anyway.
-    let (story, stale) = received_twice();
-    let deleted = build_incrementally(&delete_with_outcome(story, &stale, Some(false)).entries());
+    let (history, stale) = received_twice();
+    let deleted = build_incrementally(&delete_with_outcome(history, &stale, Some(false)).entries());
     assert_eq!(deleted.remaining_queue_messages(), (0, 0));
     assert_eq!(account(&deleted, "M1").deletions.len(), 1);
 }
 
 #[test]
 fn delete_with_stale_receipt_is_uncertain() {
-    let (story, stale) = received_twice();
-    let ledger = build_incrementally(&delete(story.clone(), &stale).entries());
+    let (history, stale) = received_twice();
+    let ledger = build_incrementally(&delete(history.clone(), &stale).entries());
     assert_eq!(ledger.remaining_queue_messages(), (0, 1));
     assert!(account(&ledger, "M1").deletions.is_empty());
-    let current = format!("copy-{}", story.last_call().0);
-    let ledger = build_incrementally(&delete(story, &current).entries());
+    let current = format!("copy-{}", history.last_call().0);
+    let ledger = build_incrementally(&delete(history, &current).entries());
     assert_eq!(ledger.remaining_queue_messages(), (0, 0));
     assert_eq!(account(&ledger, "M1").deletions.len(), 1);
 }
 
 #[test]
 fn redelivery_undoes_deletion() {
-    let (story, _) = received_twice();
-    let current = format!("copy-{}", story.last_call().0);
-    let story = delete(story, &current).delivered_from("orders-dead", "M1", "copy");
-    let ledger = build_incrementally(&story.entries());
+    let (history, _) = received_twice();
+    let current = format!("copy-{}", history.last_call().0);
+    let history = delete(history, &current).delivered_from("orders-dead", "M1", "copy");
+    let ledger = build_incrementally(&history.entries());
     assert_eq!(ledger.remaining_queue_messages(), (1, 1));
     assert_eq!(account(&ledger, "M1").undeleted().len(), 1);
 }
 
 /// Builds a history in which one queue message carries M1 and M2, and is sent before M2's client
 /// has its job ID.
-fn multi_job_message() -> Story {
-    let sending = Story::new()
+fn multi_job_message() -> HistoryBuilder {
+    let sending = HistoryBuilder::new()
         .accepted("M1")
         .called(&packer(1), "SendMessage orders");
     let sent = Event::Sent {
@@ -268,14 +268,14 @@ fn multi_job_message() -> Story {
         message: Some("M1".into()),
         ids: vec!["job-of-M1".to_owned(), "job-of-M2".to_owned()],
     };
-    let story = sending.then(sent).accepted("M2");
-    story.delivered("M1", "both")
+    let history = sending.then(sent).accepted("M2");
+    history.delivered("M1", "both")
 }
 
 #[test]
 fn multi_job_message_counts_for_each_job() {
-    let ship = |story: Story, message| {
-        let tried = story.reached("tried", message);
+    let ship = |history: HistoryBuilder, message| {
+        let tried = history.reached("tried", message);
         tried.wrote(message).reached("shipped", message)
     };
     assert!(multi_job_message().idle().violated_rules().is_empty());
@@ -295,7 +295,7 @@ fn multi_job_message_can_arrive_before_send_reply() {
         .iter()
         .position(|it| matches!(it, Event::Sent { .. }));
     let sent = events.remove(sent.unwrap());
-    let entries = Story::from_events(events).then(sent).entries();
+    let entries = HistoryBuilder::from_events(events).then(sent).entries();
     for account in Ledger::new(evidence(&entries)).accounts.values() {
         assert_eq!((account.sent.len(), account.delivered.len()), (1, 1));
     }

@@ -74,8 +74,8 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 }
 
 fn is_deleted_by(account: &Account, role: &RoleName) -> bool {
-    let mut by = account.deletions.iter().filter_map(|it| it.by.as_ref());
-    by.any(|by| by.role == *role)
+    let mut deleters = account.deletions.iter().filter_map(|it| it.deleter.as_ref());
+    deleters.any(|deleters| deleters.role == *role)
 }
 
 fn message_name(message: Option<&rehearsal_core::ids::MessageName>) -> String {
@@ -85,10 +85,10 @@ fn message_name(message: Option<&rehearsal_core::ids::MessageName>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::Story;
+    use crate::check::story::HistoryBuilder;
 
-    fn observing_story() -> Story {
-        Story::new().shipped("M1").idle().then(Event::Observing)
+    fn observing_story() -> HistoryBuilder {
+        HistoryBuilder::new().shipped("M1").idle().then(Event::Observing)
     }
 
     #[test]
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn ignores_activity_before_observation_period() {
-        let before = Story::new().shipped("M1").idle().reached("weighing", "M1");
+        let before = HistoryBuilder::new().shipped("M1").idle().reached("weighing", "M1");
         assert!(!before.violated_rules().contains(&Rule::ActivityAfterIdle));
     }
 }

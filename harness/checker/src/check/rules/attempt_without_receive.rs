@@ -19,11 +19,11 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         .flat_map(|stage| &stage.roles)
         .collect();
     let is_by_worker = |at: &u64| {
-        let by = ledger
+        let receiver = ledger
             .deliveries()
             .at(*at)
             .and_then(|it| it.receiver.incarnation());
-        by.is_some_and(|by| roles.contains(&by.role))
+        receiver.is_some_and(|receiver| roles.contains(&receiver.role))
     };
     // Sorting by account index groups the starts of each message.
     let mut starts: Vec<(Option<usize>, &MessageName, u64)> = Vec::new();
@@ -69,10 +69,10 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::Story;
+    use crate::check::story::HistoryBuilder;
 
-    fn received() -> Story {
-        Story::new()
+    fn received() -> HistoryBuilder {
+        HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .delivered("M1", "copy")
@@ -81,50 +81,50 @@ mod tests {
 
     #[test]
     fn accepts_one_attempt_per_receive() {
-        let story = received().delivered("M1", "copy").reached("tried", "M1");
-        assert!(story.violated_rules().is_empty());
+        let history = received().delivered("M1", "copy").reached("tried", "M1");
+        assert!(history.violated_rules().is_empty());
     }
 
     #[test]
     fn rejects_two_attempts_for_one_receive() {
-        let story = received().reached("tried", "M1");
-        assert_eq!(story.violated_rules(), [Rule::AttemptWithoutReceive]);
+        let history = received().reached("tried", "M1");
+        assert_eq!(history.violated_rules(), [Rule::AttemptWithoutReceive]);
         // Each message is reported only once.
         assert_eq!(
-            story.reached("tried", "M1").violated_rules(),
+            history.reached("tried", "M1").violated_rules(),
             [Rule::AttemptWithoutReceive]
         );
     }
 
     #[test]
     fn rejects_attempt_before_receive() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .reached("tried", "M1")
             .delivered("M1", "copy");
-        assert_eq!(story.violated_rules(), [Rule::AttemptWithoutReceive]);
+        assert_eq!(history.violated_rules(), [Rule::AttemptWithoutReceive]);
     }
 
     #[test]
     fn ignores_receives_of_other_messages() {
-        let story = received().sent("M2", "other").delivered("M2", "other");
+        let history = received().sent("M2", "other").delivered("M2", "other");
         assert_eq!(
-            story.reached("tried", "M1").violated_rules(),
+            history.reached("tried", "M1").violated_rules(),
             [Rule::AttemptWithoutReceive]
         );
     }
 
     #[test]
     fn counts_receive_attributed_late() {
-        let mut story = received();
-        let mut events = story.events().to_vec();
+        let mut history = received();
+        let mut events = history.events().to_vec();
         for event in &mut events {
             if let Event::Delivered { message, .. } = event {
                 *message = None;
             }
         }
-        story = Story::from_events(events);
-        assert!(story.violated_rules().is_empty());
+        history = HistoryBuilder::from_events(events);
+        assert!(history.violated_rules().is_empty());
     }
 }

@@ -85,12 +85,12 @@ fn live_consumers(evidence: Evidence<'_>) -> BTreeSet<&Incarnation> {
 mod tests {
     use super::super::test_support::{consumption_manifest, ended_in, with_poll};
     use super::*;
-    use crate::check::story::{Story, packer};
+    use crate::check::story::{HistoryBuilder, packer};
     use crate::history::ExitCause;
 
-    fn violation_count(story: &Story) -> usize {
+    fn violation_count(history: &HistoryBuilder) -> usize {
         let manifest = consumption_manifest();
-        let entries = story.entries();
+        let entries = history.entries();
         let evidence = Evidence {
             manifest: &manifest,
             entries: &entries,
@@ -100,36 +100,36 @@ mod tests {
 
     #[test]
     fn accepts_configured_concurrency() {
-        let story = ended_in(with_poll(Story::new(), &packer(1), 5), "open", 5);
-        assert_eq!(violation_count(&story), 0);
+        let history = ended_in(with_poll(HistoryBuilder::new(), &packer(1), 5), "open", 5);
+        assert_eq!(violation_count(&history), 0);
     }
 
     #[test]
     fn counts_in_flight_messages() {
-        let mut story = Story::new();
+        let mut history = HistoryBuilder::new();
         for message_id in ["a", "b", "c", "d"] {
-            story = story.delivered("M1", message_id);
+            history = history.delivered("M1", message_id);
         }
-        let story = ended_in(with_poll(story, &packer(1), 1), "open", 5);
-        assert_eq!(violation_count(&story), 0);
+        let history = ended_in(with_poll(history, &packer(1), 1), "open", 5);
+        assert_eq!(violation_count(&history), 0);
     }
 
     #[test]
     fn rejects_low_concurrency_only_in_normal_mode() {
-        let story = with_poll(Story::new(), &packer(1), 1);
-        assert_eq!(violation_count(&ended_in(story.clone(), "open", 5)), 1);
-        assert_eq!(violation_count(&ended_in(story, "narrow", 5)), 0);
+        let history = with_poll(HistoryBuilder::new(), &packer(1), 1);
+        assert_eq!(violation_count(&ended_in(history.clone(), "open", 5)), 1);
+        assert_eq!(violation_count(&ended_in(history, "narrow", 5)), 0);
     }
 
     #[test]
     fn rejects_excess_concurrency() {
-        let story = ended_in(with_poll(Story::new(), &packer(1), 6), "open", 5);
-        assert_eq!(violation_count(&story), 1);
+        let history = ended_in(with_poll(HistoryBuilder::new(), &packer(1), 6), "open", 5);
+        assert_eq!(violation_count(&history), 1);
     }
 
     #[test]
     fn ignores_exited_consumers() {
-        let story = with_poll(Story::new(), &packer(1), 1).exited(ExitCause::Requested, &[]);
-        assert_eq!(violation_count(&ended_in(story, "open", 5)), 0);
+        let history = with_poll(HistoryBuilder::new(), &packer(1), 1).exited(ExitCause::Requested, &[]);
+        assert_eq!(violation_count(&ended_in(history, "open", 5)), 0);
     }
 }

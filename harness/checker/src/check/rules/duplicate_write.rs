@@ -135,11 +135,11 @@ fn routes(evidence: Evidence<'_>) -> FxHashMap<u64, &str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, Story};
+    use crate::check::story::{MANIFEST, HistoryBuilder};
 
     #[test]
     fn requires_write_on_each_route() {
-        let mut entries = Story::new().shipped("M1").idle().entries();
+        let mut entries = HistoryBuilder::new().shipped("M1").idle().entries();
         for entry in &mut entries {
             if let Event::Performed { route, .. } = &mut entry.event {
                 *route = Some("POST /parcels".into());

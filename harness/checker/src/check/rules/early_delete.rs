@@ -72,7 +72,7 @@ pub(super) fn check<'l>(evidence: Evidence<'_>, ledger: &'l Ledger) -> Vec<Viola
             violations.push(Violation {
                 rule: Rule::EarlyDelete,
                 text: format!("{view} was deleted from the queue before {before}"),
-                evidence: vec![deletion.began, deletion.at],
+                evidence: vec![deletion.started_at, deletion.at],
             });
         }
     }
@@ -93,35 +93,35 @@ fn has_finished(account: &Account, deletion: &Deletion) -> bool {
     let terminals = account.terminals.iter().map(|(seq, _)| *seq);
     terminals
         .chain(account.parked_at)
-        .any(|seq| seq < deletion.began && account.generation_at(seq) >= generation)
+        .any(|seq| seq < deletion.started_at && account.generation_at(seq) >= generation)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{Story, packer};
+    use crate::check::story::{HistoryBuilder, packer};
 
     /// Builds a history in which M1 has just been received from `orders`.
-    fn received() -> Story {
-        Story::new()
+    fn received() -> HistoryBuilder {
+        HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "first")
             .delivered("M1", "first")
     }
 
-    fn violation_texts(story: &Story) -> Vec<String> {
-        let result = story.check();
+    fn violation_texts(history: &HistoryBuilder) -> Vec<String> {
+        let result = history.check();
         let violations = result.violations.into_iter();
         let matching = violations.filter(|violation| violation.rule == Rule::EarlyDelete);
         matching.map(|violation| violation.text).collect()
     }
 
-    fn assert_no_violation(story: &Story) {
-        assert_eq!(violation_texts(story), Vec::<String>::new());
+    fn assert_no_violation(history: &HistoryBuilder) {
+        assert_eq!(violation_texts(history), Vec::<String>::new());
     }
 
-    fn finished(story: Story, message_id: &str) -> Story {
-        story
+    fn finished(history: HistoryBuilder, message_id: &str) -> HistoryBuilder {
+        history
             .reached("tried", "M1")
             .wrote("M1")
             .reached("shipped", "M1")
@@ -130,28 +130,28 @@ mod tests {
 
     #[test]
     fn accepts_send_before_delete() {
-        let story = received()
+        let history = received()
             .sent_by(&packer(1), "second", "M1", "onward")
             .deleted("M1", "first")
             .delivered_from("second", "M1", "onward");
-        assert_no_violation(&finished(story.clone(), "onward"));
+        assert_no_violation(&finished(history.clone(), "onward"));
         // The job is still in the second queue.
-        assert!(story.idle().violated_rules().is_empty());
+        assert!(history.idle().violated_rules().is_empty());
     }
 
     #[test]
     fn accepts_delete_only_after_parking() {
         let mut manifest = crate::check::story::MANIFEST.clone();
         manifest.parked = vec!["weighing".into()];
-        let violation_count = |story: Story| {
-            let entries = story.entries();
+        let violation_count = |history: HistoryBuilder| {
+            let entries = history.entries();
             let evidence = Evidence {
                 manifest: &manifest,
                 entries: &entries,
             };
             check(evidence, &Ledger::new(evidence)).len()
         };
-        let park = |story: Story| story.reached("weighing", "M1");
+        let park = |history: HistoryBuilder| history.reached("weighing", "M1");
         assert_eq!(
             violation_count(park(park(received()).deleted("M1", "first"))),
             0
@@ -161,10 +161,10 @@ mod tests {
 
     #[test]
     fn accepts_finish_and_delete_in_one_transaction() {
-        let story = received().called(&packer(1), "EXEC orders");
-        let call = story.last_call();
-        let story = story.deleted_by(call, "M1", "first");
-        assert_eq!(violation_texts(&story).len(), 1);
+        let history = received().called(&packer(1), "EXEC orders");
+        let call = history.last_call();
+        let history = history.deleted_by(call, "M1", "first");
+        assert_eq!(violation_texts(&history).len(), 1);
         let ended = crate::history::Event::Stage {
             stage: "shipped".into(),
             incarnation: packer(1),
@@ -173,16 +173,16 @@ mod tests {
             captured: std::collections::BTreeMap::new().into(),
             repeats: false,
         };
-        assert_no_violation(&story.then(ended));
+        assert_no_violation(&history.then(ended));
     }
 
     #[test]
     fn rejects_delete_before_send_even_without_loss() {
-        let story = received()
+        let history = received()
             .deleted("M1", "first")
             .sent_by(&packer(1), "second", "M1", "onward")
             .delivered_from("second", "M1", "onward");
-        let texts = violation_texts(&finished(story, "onward"));
+        let texts = violation_texts(&finished(history, "onward"));
         insta::assert_snapshot!(texts.join("\n"), @"M1 was deleted from the queue before it was forwarded; send the new message before you \
          delete the old one");
     }
@@ -193,38 +193,38 @@ mod tests {
             .deleted("M1", "first")
             .sent_by(&packer(1), "second", "M1", "onward")
             .delivered_from("second", "M1", "onward");
-        let story = finished(survivor, "onward")
+        let history = finished(survivor, "onward")
             .accepted("M2")
             .sent("M2", "other")
             .delivered("M2", "other")
             .deleted("M2", "other")
             .idle();
-        insta::assert_snapshot!(violation_texts(&story).join("\n"), @"M2 was deleted from the queue before it reached a terminal state; commit the result \
+        insta::assert_snapshot!(violation_texts(&history).join("\n"), @"M2 was deleted from the queue before it reached a terminal state; commit the result \
          before you delete the message");
     }
 
     #[test]
     fn accepts_repeated_retries_by_resending() {
-        let mut story = received();
+        let mut history = received();
         for (message_id, next) in [("first", "again"), ("again", "once-more")] {
-            story = story
+            history = history
                 .sent_by(&packer(1), "orders", "M1", next)
                 .deleted("M1", message_id)
                 .delivered("M1", next);
         }
-        assert_no_violation(&finished(story, "once-more"));
+        assert_no_violation(&finished(history, "once-more"));
     }
 
     #[test]
     fn last_message_of_chain_needs_terminal_state() {
-        let story = received()
+        let history = received()
             .sent_by(&packer(1), "orders", "M1", "again")
             .deleted("M1", "first")
             .delivered("M1", "again")
             .deleted("M1", "again")
             .idle();
-        assert_eq!(violation_texts(&story).len(), 1);
-        assert!(story.violated_rules().contains(&Rule::MessageLost));
+        assert_eq!(violation_texts(&history).len(), 1);
+        assert!(history.violated_rules().contains(&Rule::MessageLost));
     }
 
     #[test]
@@ -234,30 +234,30 @@ mod tests {
             instance: 1,
             start: 1,
         };
-        let story = received()
+        let history = received()
             .sent_by(&publisher, "orders", "M1", "twin")
             .deleted("M1", "first");
-        assert_eq!(violation_texts(&story).len(), 1);
+        assert_eq!(violation_texts(&history).len(), 1);
     }
 
     #[test]
     fn send_before_receive_is_not_forwarding() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "first")
             .sent_by(&packer(1), "second", "M1", "early")
             .delivered("M1", "first")
             .deleted("M1", "first");
-        assert_eq!(violation_texts(&story).len(), 1);
+        assert_eq!(violation_texts(&history).len(), 1);
     }
 
     #[test]
     fn accepts_manual_redrive() {
-        let story = received()
+        let history = received()
             .delivered_from("orders-dead", "M1", "first")
             .sent("M1", "redriven")
             .deleted("M1", "first")
             .delivered("M1", "redriven");
-        assert_no_violation(&finished(story, "redriven"));
+        assert_no_violation(&finished(history, "redriven"));
     }
 }

@@ -16,10 +16,10 @@ const MAX_NAMED: usize = 5;
 
 pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let snapshot = last_snapshot(evidence);
-    let dead = snapshot
+    let dead_letters = snapshot
         .get(DEAD_LETTERS)
         .and_then(|values| values.get(&CountSource::Reported));
-    let Some((dead, counted)) = dead.and_then(|values| values.get("")).copied() else {
+    let Some((dead_letters, counted_at)) = dead_letters.and_then(|values| values.get("")).copied() else {
         return Vec::new();
     };
     let is_finished = |view: &SubscriberAccount<'_>| {
@@ -42,7 +42,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
     let finished_count: usize = finished.iter().map(|it| it.account.undeleted().len()).sum();
     let finished_count = i64::try_from(finished_count).unwrap_or(i64::MAX);
     let (_, remaining) = ledger.remaining_queue_messages();
-    let certain = (dead - (remaining - finished_count)).min(finished_count);
+    let certain = (dead_letters - (remaining - finished_count)).min(finished_count);
     if certain <= 0 {
         return Vec::new();
     }
@@ -72,7 +72,7 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
         evidence: terminals
             .map(|(at, _)| *at)
             .take(MAX_NAMED)
-            .chain([counted])
+            .chain([counted_at])
             .collect(),
     }]
 }
@@ -80,10 +80,10 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, Story};
+    use crate::check::story::{MANIFEST, HistoryBuilder};
 
-    fn violation_texts(story: &Story) -> Vec<String> {
-        let entries = story.entries();
+    fn violation_texts(history: &HistoryBuilder) -> Vec<String> {
+        let entries = history.entries();
         let evidence = Evidence {
             manifest: &MANIFEST,
             entries: &entries,
@@ -92,8 +92,8 @@ mod tests {
         found.map(|violation| violation.text).collect()
     }
 
-    fn finished_but_not_deleted(message: &str) -> Story {
-        Story::new()
+    fn finished_but_not_deleted(message: &str) -> HistoryBuilder {
+        HistoryBuilder::new()
             .accepted(message)
             .sent(message, "copy")
             .delivered(message, "copy")
@@ -104,46 +104,46 @@ mod tests {
 
     #[test]
     fn names_finished_job_in_dead_letter_queue() {
-        let story = finished_but_not_deleted("M1").idle();
-        let dead = story
+        let history = finished_but_not_deleted("M1").idle();
+        let dead_letters = history
             .clone()
             .counted(DEAD_LETTERS, None, CountSource::Reported, 1);
-        insta::assert_snapshot!(violation_texts(&dead).join("\n"), @"M1 finished but ended up in a dead-letter queue; delete messages once their job is done");
+        insta::assert_snapshot!(violation_texts(&dead_letters).join("\n"), @"M1 finished but ended up in a dead-letter queue; delete messages once their job is done");
         // The message is still in its source queue, which this rule does not cover.
         assert!(
-            violation_texts(&story.counted(DEAD_LETTERS, None, CountSource::Reported, 0))
+            violation_texts(&history.counted(DEAD_LETTERS, None, CountSource::Reported, 0))
                 .is_empty()
         );
     }
 
     #[test]
     fn ignores_dead_letters_of_possibly_unfinished_jobs() {
-        let story = finished_but_not_deleted("M1")
+        let history = finished_but_not_deleted("M1")
             .accepted("M2")
             .sent("M2", "other")
             .delivered("M2", "other")
             .idle();
         assert!(
             violation_texts(
-                &story
+                &history
                     .clone()
                     .counted(DEAD_LETTERS, None, CountSource::Reported, 1)
             )
             .is_empty()
         );
-        let both = violation_texts(&story.counted(DEAD_LETTERS, None, CountSource::Reported, 2));
+        let both = violation_texts(&history.counted(DEAD_LETTERS, None, CountSource::Reported, 2));
         insta::assert_snapshot!(both.join("\n"), @"M1 finished but ended up in a dead-letter queue; delete messages once their job is done");
     }
 
     #[test]
     fn is_warning_by_default() {
-        let story = finished_but_not_deleted("M1").idle().counted(
+        let history = finished_but_not_deleted("M1").idle().counted(
             DEAD_LETTERS,
             None,
             CountSource::Reported,
             1,
         );
-        let result = story.check();
+        let result = history.check();
         assert!(
             !result
                 .violations

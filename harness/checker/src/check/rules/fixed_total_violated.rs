@@ -45,17 +45,17 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::Story;
+    use crate::check::story::HistoryBuilder;
 
     const FIXED: &str = "shipped without customer";
 
     #[test]
     fn accepts_expected_value() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .idle()
             .counted(FIXED, None, CountSource::Reported, 0);
-        assert!(story.violated_rules().is_empty());
-        let free = Story::new()
+        assert!(history.violated_rules().is_empty());
+        let free = HistoryBuilder::new()
             .idle()
             .counted("tries", None, CountSource::Observed, 0);
         assert!(free.violated_rules().is_empty());
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn rejects_other_value_even_if_corrected_later() {
-        let wrong = Story::new()
+        let wrong = HistoryBuilder::new()
             .idle()
             .counted(FIXED, None, CountSource::Reported, 2);
         assert_eq!(wrong.violated_rules(), [Rule::FixedTotalViolated]);
@@ -74,11 +74,11 @@ mod tests {
 
     #[test]
     fn reports_each_label_once() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .idle()
             .counted(FIXED, Some("north"), CountSource::Reported, 1)
             .counted(FIXED, Some("north"), CountSource::Reported, 1)
             .counted(FIXED, Some("south"), CountSource::Reported, 0);
-        assert_eq!(story.violated_rules(), [Rule::FixedTotalViolated]);
+        assert_eq!(history.violated_rules(), [Rule::FixedTotalViolated]);
     }
 }

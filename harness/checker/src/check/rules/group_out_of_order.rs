@@ -154,16 +154,16 @@ fn stage_calls(evidence: Evidence<'_>) -> BTreeMap<u64, CallId> {
 #[cfg(test)]
 mod tests {
     use super::Rule;
-    use crate::check::story::{Story, packer};
+    use crate::check::story::{HistoryBuilder, packer};
     use crate::history::Event;
     use rehearsal_core::ids::{CallId, Caller};
 
     /// Builds a history in which M1 and then M2 are sent to the given groups of a FIFO queue.
-    fn sequenced(groups: [&str; 2]) -> Story {
-        let mut story = Story::new().accepted("M1").accepted("M2");
+    fn sequenced(groups: [&str; 2]) -> HistoryBuilder {
+        let mut history = HistoryBuilder::new().accepted("M1").accepted("M2");
         for (number, (message, group)) in ["M1", "M2"].into_iter().zip(groups).enumerate() {
             let id = format!("copy-of-{message}");
-            story = story.sent(message, &id).then(Event::Sequenced {
+            history = history.sent(message, &id).then(Event::Sequenced {
                 call: CallId(90),
                 queue: "orders.fifo".into(),
                 message_id: id,
@@ -171,12 +171,12 @@ mod tests {
                 sequence: format!("1884949646046769{number}"),
             });
         }
-        story
+        history
     }
 
-    fn received(story: Story, call: u64, messages: &[&str]) -> Story {
-        messages.iter().fold(story, |story, message| {
-            story.then(Event::Delivered {
+    fn received(history: HistoryBuilder, call: u64, messages: &[&str]) -> HistoryBuilder {
+        messages.iter().fold(history, |history, message| {
+            history.then(Event::Delivered {
                 via: (rehearsal_core::ids::ConnectionId(1), "queue".into()),
                 call: CallId(call),
                 caller: Caller::Process(packer(1)),
@@ -190,15 +190,15 @@ mod tests {
         })
     }
 
-    fn shipped(story: Story, message: &str) -> Story {
-        story
+    fn shipped(history: HistoryBuilder, message: &str) -> HistoryBuilder {
+        history
             .reached("tried", message)
             .wrote(message)
             .reached("shipped", message)
     }
 
-    fn is_violated(story: &Story) -> bool {
-        story.violated_rules().contains(&Rule::GroupOutOfOrder)
+    fn is_violated(history: &HistoryBuilder) -> bool {
+        history.violated_rules().contains(&Rule::GroupOutOfOrder)
     }
 
     #[test]
@@ -229,13 +229,13 @@ mod tests {
     #[test]
     fn accepts_finishing_in_one_call() {
         let both = received(sequenced(["g", "g"]), 91, &["M1", "M2"]);
-        let mut story = both
+        let mut history = both
             .reached("tried", "M1")
             .reached("tried", "M2")
             .wrote("M1")
             .wrote("M2");
         for message in ["M2", "M1"] {
-            story = story.then(Event::Stage {
+            history = history.then(Event::Stage {
                 stage: "shipped".into(),
                 incarnation: packer(1),
                 call: CallId(95),
@@ -244,6 +244,6 @@ mod tests {
                 repeats: false,
             });
         }
-        assert!(!is_violated(&story));
+        assert!(!is_violated(&history));
     }
 }

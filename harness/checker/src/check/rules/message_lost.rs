@@ -45,12 +45,12 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
                 // Also cite the sends to the other subscribers and the deletion of the original
                 // message.
                 let mut views = ledger.subscriber_accounts_of(view.message);
-                let before = views
+                let original_deletions = views
                     .next()
                     .into_iter()
                     .flat_map(|it| &it.account.deletions);
                 cited.extend(views.flat_map(|it| it.account.sent.values()));
-                cited.extend(before.map(|deletion| deletion.at));
+                cited.extend(original_deletions.map(|deletion| deletion.at));
             }
             violations.push(Violation {
                 rule: Rule::MessageLost,
@@ -119,8 +119,8 @@ impl<'e> Cutoffs<'e> {
     fn is_final_for(&self, account: &Account) -> bool {
         let last = account.deletions.iter().map(|deletion| deletion.at).max();
         let all_exited = account.deletions.iter().all(|deletion| {
-            let by = deletion.by.as_ref();
-            by.and_then(|by| self.exits.get(by))
+            let deleter = deletion.deleter.as_ref();
+            deleter.and_then(|deleter| self.exits.get(deleter))
                 .is_some_and(|exited| *exited > deletion.at)
         });
         all_exited || last.is_none_or(|last| last < self.idle)
@@ -174,13 +174,13 @@ fn vanished(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, Story};
+    use crate::check::story::{MANIFEST, HistoryBuilder};
 
     /// Returns the violation texts for a manifest in which the `weighing` stage parks a job.
-    fn violation_texts(story: &Story) -> Vec<String> {
+    fn violation_texts(history: &HistoryBuilder) -> Vec<String> {
         let mut manifest = MANIFEST.clone();
         manifest.parked = vec!["weighing".into()];
-        let entries = story.entries();
+        let entries = history.entries();
         let evidence = Evidence {
             manifest: &manifest,
             entries: &entries,
@@ -194,9 +194,9 @@ mod tests {
 
     #[test]
     fn accepts_parked_message() {
-        let story = Story::new().accepted("M1").reached("weighing", "M1").idle();
-        assert!(violation_texts(&story).is_empty());
-        let sent = Story::new()
+        let history = HistoryBuilder::new().accepted("M1").reached("weighing", "M1").idle();
+        assert!(violation_texts(&history).is_empty());
+        let sent = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .delivered("M1", "copy")
@@ -208,23 +208,23 @@ mod tests {
 
     #[test]
     fn parking_applies_only_to_its_message() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .accepted("M2")
             .reached("weighing", "M2")
             .idle();
-        insta::assert_snapshot!(violation_texts(&story).join("\n"), @"M1 was accepted but never sent to a queue");
+        insta::assert_snapshot!(violation_texts(&history).join("\n"), @"M1 was accepted but never sent to a queue");
     }
 
     #[test]
     fn parking_applies_only_to_its_generation() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .reached("weighing", "M1")
             .reached("tried-again", "M1")
             .idle();
-        insta::assert_snapshot!(violation_texts(&story).join("\n"), @"M1 was accepted but never sent to a queue");
-        let again = Story::new()
+        insta::assert_snapshot!(violation_texts(&history).join("\n"), @"M1 was accepted but never sent to a queue");
+        let again = HistoryBuilder::new()
             .accepted("M1")
             .reached("weighing", "M1")
             .reached("tried-again", "M1")
@@ -235,18 +235,18 @@ mod tests {
 
     #[test]
     fn rejects_unsent_message_without_parking_stage() {
-        let story = Story::new().accepted("M1").reached("weighing", "M1").idle();
-        assert_eq!(story.violated_rules(), [Rule::MessageLost]);
+        let history = HistoryBuilder::new().accepted("M1").reached("weighing", "M1").idle();
+        assert_eq!(history.violated_rules(), [Rule::MessageLost]);
     }
 
     #[test]
     fn early_delete_is_lost_only_after_idle_or_crash() {
-        let early = Story::new()
+        let early = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .delivered("M1", "copy")
             .deleted("M1", "copy");
-        let lost = |story: &Story| story.violated_rules().contains(&Rule::MessageLost);
+        let lost = |history: &HistoryBuilder| history.violated_rules().contains(&Rule::MessageLost);
         assert!(!lost(&early));
         assert!(lost(&early.clone().idle()));
         let exited = early.clone().exited(ExitCause::Requested, &[]);
@@ -262,17 +262,17 @@ mod tests {
 
     #[test]
     fn names_expired_message() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .shipped("M2")
             .idle()
             .counted(QUEUE_MESSAGES, None, CountSource::Observed, 1);
-        let kept = story
+        let kept = history
             .clone()
             .counted(QUEUE_MESSAGES, None, CountSource::Reported, 1);
         assert!(kept.violated_rules().is_empty());
-        let expired = story.counted(QUEUE_MESSAGES, None, CountSource::Reported, 0);
+        let expired = history.counted(QUEUE_MESSAGES, None, CountSource::Reported, 0);
         assert_eq!(expired.violated_rules(), [Rule::MessageLost]);
         insta::assert_snapshot!(expired.check().violations[0].text, @"M1 disappeared from the queue without being deleted and never finished; it may have \
          expired or been purged");

@@ -50,7 +50,7 @@ enum Basis {
 }
 
 /// The conditions under which a rule is checked.
-enum Checked {
+enum CheckMode {
     /// The rule is always checked, and a violation fails the scenario.
     Always(Check),
     /// The rule has the severity that the manifest's `findings` section sets.
@@ -137,9 +137,9 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger, level: Level) -> Ve
     Rule::ALL
         .iter()
         .filter_map(|rule| match rule.checked() {
-            Checked::Always(check) => (level == Level::Fail).then_some(check),
-            Checked::Configured(level_of, check) => (level == level_of(findings)).then_some(check),
-            Checked::Elsewhere => None,
+            CheckMode::Always(check) => (level == Level::Fail).then_some(check),
+            CheckMode::Configured(level_of, check) => (level == level_of(findings)).then_some(check),
+            CheckMode::Elsewhere => None,
         })
         .flat_map(|check| check(evidence, ledger))
         .collect()

@@ -32,11 +32,11 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, Story};
+    use crate::check::story::{MANIFEST, HistoryBuilder};
     use crate::history::CountSource;
 
-    fn violation_count(story: &Story) -> usize {
-        let entries = story.entries();
+    fn violation_count(history: &HistoryBuilder) -> usize {
+        let entries = history.entries();
         let evidence = Evidence {
             manifest: &MANIFEST,
             entries: &entries,
@@ -46,17 +46,17 @@ mod tests {
 
     #[test]
     fn rejects_orphaned_attempt() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .idle()
             .counted(ORPHANED_ATTEMPTS, None, CountSource::Reported, 1);
-        assert_eq!(violation_count(&story), 1);
+        assert_eq!(violation_count(&history), 1);
     }
 
     #[test]
     fn uses_last_count() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .counted(ORPHANED_ATTEMPTS, None, CountSource::Reported, 1)
             .counted(ORPHANED_ATTEMPTS, None, CountSource::Reported, 0);
-        assert_eq!(violation_count(&story), 0);
+        assert_eq!(violation_count(&history), 0);
     }
 }

@@ -62,11 +62,11 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
 mod tests {
     use super::super::test_support::{consumption_manifest, with_poll};
     use super::*;
-    use crate::check::story::{Story, packer};
+    use crate::check::story::{HistoryBuilder, packer};
 
-    fn violation_count(story: &Story) -> usize {
+    fn violation_count(history: &HistoryBuilder) -> usize {
         let manifest = consumption_manifest();
-        let entries = story.entries();
+        let entries = history.entries();
         let evidence = Evidence {
             manifest: &manifest,
             entries: &entries,
@@ -76,36 +76,36 @@ mod tests {
 
     #[test]
     fn allows_one_racing_poll() {
-        let story = with_poll(Story::new().reached("tried", "M1"), &packer(1), 1);
-        assert_eq!(violation_count(&story), 0);
+        let history = with_poll(HistoryBuilder::new().reached("tried", "M1"), &packer(1), 1);
+        assert_eq!(violation_count(&history), 0);
     }
 
     #[test]
     fn rejects_continued_polling() {
-        let story = with_poll(Story::new().reached("tried", "M1"), &packer(1), 1);
-        let story = with_poll(story, &packer(1), 1);
-        assert_eq!(violation_count(&story), 1);
+        let history = with_poll(HistoryBuilder::new().reached("tried", "M1"), &packer(1), 1);
+        let history = with_poll(history, &packer(1), 1);
+        assert_eq!(violation_count(&history), 1);
     }
 
     #[test]
     fn rejects_poll_by_process_started_during_stop() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .reached("put-aside", "M1")
             .then(Event::Started {
                 incarnation: packer(2),
                 pid: 2,
             });
-        assert_eq!(violation_count(&with_poll(story, &packer(2), 1)), 1);
+        assert_eq!(violation_count(&with_poll(history, &packer(2), 1)), 1);
     }
 
     #[test]
     fn accepts_polls_outside_pause() {
-        let mut story = with_poll(Story::new(), &packer(1), 1);
-        story = with_poll(story, &packer(1), 1).reached("tried", "M1");
-        story = story.reached("tried-again", "M1");
+        let mut history = with_poll(HistoryBuilder::new(), &packer(1), 1);
+        history = with_poll(history, &packer(1), 1).reached("tried", "M1");
+        history = history.reached("tried-again", "M1");
         for _ in 0..5 {
-            story = with_poll(story, &packer(1), 1);
+            history = with_poll(history, &packer(1), 1);
         }
-        assert_eq!(violation_count(&story), 0);
+        assert_eq!(violation_count(&history), 0);
     }
 }

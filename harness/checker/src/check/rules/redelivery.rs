@@ -108,12 +108,12 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 }
 
 impl<'e> Tracker<'e> {
-    fn apply(&mut self, entry: &'e Entry, all: &'e Deliveries) {
+    fn apply(&mut self, entry: &'e Entry, all_deliveries: &'e Deliveries) {
         self.disturbance.apply(entry);
         match &entry.event {
             Event::Called { .. } => self.on_call(entry),
             Event::Delivered { deliverable, .. } => {
-                if let Some(delivery) = all.at(entry.seq) {
+                if let Some(delivery) = all_deliveries.at(entry.seq) {
                     self.on_delivery(entry, delivery, *deliverable);
                 }
             }
@@ -129,9 +129,9 @@ impl<'e> Tracker<'e> {
             }
             Event::VisibilityChanged { call, receipt, .. } => {
                 // If another process releases the message, its owner may still be working on it.
-                let by = self.callers.get(call).map(|(_, by)| *by);
+                let process = self.callers.get(call).map(|(_, process)| *process);
                 let owner = self.table.get(receipt).map(|delivery| &delivery.owner);
-                if by.is_some() && by != owner {
+                if process.is_some() && process != owner {
                     return;
                 }
             }
@@ -143,7 +143,7 @@ impl<'e> Tracker<'e> {
     fn on_call(&mut self, entry: &'e Entry) {
         let Event::Called {
             call,
-            caller: Caller::Process(by),
+            caller: Caller::Process(process),
             messages,
             receipts,
             actions,
@@ -152,7 +152,7 @@ impl<'e> Tracker<'e> {
         else {
             return;
         };
-        self.callers.insert(*call, (entry.seq, by));
+        self.callers.insert(*call, (entry.seq, process));
         for receipt in receipts {
             // The owner used the old receipt, so it had not abandoned the message.
             if let Some(late) = self.redelivered.remove(receipt.as_str())
@@ -162,7 +162,7 @@ impl<'e> Tracker<'e> {
             }
         }
         if actions.iter().any(|action| action == "ReceiveMessage") {
-            self.last_polls.insert(by, entry.seq);
+            self.last_polls.insert(process, entry.seq);
         }
         let sets_timeout = actions
             .iter()
@@ -170,18 +170,18 @@ impl<'e> Tracker<'e> {
         for receipt in receipts {
             let id = self.table.get(receipt).map(|it| it.message_id.as_str());
             let hold = id.and_then(|id| self.holds.get_mut(id));
-            if let Some(hold) = hold.filter(|hold| hold.owner == by) {
+            if let Some(hold) = hold.filter(|hold| hold.owner == process) {
                 hold.mark_used(entry.seq, sets_timeout);
             }
         }
         for message in messages {
-            self.record_use(message, by, entry.seq, sets_timeout);
+            self.record_use(message, process, entry.seq, sets_timeout);
         }
     }
 
     /// Records that a process used a message. This counts for each of its queue messages that the
     /// process holds.
-    fn record_use(&mut self, message: &MessageName, by: &Incarnation, at: u64, sets_timeout: bool) {
+    fn record_use(&mut self, message: &MessageName, process: &Incarnation, at: u64, sets_timeout: bool) {
         for id in self
             .ids_by_message
             .get(message.as_str())
@@ -189,7 +189,7 @@ impl<'e> Tracker<'e> {
             .flatten()
         {
             if let Some(hold) = self.holds.get_mut(id)
-                && hold.owner == by
+                && hold.owner == process
                 && self.message_names.get(&hold.delivery.at) == Some(&message.as_str())
             {
                 hold.mark_used(at, sets_timeout);
@@ -255,20 +255,20 @@ impl<'e> Tracker<'e> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{Story, packer};
+    use crate::check::story::{HistoryBuilder, packer};
     use crate::history::ExitCause;
     use rehearsal_core::ids::FaultId;
 
-    fn received() -> Story {
-        Story::new()
+    fn received() -> HistoryBuilder {
+        HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .delivered("M1", "copy")
     }
 
-    fn with_poll(story: Story) -> Story {
-        let call = CallId(story.last_call().0 + 50);
-        story.then(Event::Receiving {
+    fn with_poll(history: HistoryBuilder) -> HistoryBuilder {
+        let call = CallId(history.last_call().0 + 50);
+        history.then(Event::Receiving {
             call,
             incarnation: packer(1),
             max_messages: 1,
@@ -277,23 +277,23 @@ mod tests {
     }
 
     /// Appends a delivery of M1 to another process.
-    fn deliver_to_other(story: &Story) -> Story {
+    fn deliver_to_other(history: &HistoryBuilder) -> HistoryBuilder {
         let other = Incarnation {
             instance: 2,
             ..packer(1)
         };
-        let delivered = story.clone().delivered("M1", "copy");
+        let delivered = history.clone().delivered("M1", "copy");
         let mut events = delivered.events().to_vec();
         for event in events.iter_mut().rev().take(2) {
             if let Event::Called { caller, .. } | Event::Delivered { caller, .. } = event {
                 *caller = Caller::Process(other.clone());
             }
         }
-        Story::from_events(events).with_last_call_id(delivered.last_call().0)
+        HistoryBuilder::from_events(events).with_last_call_id(delivered.last_call().0)
     }
 
-    fn warning_texts(story: &Story) -> Vec<String> {
-        let violations = story.check().warnings.into_iter();
+    fn warning_texts(history: &HistoryBuilder) -> Vec<String> {
+        let violations = history.check().warnings.into_iter();
         violations
             .filter(|warning| warning.rule == Rule::Redelivery)
             .map(|warning| warning.text)
@@ -302,25 +302,25 @@ mod tests {
 
     #[test]
     fn warns_about_redelivery_in_flight() {
-        let story = deliver_to_other(&received().reached("tried", "M1"));
-        let texts = warning_texts(&story);
+        let history = deliver_to_other(&received().reached("tried", "M1"));
+        let texts = warning_texts(&history);
         assert_eq!(texts.len(), 1, "{texts:?}");
         insta::assert_snapshot!(texts[0], @"M1 was redelivered to packer-2#1 after 0.0 s while packer-1#1 still held it; raise or \
          extend the visibility timeout");
-        assert!(!story.violated_rules().contains(&Rule::Redelivery));
+        assert!(!history.violated_rules().contains(&Rule::Redelivery));
     }
 
     #[test]
     fn polling_abandons_message_unless_receipt_is_reused() {
         let receipt = format!("copy-{}", received().last_call().0);
-        let story = with_poll(received().reached("tried", "M1")).delivered("M1", "copy");
-        assert!(warning_texts(&story).is_empty());
-        let late = story.called(&packer(1), "DeleteMessage orders");
+        let history = with_poll(received().reached("tried", "M1")).delivered("M1", "copy");
+        assert!(warning_texts(&history).is_empty());
+        let late = history.called(&packer(1), "DeleteMessage orders");
         let mut events = late.events().to_vec();
         if let Some(Event::Called { receipts, .. }) = events.last_mut() {
             *receipts = vec![receipt].into();
         }
-        assert_eq!(warning_texts(&Story::from_events(events)).len(), 1);
+        assert_eq!(warning_texts(&HistoryBuilder::from_events(events)).len(), 1);
     }
 
     #[test]
@@ -334,8 +334,8 @@ mod tests {
         });
         let lost = received().exited(ExitCause::Requested, &["M1"]);
         let faulted = received().triggered(1).confirmed(1);
-        for story in [released, lost, faulted] {
-            assert!(warning_texts(&story.delivered("M1", "copy")).is_empty());
+        for history in [released, lost, faulted] {
+            assert!(warning_texts(&history.delivered("M1", "copy")).is_empty());
         }
     }
 
@@ -347,13 +347,13 @@ mod tests {
             expected: 1,
             outage: Some("database".into()),
         };
-        let during_outage = Story::new().then(outage).triggered(1).confirmed(1);
-        let redeliver = |story: Story| {
-            let story = story
+        let during_outage = HistoryBuilder::new().then(outage).triggered(1).confirmed(1);
+        let redeliver = |history: HistoryBuilder| {
+            let history = history
                 .accepted("M1")
                 .sent("M1", "copy")
                 .delivered("M1", "copy");
-            deliver_to_other(&story)
+            deliver_to_other(&history)
         };
         assert!(warning_texts(&redeliver(during_outage.clone())).is_empty());
         let after_outage = during_outage.then(Event::Disarmed { fault: FaultId(1) });

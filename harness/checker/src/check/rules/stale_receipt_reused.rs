@@ -77,18 +77,18 @@ fn lost_replies(evidence: Evidence<'_>) -> BTreeSet<CallId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{Story, packer};
+    use crate::check::story::{HistoryBuilder, packer};
     use rehearsal_core::call::Side;
     use rehearsal_core::ids::{Caller, Incarnation};
 
     /// Builds a history in which M1 is received and deleted. Also returns the delete call and the
     /// receipt.
-    fn deleted() -> (Story, CallId, String) {
-        let story = Story::new().delivered("M1", "copy");
-        let receipt = format!("copy-{}", story.last_call().0);
-        let story = story.called(&packer(1), "DeleteMessage orders");
-        let call = story.last_call();
-        let story = story.then(Event::Deleted {
+    fn deleted() -> (HistoryBuilder, CallId, String) {
+        let history = HistoryBuilder::new().delivered("M1", "copy");
+        let receipt = format!("copy-{}", history.last_call().0);
+        let history = history.called(&packer(1), "DeleteMessage orders");
+        let call = history.last_call();
+        let history = history.then(Event::Deleted {
             call,
             caller: Caller::Process(packer(1)),
             receipt: receipt.as_str().into(),
@@ -96,56 +96,56 @@ mod tests {
             message: Some("M1".into()),
             kept: None,
         });
-        (story, call, receipt)
+        (history, call, receipt)
     }
 
     /// Appends a call that extends the visibility timeout with this receipt.
-    fn extend(story: Story, by: &Incarnation, receipt: &str) -> Story {
-        let with_call = story.called(by, "ChangeMessageVisibility orders");
+    fn extend(history: HistoryBuilder, process: &Incarnation, receipt: &str) -> HistoryBuilder {
+        let with_call = history.called(process, "ChangeMessageVisibility orders");
         let mut events = with_call.events().to_vec();
         if let Some(Event::Called { receipts, .. }) = events.last_mut() {
             *receipts = vec![receipt.to_owned()].into();
         }
-        Story::from_events(events).with_last_call_id(with_call.last_call().0)
+        HistoryBuilder::from_events(events).with_last_call_id(with_call.last_call().0)
     }
 
-    fn extend_twice(story: Story, by: &Incarnation, receipt: &str) -> Story {
-        extend(extend(story, by, receipt), by, receipt)
+    fn extend_twice(history: HistoryBuilder, process: &Incarnation, receipt: &str) -> HistoryBuilder {
+        extend(extend(history, process, receipt), process, receipt)
     }
 
-    fn is_violated(story: &Story) -> bool {
-        story.violated_rules().contains(&Rule::StaleReceiptReused)
+    fn is_violated(history: &HistoryBuilder) -> bool {
+        history.violated_rules().contains(&Rule::StaleReceiptReused)
     }
 
     #[test]
     fn rejects_repeated_use_after_delete() {
-        let (story, _, receipt) = deleted();
-        let once = extend(story, &packer(1), &receipt);
+        let (history, _, receipt) = deleted();
+        let once = extend(history, &packer(1), &receipt);
         assert!(!is_violated(&once), "one call may race with the delete");
         assert!(is_violated(&extend(once, &packer(1), &receipt)));
     }
 
     #[test]
     fn accepts_retry_after_lost_reply() {
-        let (story, call, receipt) = deleted();
-        let story = story.then(Event::Injected {
+        let (history, call, receipt) = deleted();
+        let history = history.then(Event::Injected {
             handling: crate::history::Handling::Dropped,
             call,
             side: Side::After,
             description: "reply dropped".to_owned(),
             fault: None,
         });
-        assert!(!is_violated(&extend_twice(story, &packer(1), &receipt)));
+        assert!(!is_violated(&extend_twice(history, &packer(1), &receipt)));
     }
 
     #[test]
     fn ignores_other_receipts_and_owners() {
-        let (story, _, receipt) = deleted();
+        let (history, _, receipt) = deleted();
         assert!(!is_violated(&extend_twice(
-            story.clone(),
+            history.clone(),
             &packer(1),
             "another"
         )));
-        assert!(!is_violated(&extend_twice(story, &packer(2), &receipt)));
+        assert!(!is_violated(&extend_twice(history, &packer(2), &receipt)));
     }
 }

@@ -20,13 +20,13 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
             continue;
         };
         let terminal = evidence.manifest.terminal.get(state);
-        let Some(observed) = terminal.and_then(|terminal| terminal.expectation.as_ref()) else {
+        let Some(expectation) = terminal.and_then(|terminal| terminal.expectation.as_ref()) else {
             continue;
         };
-        if observed.is_met_by(value.as_deref()) {
+        if expectation.is_met_by(value.as_deref()) {
             continue;
         }
-        let expected = match &observed.expected {
+        let expected = match &expectation.expected {
             Some(expected_value) => format!(" instead of {expected_value:?}"),
             None => String::new(),
         };
@@ -60,26 +60,26 @@ pub(super) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, Story};
+    use crate::check::story::{MANIFEST, HistoryBuilder};
     use rehearsal_manifest::Expectation;
 
     fn violation_texts(expected_value: Option<&str>, value: Option<&str>) -> Vec<String> {
         let mut manifest = MANIFEST.clone();
-        let observed = Expectation {
+        let expectation = Expectation {
             observation: "state".to_owned(),
             expected: expected_value.map(str::to_owned),
         };
         let terminal = manifest.terminal.get_mut("shipped");
         terminal
             .expect("the test manifest has this terminal state")
-            .expectation = Some(observed);
-        let story = Story::new().shipped("M1").idle().then(Event::Observed {
+            .expectation = Some(expectation);
+        let history = HistoryBuilder::new().shipped("M1").idle().then(Event::Observed {
             message: "M1".into(),
             terminal: "shipped".to_owned(),
             observation: "state".to_owned(),
             value: value.map(str::to_owned),
         });
-        let entries = story.entries();
+        let entries = history.entries();
         let evidence = Evidence {
             manifest: &manifest,
             entries: &entries,

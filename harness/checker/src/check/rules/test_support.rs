@@ -3,7 +3,7 @@
 use rehearsal_core::ids::{CallId, Incarnation};
 use rehearsal_manifest::{Consumption, Manifest, SqlQuery, Template};
 
-use crate::check::story::{MANIFEST, Story};
+use crate::check::story::{MANIFEST, HistoryBuilder};
 use crate::history::Event;
 
 /// Returns the test manifest with a `consumption` section: `tried` pauses, `tried-again` resumes
@@ -28,17 +28,17 @@ pub(super) fn consumption_manifest() -> Manifest {
     manifest
 }
 
-pub(super) fn with_poll(story: Story, by: &Incarnation, max_messages: u32) -> Story {
-    story.then(Event::Receiving {
+pub(super) fn with_poll(history: HistoryBuilder, process: &Incarnation, max_messages: u32) -> HistoryBuilder {
+    history.then(Event::Receiving {
         call: CallId(99),
-        incarnation: by.clone(),
+        incarnation: process.clone(),
         max_messages,
         visibility_timeout: None,
     })
 }
 
-pub(super) fn ended_in(story: Story, mode: &str, configured: u32) -> Story {
-    story
+pub(super) fn ended_in(history: HistoryBuilder, mode: &str, configured: u32) -> HistoryBuilder {
+    history
         .then(Event::Consumption {
             mode: mode.to_owned(),
             configured: Some(configured),

@@ -3,19 +3,19 @@
 use rehearsal_manifest::Submit;
 
 use super::Rule;
-use crate::check::story::{Story, packer};
+use crate::check::story::{HistoryBuilder, packer};
 
-fn accepts(story: &Story) {
-    assert_eq!(story.violated_rules(), [], "{story:#?}");
+fn accepts(history: &HistoryBuilder) {
+    assert_eq!(history.violated_rules(), [], "{history:#?}");
 }
 
-fn rejects(story: &Story, rule: Rule) {
-    assert!(story.violated_rules().contains(&rule), "{story:#?}");
+fn rejects(history: &HistoryBuilder, rule: Rule) {
+    assert!(history.violated_rules().contains(&rule), "{history:#?}");
 }
 
 /// Builds a history in which M1 is put aside, replayed and sent again as `second`.
-fn replayed() -> Story {
-    Story::new()
+fn replayed() -> HistoryBuilder {
+    HistoryBuilder::new()
         .accepted("M1")
         .sent("M1", "first")
         .delivered("M1", "first")
@@ -32,12 +32,12 @@ mod deletion {
 
     #[test]
     fn accepts_delete_after_finish() {
-        accepts(&Story::new().shipped("M1").idle());
+        accepts(&HistoryBuilder::new().shipped("M1").idle());
     }
 
     #[test]
     fn rejects_delete_before_finish() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .delivered("M1", "copy")
@@ -45,33 +45,33 @@ mod deletion {
             .wrote("M1")
             .deleted("M1", "copy")
             .reached("shipped", "M1");
-        rejects(&story, Rule::EarlyDelete);
+        rejects(&history, Rule::EarlyDelete);
     }
 
     #[test]
     fn rejects_delete_started_before_finish() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .delivered("M1", "copy")
             .reached("tried", "M1")
             .wrote("M1")
             .called(&packer(1), "DeleteMessage orders");
-        let call = story.last_call();
-        let story = story
+        let call = history.last_call();
+        let history = history
             .reached("shipped", "M1")
             .deleted_by(call, "M1", "copy");
-        rejects(&story, Rule::EarlyDelete);
+        rejects(&history, Rule::EarlyDelete);
     }
 
     #[test]
     fn accepts_delete_of_late_duplicate() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .shipped("M1")
             .sent("M1", "twin")
             .delivered("M1", "twin")
             .deleted("M1", "twin");
-        accepts(&story);
+        accepts(&history);
     }
 
     #[test]
@@ -87,7 +87,7 @@ mod deletion {
 
     #[test]
     fn accepts_delete_of_old_duplicate_during_replay() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "first")
             .sent("M1", "twin")
@@ -99,7 +99,7 @@ mod deletion {
             .delivered("M1", "twin")
             .deleted("M1", "twin")
             .sent("M1", "second");
-        accepts(&story);
+        accepts(&history);
     }
 }
 
@@ -108,60 +108,60 @@ mod message_loss {
 
     #[test]
     fn accepts_message_waiting_in_queue() {
-        accepts(&Story::new().accepted("M1").sent("M1", "copy").idle());
+        accepts(&HistoryBuilder::new().accepted("M1").sent("M1", "copy").idle());
     }
 
     #[test]
     fn rejects_deleted_unfinished_message() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .delivered("M1", "copy")
             .deleted("M1", "copy")
             .idle();
-        rejects(&story, Rule::MessageLost);
+        rejects(&history, Rule::MessageLost);
     }
 
     #[test]
     fn accepts_one_remaining_duplicate() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .sent("M1", "twin")
             .delivered("M1", "copy")
             .deleted("M1", "copy")
             .idle();
-        assert!(!story.violated_rules().contains(&Rule::MessageLost));
+        assert!(!history.violated_rules().contains(&Rule::MessageLost));
     }
 
     #[test]
     fn rejects_unsent_message_once_idle() {
-        accepts(&Story::new().accepted("M1"));
-        rejects(&Story::new().accepted("M1").idle(), Rule::MessageLost);
+        accepts(&HistoryBuilder::new().accepted("M1"));
+        rejects(&HistoryBuilder::new().accepted("M1").idle(), Rule::MessageLost);
     }
 
     #[test]
     fn rejects_replay_without_send() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "first")
             .reached("put-aside", "M1")
             .deleted("M1", "first")
             .reached("tried-again", "M1")
             .idle();
-        rejects(&story, Rule::MessageLost);
+        rejects(&history, Rule::MessageLost);
     }
 
     #[test]
     fn accepts_rejected_submission() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .declared("M1", None)
             .then(crate::history::Event::Rejected {
                 message: "M1".into(),
                 reason: "422".to_owned(),
             })
             .idle();
-        accepts(&story);
+        accepts(&history);
     }
 }
 
@@ -170,18 +170,18 @@ mod terminal_states {
 
     #[test]
     fn accepts_one_per_generation() {
-        let story = replayed()
+        let history = replayed()
             .reached("tried", "M1")
             .wrote("M1")
             .reached("shipped", "M1")
             .deleted("M1", "second");
-        accepts(&story);
+        accepts(&history);
     }
 
     #[test]
     fn rejects_same_state_twice() {
         rejects(
-            &Story::new().shipped("M1").reached("shipped", "M1"),
+            &HistoryBuilder::new().shipped("M1").reached("shipped", "M1"),
             Rule::DuplicateTerminalState,
         );
     }
@@ -189,18 +189,18 @@ mod terminal_states {
     #[test]
     fn rejects_two_different_states() {
         rejects(
-            &Story::new().shipped("M1").reached("put-aside", "M1"),
+            &HistoryBuilder::new().shipped("M1").reached("put-aside", "M1"),
             Rule::DuplicateTerminalState,
         );
     }
 
     #[test]
     fn rejects_two_after_replay() {
-        let story = replayed()
+        let history = replayed()
             .wrote("M1")
             .reached("shipped", "M1")
             .reached("put-aside", "M1");
-        rejects(&story, Rule::DuplicateTerminalState);
+        rejects(&history, Rule::DuplicateTerminalState);
     }
 }
 
@@ -210,46 +210,46 @@ mod writes {
     #[test]
     fn rejects_two_in_one_generation() {
         rejects(
-            &Story::new().shipped("M1").wrote("M1"),
+            &HistoryBuilder::new().shipped("M1").wrote("M1"),
             Rule::DuplicateWrite,
         );
     }
 
     #[test]
     fn rejects_missing_required_write() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .reached("tried", "M1")
             .reached("shipped", "M1")
             .deleted("M1", "copy");
-        rejects(&story, Rule::MissingWrite);
+        rejects(&history, Rule::MissingWrite);
     }
 
     #[test]
     fn rejects_required_write_after_finish() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .reached("tried", "M1")
             .reached("shipped", "M1")
             .wrote("M1");
-        rejects(&story, Rule::MissingWrite);
+        rejects(&history, Rule::MissingWrite);
     }
 
     #[test]
     fn accepts_missing_optional_write() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .reached("put-aside", "M1")
             .deleted("M1", "copy");
-        accepts(&story);
+        accepts(&history);
     }
 
     #[test]
     fn replay_may_reuse_earlier_write() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "first")
             .delivered("M1", "first")
@@ -261,12 +261,12 @@ mod writes {
             .sent("M1", "second")
             .reached("shipped", "M1")
             .deleted("M1", "second");
-        accepts(&story);
+        accepts(&history);
     }
 
     #[test]
     fn accepts_one_per_generation() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "first")
             .delivered("M1", "first")
@@ -279,12 +279,12 @@ mod writes {
             .wrote("M1")
             .reached("shipped", "M1")
             .deleted("M1", "second");
-        accepts(&story);
+        accepts(&history);
     }
 
     #[test]
     fn counts_write_made_before_acceptance() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .declared("M1", None)
             .then(crate::history::Event::Performed {
                 dependency: "carrier".into(),
@@ -302,7 +302,7 @@ mod writes {
             .accepted("M1")
             .sent("M1", "copy")
             .wrote("M1");
-        rejects(&story, Rule::DuplicateWrite);
+        rejects(&history, Rule::DuplicateWrite);
     }
 }
 
@@ -311,25 +311,25 @@ mod ordering {
 
     #[test]
     fn rejects_stage_before_prerequisite() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .wrote("M1")
             .reached("shipped", "M1")
             .reached("tried", "M1")
             .deleted("M1", "copy");
-        rejects(&story, Rule::StageOutOfOrder);
+        rejects(&history, Rule::StageOutOfOrder);
     }
 
     #[test]
     fn ignores_hits_of_other_messages() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .shipped("M2")
             .accepted("M1")
             .sent("M1", "copy")
             .wrote("M1")
             .reached("shipped", "M1");
-        rejects(&story, Rule::StageOutOfOrder);
+        rejects(&history, Rule::StageOutOfOrder);
     }
 }
 
@@ -339,45 +339,45 @@ mod job_ids {
     use crate::check::{Evidence, Ledger, Violation};
     use crate::history::Event;
 
-    fn with_job_id(story: Story, message: &str, job: String) -> Story {
-        story.declared(message, None).then(Event::Accepted {
+    fn with_job_id(history: HistoryBuilder, message: &str, job: String) -> HistoryBuilder {
+        history.declared(message, None).then(Event::Accepted {
             message: message.into(),
             job: job.into(),
         })
     }
 
     /// Appends a stage hit that captures the job ID.
-    fn created(story: Story, message: &str) -> Story {
-        story.reached_with("tried", message, "job", &job(message))
+    fn created(history: HistoryBuilder, message: &str) -> HistoryBuilder {
+        history.reached_with("tried", message, "job", &job(message))
     }
 
     #[test]
     fn accepts_own_id_twice() {
-        let story = created(Story::new(), "M1");
-        let story = with_job_id(story, "M1", job("M1"));
-        let violated = with_job_id(story, "M1", job("M1")).violated_rules();
+        let history = created(HistoryBuilder::new(), "M1");
+        let history = with_job_id(history, "M1", job("M1"));
+        let violated = with_job_id(history, "M1", job("M1")).violated_rules();
         assert!(!violated.contains(&Rule::WrongJobId), "{violated:?}");
     }
 
     #[test]
     fn rejects_id_of_other_message() {
-        let story = created(created(Story::new(), "M1"), "M2");
-        rejects(&with_job_id(story, "M2", job("M1")), Rule::WrongJobId);
+        let history = created(created(HistoryBuilder::new(), "M1"), "M2");
+        rejects(&with_job_id(history, "M2", job("M1")), Rule::WrongJobId);
     }
 
     #[test]
     fn rejects_unknown_id_if_ids_are_captured() {
-        let story = created(Story::new(), "M1");
+        let history = created(HistoryBuilder::new(), "M1");
         rejects(
-            &with_job_id(story, "M1", "unknown".to_owned()),
+            &with_job_id(history, "M1", "unknown".to_owned()),
             Rule::WrongJobId,
         );
     }
 
     #[test]
     fn rejects_shared_id() {
-        let story = with_job_id(Story::new(), "M1", job("M1"));
-        rejects(&with_job_id(story, "M2", job("M1")), Rule::WrongJobId);
+        let history = with_job_id(HistoryBuilder::new(), "M1", job("M1"));
+        rejects(&with_job_id(history, "M2", job("M1")), Rule::WrongJobId);
     }
 
     #[test]
@@ -387,24 +387,24 @@ mod job_ids {
             panic!("the test manifest submits by request");
         };
         request.durable = Some("tried".into());
-        let violations = |story: &Story| -> Vec<Violation> {
-            let entries = story.entries();
+        let violations = |history: &HistoryBuilder| -> Vec<Violation> {
+            let entries = history.entries();
             let evidence = Evidence {
                 manifest: &manifest,
                 entries: &entries,
             };
             crate::check::rules::wrong_job_id::check(evidence, &Ledger::new(evidence))
         };
-        let early = with_job_id(Story::new(), "M1", job("M1")).reached("tried", "M1");
+        let early = with_job_id(HistoryBuilder::new(), "M1", job("M1")).reached("tried", "M1");
         assert_eq!(violations(&early).len(), 1);
-        let late = with_job_id(Story::new().reached("tried", "M1"), "M1", job("M1"));
+        let late = with_job_id(HistoryBuilder::new().reached("tried", "M1"), "M1", job("M1"));
         assert_eq!(violations(&late).len(), 0);
         // An unattributed stage hit may have belonged to this message.
-        let open = Story::new().reached_unattributed("tried");
+        let open = HistoryBuilder::new().reached_unattributed("tried");
         let open = with_job_id(open, "M1", job("M1")).reached("tried", "M1");
         assert_eq!(violations(&open).len(), 0);
         // The reply to the commit may have been lost.
-        let unseen = with_job_id(Story::new(), "M1", job("M1"));
+        let unseen = with_job_id(HistoryBuilder::new(), "M1", job("M1"));
         assert_eq!(violations(&unseen).len(), 0);
     }
 }

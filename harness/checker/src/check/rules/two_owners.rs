@@ -7,7 +7,7 @@
 use rehearsal_core::call::Side;
 use rehearsal_core::ids::{CallId, DependencyName, Incarnation, MessageName, StageName};
 use rehearsal_manifest::protocol::http;
-use rehearsal_manifest::{Binding, Manifest, Pattern, RowChange, StageCount};
+use rehearsal_manifest::{StageTrigger, Manifest, Pattern, RowChange, StageCount};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::check::{Evidence, Ledger, Rule, Violation};
@@ -87,7 +87,7 @@ fn ownerships<'e>(
     let queue_calls = queue_calls(evidence);
     let work = Work::new(evidence.manifest);
     for entry in evidence.entries {
-        let (by, about): (&Incarnation, &[MessageName]) = match &entry.event {
+        let (process, messages_of_event): (&Incarnation, &[MessageName]) = match &entry.event {
             Event::Called {
                 call,
                 caller,
@@ -95,18 +95,18 @@ fn ownerships<'e>(
                 messages,
                 ..
             } => {
-                if let Some(by) = caller.incarnation()
+                if let Some(process) = caller.incarnation()
                     && !messages.is_empty()
                     && work.counts_writes_to(dependency)
                 {
-                    calls.insert(*call, (by, messages));
+                    calls.insert(*call, (process, messages));
                 }
                 continue;
             }
             Event::Replied {
                 call, wrote: true, ..
             } if !queue_calls.contains(call) => match calls.get(call) {
-                Some(known) => *known,
+                Some(call_info) => *call_info,
                 None => continue,
             },
             // An attempt that was undone does not count as work.
@@ -132,8 +132,8 @@ fn ownerships<'e>(
             }
             _ => continue,
         };
-        for message in about {
-            if let Some(ownership) = latest(&mut ownerships, message, by, entry.seq) {
+        for message in messages_of_event {
+            if let Some(ownership) = latest(&mut ownerships, message, process, entry.seq) {
                 ownership.last = Some(entry.seq);
             }
         }
@@ -145,12 +145,12 @@ fn ownerships<'e>(
 fn latest<'t, 'e>(
     ownerships: &'t mut FxHashMap<&'e MessageName, Vec<Ownership<'e>>>,
     message: &MessageName,
-    by: &Incarnation,
+    process: &Incarnation,
     seq: u64,
 ) -> Option<&'t mut Ownership<'e>> {
     let periods = ownerships.get_mut(message)?;
     let started = periods.partition_point(|one| one.from < seq);
-    periods[..started].iter_mut().rfind(|one| one.owner == by)
+    periods[..started].iter_mut().rfind(|one| one.owner == process)
 }
 
 /// Returns the calls that send, receive, delete or extend messages. Such calls do not count as
@@ -190,8 +190,8 @@ impl<'e> Work<'e> {
 
     fn counts_writes_to(&self, dependency: &DependencyName) -> bool {
         let is_external = || {
-            let known = self.manifest.dependencies.get(dependency);
-            known.is_some_and(|known| known.protocol.is_service())
+            let declared = self.manifest.dependencies.get(dependency);
+            declared.is_some_and(|declared| declared.protocol.is_service())
         };
         self.attempts.is_none() || is_external()
     }
@@ -202,20 +202,20 @@ impl<'e> Work<'e> {
         if self.manifest.is_terminal(stage) {
             return true;
         }
-        let binding = self.manifest.stages.get(stage).map(|stage| &stage.binding);
+        let binding = self.manifest.stages.get(stage).map(|stage| &stage.trigger);
         match self.attempts {
             Some(attempts) => {
-                attempts.add.contains(stage) || matches!(binding, Some(Binding::Checkpoint(_)))
+                attempts.add.contains(stage) || matches!(binding, Some(StageTrigger::Checkpoint(_)))
             }
             None => is_change(binding),
         }
     }
 }
 
-fn is_change(binding: Option<&Binding>) -> bool {
+fn is_change(binding: Option<&StageTrigger>) -> bool {
     match binding {
-        Some(Binding::Checkpoint(_)) => true,
-        Some(Binding::Call { side, pattern, .. }) => {
+        Some(StageTrigger::Checkpoint(_)) => true,
+        Some(StageTrigger::Call { side, pattern, .. }) => {
             *side == Side::After
                 && match pattern {
                     Pattern::Transaction(_) | Pattern::Command { .. } => true,
@@ -231,7 +231,7 @@ fn is_change(binding: Option<&Binding>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{Story, packer};
+    use crate::check::story::{HistoryBuilder, packer};
     use crate::history::ExitCause;
 
     fn second() -> Incarnation {
@@ -242,19 +242,19 @@ mod tests {
     }
 
     /// Builds a history in which the first packer attempts M1 and the second one then receives it.
-    fn received_twice() -> Story {
-        let story = Story::new()
+    fn received_twice() -> HistoryBuilder {
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .delivered("M1", "copy")
             .reached("tried", "M1");
-        by_second(&story.delivered("M1", "copy"))
+        by_second(&history.delivered("M1", "copy"))
     }
 
     /// Reassigns the last event from the first packer to the second.
-    fn by_second(story: &Story) -> Story {
-        let call = story.last_call().0;
-        let mut events = story.events().to_vec();
+    fn by_second(history: &HistoryBuilder) -> HistoryBuilder {
+        let call = history.last_call().0;
+        let mut events = history.events().to_vec();
         match events.last_mut() {
             Some(Event::Delivered { caller, .. }) => {
                 *caller = rehearsal_core::ids::Caller::Process(second());
@@ -262,11 +262,11 @@ mod tests {
             Some(Event::Stage { incarnation, .. }) => *incarnation = second(),
             _ => panic!("the last event is not a delivery or a stage hit"),
         }
-        Story::from_events(events).with_last_call_id(call)
+        HistoryBuilder::from_events(events).with_last_call_id(call)
     }
 
-    fn warning_texts(story: &Story) -> Vec<String> {
-        let found = story.check().warnings.into_iter();
+    fn warning_texts(history: &HistoryBuilder) -> Vec<String> {
+        let found = history.check().warnings.into_iter();
         found
             .filter(|one| one.rule == Rule::TwoOwners)
             .map(|one| one.text)
@@ -275,26 +275,26 @@ mod tests {
 
     #[test]
     fn warns_about_concurrent_owners() {
-        let story = by_second(&received_twice().reached("tried", "M1")).reached("shipped", "M1");
-        let texts = warning_texts(&story);
+        let history = by_second(&received_twice().reached("tried", "M1")).reached("shipped", "M1");
+        let texts = warning_texts(&history);
         assert_eq!(texts.len(), 1, "{texts:?}");
         insta::assert_snapshot!(texts[0], @"packer-1#1 and packer-2#1 processed M1 at the same time; lock the job or make the work \
          idempotent");
-        assert!(!story.violated_rules().contains(&Rule::TwoOwners));
+        assert!(!history.violated_rules().contains(&Rule::TwoOwners));
     }
 
     #[test]
     fn accepts_consecutive_owners() {
-        let story = received_twice();
-        let tried = by_second(&story.reached("tried", "M1"));
+        let history = received_twice();
+        let tried = by_second(&history.reached("tried", "M1"));
         assert!(warning_texts(&by_second(&tried.reached("shipped", "M1"))).is_empty());
     }
 
     #[test]
     fn receiving_alone_is_not_work() {
-        let story = received_twice().reached("shipped", "M1");
-        assert!(warning_texts(&story).is_empty());
-        let deleted = story.deleted("M1", "copy");
+        let history = received_twice().reached("shipped", "M1");
+        assert!(warning_texts(&history).is_empty());
+        let deleted = history.deleted("M1", "copy");
         assert!(warning_texts(&deleted).is_empty());
     }
 
@@ -305,8 +305,8 @@ mod tests {
         let counter = tries.and_then(|tries| tries.observed.as_mut());
         let undone = vec!["weighing".into()];
         counter.expect("the total is observed").subtract = undone;
-        let story = by_second(&received_twice().reached("tried", "M1"));
-        let undone = by_second(&story.reached("weighing", "M1")).reached("shipped", "M1");
+        let history = by_second(&received_twice().reached("tried", "M1"));
+        let undone = by_second(&history.reached("weighing", "M1")).reached("shipped", "M1");
         let entries = undone.entries();
         let evidence = Evidence {
             manifest: &manifest,
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn ignores_crashed_owner() {
-        let crashed = Story::new()
+        let crashed = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .delivered("M1", "copy")

@@ -51,11 +51,11 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, Story};
+    use crate::check::story::{MANIFEST, HistoryBuilder};
 
     /// Counts the violations for one write with a job and one without.
     fn violation_count(is_bare: bool) -> usize {
-        let mut entries = Story::new().wrote("M1").wrote("M1").entries();
+        let mut entries = HistoryBuilder::new().wrote("M1").wrote("M1").entries();
         if let Some(entry) = entries.last_mut()
             && let Event::Performed {
                 message, job, bare, ..

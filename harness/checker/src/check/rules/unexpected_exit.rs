@@ -26,7 +26,7 @@ pub(in crate::check) struct UnexpectedExits {
 
 /// A reason not to blame the system for an exit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Excuse {
+enum Exemption {
     None,
     /// The process never made a call.
     NeverCalled,
@@ -35,7 +35,7 @@ enum Excuse {
 }
 
 /// The key by which exits are grouped: the instance, the exemption and the exit status.
-type GroupKey<'a> = ((&'a RoleName, u32), Excuse, String);
+type GroupKey<'a> = ((&'a RoleName, u32), Exemption, String);
 
 /// Identical exits of one instance.
 #[derive(Default)]
@@ -81,14 +81,14 @@ pub(in crate::check) fn check(evidence: Evidence<'_>, ledger: &Ledger) -> Unexpe
                     let mut held = ledger.deliveries().undeleted_by(incarnation, entry.seq);
                     held.any(|delivery| delivery.message.is_none())
                 };
-                let excuse = if !callers.contains(&key) {
-                    Excuse::NeverCalled
+                let exemption = if !callers.contains(&key) {
+                    Exemption::NeverCalled
                 } else if crashable.contains(&incarnation.role) && holds_unidentified() {
-                    Excuse::MayBeExpected
+                    Exemption::MayBeExpected
                 } else {
-                    Excuse::None
+                    Exemption::None
                 };
-                let group = groups.entry((key, excuse, status)).or_default();
+                let group = groups.entry((key, exemption, status)).or_default();
                 group.incarnations.push(incarnation);
                 group.evidence.push(entry.seq);
             }
@@ -104,31 +104,31 @@ impl UnexpectedExits {
         output: &BTreeMap<&Incarnation, String>,
     ) -> Self {
         let mut exits = Self::default();
-        for ((_, excuse, status), group) in groups {
+        for ((_, exemption, status), group) in groups {
             let [first, .., last] = group.incarnations[..] else {
                 let only = group.incarnations[0];
                 let tail = output.get(only).map_or("", String::as_str);
-                exits.add(excuse, &only.to_string(), &status, tail, group.evidence);
+                exits.add(exemption, &only.to_string(), &status, tail, group.evidence);
                 continue;
             };
             let process = format!("{first} through {last}");
             let status = format!("{status} ({} times)", group.incarnations.len());
             let tail = output.get(last).map_or("", String::as_str);
-            exits.add(excuse, &process, &status, tail, group.evidence);
+            exits.add(exemption, &process, &status, tail, group.evidence);
         }
         exits
     }
 
     fn add(
         &mut self,
-        excuse: Excuse,
+        exemption: Exemption,
         process: &str,
         status: &str,
         output: &str,
         evidence: Vec<u64>,
     ) {
-        let text = match excuse {
-            Excuse::None => {
+        let text = match exemption {
+            Exemption::None => {
                 self.violations.push(Violation {
                     rule: Rule::UnexpectedExit,
                     text: format!("{process} unexpectedly {status}{output}"),
@@ -136,11 +136,11 @@ impl UnexpectedExits {
                 });
                 return;
             }
-            Excuse::NeverCalled => format!(
+            Exemption::NeverCalled => format!(
                 "{process} {status} without making any call; check that it starts and that it uses the \
                  addresses in its environment{output}"
             ),
-            Excuse::MayBeExpected => format!(
+            Exemption::MayBeExpected => format!(
                 "{process} {status} while holding an unidentified message, so the crash may have been \
                  expected; add a selector for the job ID under `messages.correlate`{output}"
             ),
@@ -165,7 +165,7 @@ fn format_output_tail(lines: &[String], log: &str) -> String {
 mod tests {
     use super::*;
     use crate::check::Verdict;
-    use crate::check::story::{Story, packer};
+    use crate::check::story::{HistoryBuilder, packer};
     use rehearsal_core::ids::Caller;
     use rehearsal_manifest::Manifest;
 
@@ -174,13 +174,13 @@ mod tests {
         Manifest::load(path).unwrap()
     }
 
-    fn with_exit(story: Story, start: u32) -> Story {
+    fn with_exit(history: HistoryBuilder, start: u32) -> HistoryBuilder {
         let incarnation = Incarnation {
             role: "labeller".into(),
             instance: 1,
             start,
         };
-        story
+        history
             .then(Event::Exited {
                 incarnation: incarnation.clone(),
                 code: Some(1),
@@ -197,8 +197,8 @@ mod tests {
 
     #[test]
     fn startup_failures_are_one_error() {
-        let story = Story::new().shipped("M1").idle();
-        let result = with_exit(with_exit(with_exit(story, 1), 2), 3).check();
+        let history = HistoryBuilder::new().shipped("M1").idle();
+        let result = with_exit(with_exit(with_exit(history, 1), 2), 3).check();
         assert_eq!(result.verdict, Verdict::Error, "{result:?}");
         assert_eq!(result.errors.len(), 1);
         assert_eq!(result.errors[0].kind, FindingKind::UnexplainedExit);
@@ -210,10 +210,10 @@ mod tests {
     ");
     }
 
-    fn receive_unidentified(story: Story) -> Story {
-        let story = story.called(&packer(1), "ReceiveMessage orders");
-        let call = story.last_call();
-        story.then(Event::Delivered {
+    fn receive_unidentified(history: HistoryBuilder) -> HistoryBuilder {
+        let history = history.called(&packer(1), "ReceiveMessage orders");
+        let call = history.last_call();
+        history.then(Event::Delivered {
             via: (rehearsal_core::ids::ConnectionId(1), "queue".into()),
             call,
             caller: Caller::Process(packer(1)),
@@ -228,8 +228,8 @@ mod tests {
 
     #[test]
     fn crash_with_unidentified_message_is_an_error() {
-        let story = receive_unidentified(Story::new());
-        let events = story.exited(ExitCause::Unexpected, &[]);
+        let history = receive_unidentified(HistoryBuilder::new());
+        let events = history.exited(ExitCause::Unexpected, &[]);
         let entries = events.entries();
         let manifest = fixture();
         let evidence = Evidence {
@@ -242,7 +242,7 @@ mod tests {
         insta::assert_snapshot!(exits.errors[0].text, @"packer-1#1 terminated with SIGKILL while holding an unidentified message, so the crash \
          may have been expected; add a selector for the job ID under `messages.correlate`");
 
-        let named = Story::new().delivered("M1", "copy");
+        let named = HistoryBuilder::new().delivered("M1", "copy");
         let entries = named.exited(ExitCause::Unexpected, &["M1"]).entries();
         let evidence = Evidence {
             manifest: &manifest,

@@ -39,11 +39,11 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
 mod tests {
     use super::super::test_support::consumption_manifest;
     use super::*;
-    use crate::check::story::Story;
+    use crate::check::story::HistoryBuilder;
 
-    fn violation_count(story: &Story) -> usize {
+    fn violation_count(history: &HistoryBuilder) -> usize {
         let manifest = consumption_manifest();
-        let entries = story.entries();
+        let entries = history.entries();
         let evidence = Evidence {
             manifest: &manifest,
             entries: &entries,
@@ -53,14 +53,14 @@ mod tests {
 
     #[test]
     fn rejects_unexpected_stop() {
-        assert_eq!(violation_count(&Story::new().reached("put-aside", "M1")), 1);
+        assert_eq!(violation_count(&HistoryBuilder::new().reached("put-aside", "M1")), 1);
     }
 
     #[test]
     fn accepts_expected_stop() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .then(Event::StopExpected)
             .reached("put-aside", "M1");
-        assert_eq!(violation_count(&story), 0);
+        assert_eq!(violation_count(&history), 0);
     }
 }

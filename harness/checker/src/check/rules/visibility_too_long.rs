@@ -86,29 +86,29 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{Story, packer};
+    use crate::check::story::{HistoryBuilder, packer};
     use crate::history::ExitCause;
 
     /// Builds a history in which the owner of M1 sets this visibility timeout and optionally
     /// crashes.
-    fn with_timeout(seconds: i64, crashes: bool) -> Story {
-        let story = Story::new()
+    fn with_timeout(seconds: i64, crashes: bool) -> HistoryBuilder {
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .delivered("M1", "copy");
-        let receipt = format!("copy-{}", story.last_call().0);
-        let story = story.then(Event::VisibilityChanged {
+        let receipt = format!("copy-{}", history.last_call().0);
+        let history = history.then(Event::VisibilityChanged {
             call: CallId(90),
             receipt: receipt.as_str().into(),
             message: Some("M1".into()),
             seconds,
         });
-        let story = if crashes {
-            story.exited(ExitCause::Requested, &["M1"])
+        let history = if crashes {
+            history.exited(ExitCause::Requested, &["M1"])
         } else {
-            story
+            history
         };
-        story.then(Event::Expired {
+        history.then(Event::Expired {
             receipt: receipt.into(),
             message_id: "copy".into(),
             message: Some("M1".into()),
@@ -137,19 +137,19 @@ mod tests {
         let (call, seconds) = (CallId(90), 43_200);
         events.insert(1, Event::VisibilityExtended { call, seconds });
         assert_eq!(
-            Story::from_events(events).violated_rules(),
+            HistoryBuilder::from_events(events).violated_rules(),
             [Rule::VisibilityTooLong]
         );
     }
 
     #[test]
     fn rejects_long_timeout_on_receive() {
-        let sent = Story::new().accepted("M1").sent("M1", "copy");
+        let sent = HistoryBuilder::new().accepted("M1").sent("M1", "copy");
         let received = sent.delivered("M1", "copy");
         let call = received.last_call();
         let mut events = received.events().to_vec();
         let delivered = events.pop().expect("the last event is the delivery");
-        let story = Story::from_events(events)
+        let history = HistoryBuilder::from_events(events)
             .then(Event::Receiving {
                 call,
                 incarnation: packer(1),
@@ -165,6 +165,6 @@ mod tests {
                 owner: packer(1),
                 allowed: Some(30),
             });
-        assert_eq!(story.violated_rules(), [Rule::VisibilityTooLong]);
+        assert_eq!(history.violated_rules(), [Rule::VisibilityTooLong]);
     }
 }

@@ -22,9 +22,9 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
     }
     let mut violations = Vec::new();
     let mut declared: FxHashMap<&MessageName, &Blob> = FxHashMap::default();
-    let mut so_far = Attempts::new(evidence.manifest);
+    let mut observed_attempts = Attempts::new(evidence.manifest);
     for entry in evidence.entries {
-        so_far.apply(entry);
+        observed_attempts.apply(entry);
         if let Event::Declared {
             message, content, ..
         } = &entry.event
@@ -42,7 +42,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
             continue;
         };
         // The record refers to the generation that was current when it was read.
-        let Some(at) = so_far.exhausted_at(message) else {
+        let Some(at) = observed_attempts.exhausted_at(message) else {
             continue;
         };
         let mut report = |text: String| {
@@ -58,13 +58,13 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
                 None => "its record has no attempt count".to_owned(),
             });
         }
-        if let Some((started, unseen)) = so_far.started(message)
-            && started + unseen < *limit
+        if let Some((started, unconfirmed)) = observed_attempts.started(message)
+            && started + unconfirmed < *limit
         {
-            report(match unseen {
+            report(match unconfirmed {
                 0 => format!("the harness observed only {started}"),
                 _ => format!(
-                    "the harness observed only {started}, plus at most {unseen} unconfirmed"
+                    "the harness observed only {started}, plus at most {unconfirmed} unconfirmed"
                 ),
             });
         }
@@ -99,18 +99,18 @@ fn is_same(one: &Blob, other: &Blob) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::story::{MANIFEST, Story, packer};
+    use crate::check::story::{MANIFEST, HistoryBuilder, packer};
     use crate::history::Attribution;
     use rehearsal_core::call::Extent;
     use rehearsal_core::ids::{CallId, Caller, ConnectionId};
 
     /// Builds a history in which M1 is put aside after `tries` attempts. The limit is two.
-    fn put_aside(tries: usize, label: &str) -> Story {
-        let mut story = Story::new().accepted("M1").sent("M1", "copy");
+    fn put_aside(tries: usize, label: &str) -> HistoryBuilder {
+        let mut history = HistoryBuilder::new().accepted("M1").sent("M1", "copy");
         for _ in 0..tries {
-            story = story.delivered("M1", "copy").reached("tried", "M1");
+            history = history.delivered("M1", "copy").reached("tried", "M1");
         }
-        story
+        history
             .delivered("M1", "copy")
             .reached_with("put-aside", "M1", "label", label)
             .deleted("M1", "copy")
@@ -135,8 +135,8 @@ mod tests {
         record_event(Some(2), Some(b"content"), Some("weighing"))
     }
 
-    fn violation_texts(story: &Story) -> Vec<String> {
-        let entries = story.entries();
+    fn violation_texts(history: &HistoryBuilder) -> Vec<String> {
+        let entries = history.entries();
         let evidence = Evidence {
             manifest: &MANIFEST,
             entries: &entries,
@@ -150,25 +150,25 @@ mod tests {
 
     /// Returns the text of the only violation.
     #[track_caller]
-    fn violation(story: &Story) -> String {
-        let [text] = violation_texts(story).try_into().unwrap();
+    fn violation(history: &HistoryBuilder) -> String {
+        let [text] = violation_texts(history).try_into().unwrap();
         text
     }
 
     #[test]
     fn accepts_complete_record() {
-        let story = put_aside(2, "worn out").then(correct_record());
-        assert_eq!(violation_texts(&story), Vec::<String>::new());
-        assert!(story.violated_rules().is_empty());
+        let history = put_aside(2, "worn out").then(correct_record());
+        assert_eq!(violation_texts(&history), Vec::<String>::new());
+        assert!(history.violated_rules().is_empty());
     }
 
     #[test]
     fn rejects_wrong_attempt_count() {
         let texts = [1, 3].map(|counted| {
             let record = record_event(Some(counted), Some(b"content"), Some("weighing"));
-            let story = put_aside(2, "worn out").then(record);
-            assert_eq!(story.violated_rules(), [Rule::WrongExhaustionRecord]);
-            violation(&story)
+            let history = put_aside(2, "worn out").then(record);
+            assert_eq!(history.violated_rules(), [Rule::WrongExhaustionRecord]);
+            violation(&history)
         });
         insta::assert_snapshot!(texts.join("\n"), @r"
     M1 exhausted its attempts (limit: 2), but its record counts 1
@@ -180,16 +180,16 @@ mod tests {
 
     #[test]
     fn rejects_count_above_observed_attempts() {
-        let story = put_aside(1, "worn out").then(correct_record());
-        insta::assert_snapshot!(violation(&story), @"M1 exhausted its attempts (limit: 2), but the harness observed only 1");
+        let history = put_aside(1, "worn out").then(correct_record());
+        insta::assert_snapshot!(violation(&history), @"M1 exhausted its attempts (limit: 2), but the harness observed only 1");
     }
 
     #[test]
     fn allows_for_unobserved_attempts() {
-        let unseen = |story: &Story| {
-            let mut story = story.clone();
+        let unseen = |history: &HistoryBuilder| {
+            let mut history = history.clone();
             let call = CallId(900);
-            story = story.then(Event::Called {
+            history = history.then(Event::Called {
                 kind: None,
                 normalized: None,
                 call,
@@ -203,16 +203,16 @@ mod tests {
                 receipts: Vec::new().into(),
                 content: None,
             });
-            (story, call)
+            (history, call)
         };
-        let one = Story::new()
+        let one = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .delivered("M1", "copy")
             .reached("tried", "M1")
             .delivered("M1", "copy");
-        let put_aside = |story: Story| {
-            story
+        let put_aside = |history: HistoryBuilder| {
+            history
                 .reached_with("put-aside", "M1", "label", "worn out")
                 .deleted("M1", "copy")
                 .idle()
@@ -265,13 +265,13 @@ mod tests {
 
     #[test]
     fn ignores_other_labels() {
-        let story = put_aside(1, "deadly").then(record_event(Some(1), None, None));
-        assert_eq!(violation_texts(&story), Vec::<String>::new());
+        let history = put_aside(1, "deadly").then(record_event(Some(1), None, None));
+        assert_eq!(violation_texts(&history), Vec::<String>::new());
     }
 
     #[test]
     fn rejects_dead_letter_below_limit() {
-        let story = Story::new()
+        let history = HistoryBuilder::new()
             .accepted("M1")
             .sent("M1", "copy")
             .delivered("M1", "copy")
@@ -281,10 +281,10 @@ mod tests {
             .idle()
             .then(record_event(Some(1), Some(b"content"), Some("weighing")));
         assert_eq!(
-            violation_texts(&story).len(),
+            violation_texts(&history).len(),
             2,
             "{:?}",
-            violation_texts(&story)
+            violation_texts(&history)
         );
     }
 
@@ -301,10 +301,10 @@ mod tests {
             .deleted("M1", "second")
             .idle();
         insta::assert_snapshot!(violation(&again.clone().then(correct_record())), @"M1 exhausted its attempts (limit: 2), but the harness observed only 1");
-        let story = put_aside(2, "worn out").reached("tried-again", "M1");
+        let history = put_aside(2, "worn out").reached("tried-again", "M1");
         // This record belongs to an earlier generation.
         assert_eq!(
-            violation_texts(&story.then(record_event(Some(0), None, None))),
+            violation_texts(&history.then(record_event(Some(0), None, None))),
             Vec::<String>::new()
         );
     }

@@ -46,7 +46,7 @@ pub(super) fn check(evidence: Evidence<'_>, _: &Ledger) -> Vec<Violation> {
         if let Some(text) = problem {
             report(text, vec![entry.seq]);
         }
-        if let Some(later) = durable.only_after(message, entry.seq) {
+        if let Some(later) = durable.first_hit_if_after(message, entry.seq) {
             report(
                 format!(
                     "the client of {message} received job ID {job} before the job was durable; \
@@ -72,11 +72,11 @@ struct Durable<'e> {
 
 impl<'e> Durable<'e> {
     fn new(evidence: Evidence<'e>) -> Self {
-        let wanted = evidence.manifest.messages.submit.durable();
+        let durable_stage = evidence.manifest.messages.submit.durable();
         let (mut by_message, mut unattributed) = (FxHashMap::default(), None);
         for entry in evidence.entries {
             match &entry.event {
-                Event::Stage { stage, message, .. } if Some(stage) == wanted => match message {
+                Event::Stage { stage, message, .. } if Some(stage) == durable_stage => match message {
                     Some(message) => {
                         by_message.entry(message).or_insert(entry.seq);
                     }
@@ -94,7 +94,7 @@ impl<'e> Durable<'e> {
     }
 
     /// Returns the message's first hit, if every hit that could belong to it comes after `seq`.
-    fn only_after(&self, message: &MessageName, seq: u64) -> Option<u64> {
+    fn first_hit_if_after(&self, message: &MessageName, seq: u64) -> Option<u64> {
         let own = *self.by_message.get(message)?;
         let has_earlier_unattributed = self.unattributed.is_some_and(|hit| hit < seq);
         (own > seq && !has_earlier_unattributed).then_some(own)

@@ -7,7 +7,7 @@ use rehearsal_core::ids::{Caller, Incarnation, MessageName};
 use rehearsal_manifest::built_in_totals::DEAD_LETTERS;
 use rehearsal_manifest::{Manifest, ManifestError};
 
-use crate::check::story::Story;
+use crate::check::story::HistoryBuilder;
 use crate::check::{
     CheckResult, Evidence, Finding, FindingKind, Ledger, Rule, Verdict, check_history,
 };
@@ -55,12 +55,12 @@ fn process(role: &str) -> Incarnation {
 
 /// Helpers for events about M1. A queue message's ID is the name of its first queue, optionally
 /// followed by a space and a suffix.
-impl Story {
+impl HistoryBuilder {
     fn sends(self, role: &str, message_ids: &[&str]) -> Self {
         let with_call = self.called(&process(role), "SendMessage");
         let call = with_call.last_call();
-        message_ids.iter().fold(with_call, |story, id| {
-            story.then(Event::Sent {
+        message_ids.iter().fold(with_call, |history, id| {
+            history.then(Event::Sent {
                 call,
                 queue: format!("run-1-{}", id.split(' ').next().unwrap()).into(),
                 message_id: (*id).into(),
@@ -135,22 +135,22 @@ impl Story {
     }
 }
 
-fn accepted() -> Story {
-    Story::new().accepted("M1")
+fn accepted() -> HistoryBuilder {
+    HistoryBuilder::new().accepted("M1")
 }
 
-fn fanned_out_in_one_call() -> Story {
+fn fanned_out_in_one_call() -> HistoryBuilder {
     accepted().sends("shop", &["orders", "audit"])
 }
 
-fn fanned_out_in_two_calls() -> Story {
+fn fanned_out_in_two_calls() -> HistoryBuilder {
     let first = accepted().sends("shop", &["orders"]);
     first.sends("shop", &["audit"])
 }
 
 /// Checks the history. Also asserts that an incrementally built ledger matches a full read.
-fn check_story(edits: Edits<'_>, story: &Story) -> CheckResult {
-    let (manifest, entries) = (manifest(edits).unwrap(), story.entries());
+fn check_story(edits: Edits<'_>, history: &HistoryBuilder) -> CheckResult {
+    let (manifest, entries) = (manifest(edits).unwrap(), history.entries());
     let up_to = |end: usize| Evidence {
         manifest: &manifest,
         entries: &entries[..end],
@@ -166,16 +166,16 @@ fn check_story(edits: Edits<'_>, story: &Story) -> CheckResult {
 }
 
 /// Returns the IDs of all violations, warnings and errors once the system is idle.
-fn ids(edits: Edits<'_>, story: Story) -> Vec<&'static str> {
-    let result = check_story(edits, &story.idle());
+fn ids(edits: Edits<'_>, history: HistoryBuilder) -> Vec<&'static str> {
+    let result = check_story(edits, &history.idle());
     let found = result.violations.iter().chain(&result.warnings);
     let errors = result.errors.iter().map(|it| it.kind.id());
     found.map(|it| it.rule.id()).chain(errors).collect()
 }
 
 /// Like [`ids`], but includes the texts, because only they name the subscriber.
-fn report(edits: Edits<'_>, story: Story) -> String {
-    let result = check_story(edits, &story.idle());
+fn report(edits: Edits<'_>, history: HistoryBuilder) -> String {
+    let result = check_story(edits, &history.idle());
     let found = result.violations.iter().chain(&result.warnings);
     let lines = found.map(|it| format!("{}: {}", it.rule, it.text));
     let errors = result.errors.iter().map(ToString::to_string);
@@ -183,14 +183,14 @@ fn report(edits: Edits<'_>, story: Story) -> String {
 }
 
 #[track_caller]
-fn assert_clean(edits: Edits<'_>, story: Story) {
-    assert_eq!(report(edits, story), "");
+fn assert_clean(edits: Edits<'_>, history: HistoryBuilder) {
+    assert_eq!(report(edits, history), "");
 }
 
 /// Asserts that the verdict is `error` and that the first ambiguity has this kind, and returns it.
 #[track_caller]
-fn assert_ambiguous(edits: Edits<'_>, story: Story, kind: FindingKind) -> Finding {
-    let mut result = check_story(edits, &story.idle());
+fn assert_ambiguous(edits: Edits<'_>, history: HistoryBuilder, kind: FindingKind) -> Finding {
+    let mut result = check_story(edits, &history.idle());
     assert_eq!(result.verdict, Verdict::Error, "{result:?}");
     assert_eq!(result.ambiguities[0].kind, kind, "{result:?}");
     let rules: Vec<Rule> = result.violations.iter().map(|it| it.rule).collect();
@@ -200,9 +200,9 @@ fn assert_ambiguous(edits: Edits<'_>, story: Story, kind: FindingKind) -> Findin
 
 /// Returns the queue without a declared subscriber, from the first entry that the finding cites.
 #[track_caller]
-fn undeclared(edits: Edits<'_>, story: Story) -> String {
-    let entries = story.entries();
-    let finding = assert_ambiguous(edits, story, FindingKind::UndeclaredSubscriber);
+fn undeclared(edits: Edits<'_>, history: HistoryBuilder) -> String {
+    let entries = history.entries();
+    let finding = assert_ambiguous(edits, history, FindingKind::UndeclaredSubscriber);
     let cited = entries.iter().find(|it| it.seq == finding.evidence[0]);
     let Event::Sent { message_id, .. } = &cited.unwrap().event else {
         panic!("{finding:?}");
@@ -212,9 +212,9 @@ fn undeclared(edits: Edits<'_>, story: Story) -> String {
 
 /// Asserts that the findings match those for an auditor that deletes its message without finishing.
 #[track_caller]
-fn assert_audit_lost(story: Story) {
+fn assert_audit_lost(history: HistoryBuilder) {
     let dropped = fanned_out_in_one_call().packs().drops("auditor", "audit");
-    assert_eq!(report(&[], story), report(&[], dropped));
+    assert_eq!(report(&[], history), report(&[], dropped));
 }
 
 #[test]
@@ -234,9 +234,9 @@ fn terminal_state_covers_only_its_subscriber() {
     message-lost: M1 (subscriber `queue/audit`) was accepted, but was deleted from the queue and never reached a terminal state
     ");
     for fan_out in [fanned_out_in_one_call, fanned_out_in_two_calls] {
-        let story = fan_out().packs().drops("auditor", "audit");
-        assert_audit_lost(story.clone());
-        let late = story.reaches("auditor", "audited");
+        let history = fan_out().packs().drops("auditor", "audit");
+        assert_audit_lost(history.clone());
+        let late = history.reaches("auditor", "audited");
         assert_eq!(ids(&[], late), [Rule::EarlyDelete.id()]);
     }
 }
@@ -245,61 +245,61 @@ fn terminal_state_covers_only_its_subscriber() {
 fn parking_and_retry_cover_only_their_subscriber() {
     let parked = fanned_out_in_one_call().processes("packer", "orders", "parked");
     assert_audit_lost(parked.drops("auditor", "audit"));
-    let story = fanned_out_in_one_call()
+    let history = fanned_out_in_one_call()
         .receives("auditor", "audit")
         .receives("packer", "orders")
         .sends("packer", &["later"])
         .deletes("packer", "orders")
         .deletes("auditor", "audit");
-    assert_audit_lost(story);
+    assert_audit_lost(history);
 }
 
 #[test]
 fn rejects_subscriber_finishing_twice() {
-    let story = fanned_out_in_one_call()
+    let history = fanned_out_in_one_call()
         .packs()
         .audits()
         .reaches("auditor", "audited");
-    insta::assert_snapshot!(report(&[], story), @"duplicate-terminal-state: M1 (subscriber `queue/audit`) reached a terminal state 2 times: \
+    insta::assert_snapshot!(report(&[], history), @"duplicate-terminal-state: M1 (subscriber `queue/audit`) reached a terminal state 2 times: \
      audited, audited");
 }
 
 #[test]
 fn skipped_subscriber_loses_job_unless_optional() {
-    let story = accepted().sends("shop", &["orders"]).packs();
-    insta::assert_snapshot!(report(&[], story.clone()), @"message-lost: M1 was sent to another subscriber but never to `queue/audit`; if this \
+    let history = accepted().sends("shop", &["orders"]).packs();
+    insta::assert_snapshot!(report(&[], history.clone()), @"message-lost: M1 was sent to another subscriber but never to `queue/audit`; if this \
      subscriber gets only some jobs, set `every_job: false`");
     let some = [(
         "subscriber: queue/audit",
         "subscriber: queue/audit, every_job: false",
     )];
-    assert_clean(&some, story);
+    assert_clean(&some, history);
     insta::assert_snapshot!(report(&some, accepted().called(&process("shop"), "Ask")), @"message-lost: M1 was accepted but never sent to a queue");
 }
 
 #[test]
 fn shared_retry_queue_keeps_subscribers_apart() {
-    let retries = |story: Story, role, id, next| {
-        story
+    let retries = |history: HistoryBuilder, role, id, next| {
+        history
             .receives(role, id)
             .sends(role, &[next])
             .deletes(role, id)
     };
-    let story = retries(fanned_out_in_one_call(), "packer", "orders", "later 1");
-    let story = retries(story, "auditor", "audit", "later 2")
+    let history = retries(fanned_out_in_one_call(), "packer", "orders", "later 1");
+    let history = retries(history, "auditor", "audit", "later 2")
         .receives("packer", "later 1")
         .receives("auditor", "later 2")
         .reaches("packer", "shipped")
         .deletes("packer", "later 1");
-    let audited = story.clone().reaches("auditor", "audited");
+    let audited = history.clone().reaches("auditor", "audited");
     assert_clean(&[], audited.deletes("auditor", "later 2"));
-    assert_audit_lost(story.deletes("auditor", "later 2"));
+    assert_audit_lost(history.deletes("auditor", "later 2"));
 }
 
 #[test]
 fn dead_letter_handler_finishes_job_for_its_subscriber() {
-    let aside = |story: Story, id| {
-        let received = story.receives_from("clerk", "dead", id);
+    let aside = |history: HistoryBuilder, id| {
+        let received = history.receives_from("clerk", "dead", id);
         received.reaches("clerk", "put-aside").deletes("clerk", id)
     };
     assert_clean(&[], aside(fanned_out_in_one_call().packs(), "audit"));
@@ -317,7 +317,7 @@ fn event_for_either_subscriber_is_ambiguous() {
         .receives_from("clerk", "dead", "orders")
         .receives_from("clerk", "dead", "audit");
     let aside = both.clone().reaches("clerk", "put-aside");
-    let ambiguous = |story| assert_ambiguous(&[], story, FindingKind::AmbiguousSubscriber).text;
+    let ambiguous = |history| assert_ambiguous(&[], history, FindingKind::AmbiguousSubscriber).text;
     let with_both = ambiguous(aside.deletes("clerk", "audit"));
     insta::assert_snapshot!(with_both, @"cannot determine the subscriber for which clerk-1#1 reached stage `put-aside` with M1; \
      give each subscriber its own stage under `terminal`, and set its `subscriber`");
@@ -349,8 +349,8 @@ fn replay_affects_only_its_subscriber() {
 
 #[test]
 fn finished_dead_letter_is_per_subscriber() {
-    let warnings = |story: Story| {
-        let counted = story
+    let warnings = |history: HistoryBuilder| {
+        let counted = history
             .idle()
             .counted(DEAD_LETTERS, None, CountSource::Reported, 1);
         check_story(&[], &counted).warnings.len()
@@ -368,7 +368,7 @@ fn activity_after_idle_is_per_subscriber() {
         .packs()
         .idle()
         .then(Event::Observing);
-    let late = |story: Story| check_story(&[], &story).violations.len();
+    let late = |history: HistoryBuilder| check_story(&[], &history).violations.len();
     assert_eq!(late(observing.clone().audits()), 0);
     assert_eq!(late(observing.reaches("packer", "parked")), 1);
 }
@@ -424,22 +424,22 @@ fn undeclared_subscriber_is_an_error() {
 
 #[test]
 fn one_terminal_state_suffices_if_early_delete_is_off() {
-    let story = fanned_out_in_one_call().audits().packs();
+    let history = fanned_out_in_one_call().audits().packs();
     assert_clean(
         &[ONE_TERMINAL[0], ONE_TERMINAL[1], ALLOW_EARLY_DELETE],
-        story.clone(),
+        history.clone(),
     );
     let two_terminals = [NO_SUBSCRIBERS[0], NO_SUBSCRIBERS[1], ALLOW_EARLY_DELETE];
-    undeclared(&two_terminals, story);
+    undeclared(&two_terminals, history);
 }
 
 #[test]
 fn duplicate_terminal_state_overrides_ambiguity() {
-    let story = fanned_out_in_one_call()
+    let history = fanned_out_in_one_call()
         .packs()
         .reaches("packer", "shipped")
         .audits();
-    assert_eq!(check_story(ONE_TERMINAL, &story).verdict, Verdict::Failed);
+    assert_eq!(check_story(ONE_TERMINAL, &history).verdict, Verdict::Failed);
 }
 
 #[test]
@@ -505,7 +505,7 @@ fn warns_about_subscriber_queue_not_consumed() {
 
 /// Builds a history in which the shop has received the job from a queue and will relay it to the
 /// subscribers.
-fn received() -> Story {
+fn received() -> HistoryBuilder {
     let sent = accepted().sent_by(&process("gateway"), "intake", "M1", "intake");
     sent.receives("shop", "intake")
 }
@@ -582,13 +582,13 @@ fn relay_must_delete_after_last_send() {
 #[test]
 fn relay_dead_letter_is_unfinished_until_fully_fanned_out() {
     let warnings = |message_ids| {
-        let story = received().sends("shop", message_ids).packs();
-        let story = if message_ids.len() > 1 {
-            story.audits()
+        let history = received().sends("shop", message_ids).packs();
+        let history = if message_ids.len() > 1 {
+            history.audits()
         } else {
-            story
+            history
         };
-        let counted = story
+        let counted = history
             .idle()
             .counted(DEAD_LETTERS, None, CountSource::Reported, 1);
         check_story(&[], &counted).warnings.len()

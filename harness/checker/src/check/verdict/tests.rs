@@ -3,34 +3,34 @@
 use rehearsal_core::ids::FaultId;
 
 use super::Verdict;
-use crate::check::story::{Story, packer};
+use crate::check::story::{HistoryBuilder, packer};
 use crate::check::{Finding, FindingKind, Rule};
 use crate::history::{CountSource, Event, ExitCause};
 
-fn good() -> Story {
-    Story::new().shipped("M1").idle()
+fn good() -> HistoryBuilder {
+    HistoryBuilder::new().shipped("M1").idle()
 }
 
 fn kinds(findings: &[Finding]) -> Vec<FindingKind> {
     findings.iter().map(|found| found.kind).collect()
 }
 
-fn verdict(story: &Story) -> Verdict {
-    story.check().verdict
+fn verdict(history: &HistoryBuilder) -> Verdict {
+    history.check().verdict
 }
 
-fn with_harness_error(story: Story) -> Story {
-    story.then(Event::HarnessError {
+fn with_harness_error(history: HistoryBuilder) -> HistoryBuilder {
+    history.then(Event::HarnessError {
         reason: "the disk is full".to_owned(),
     })
 }
 
-fn with_unconfirmed_fault(story: Story) -> Story {
-    story.armed(1, 1)
+fn with_unconfirmed_fault(history: HistoryBuilder) -> HistoryBuilder {
+    history.armed(1, 1)
 }
 
-fn with_unexpected_exit(story: Story) -> Story {
-    story.exited(ExitCause::Unexpected, &["M1"])
+fn with_unexpected_exit(history: HistoryBuilder) -> HistoryBuilder {
+    history.exited(ExitCause::Unexpected, &["M1"])
 }
 
 #[test]
@@ -41,9 +41,9 @@ fn clean_history_passes() {
 
 #[test]
 fn unexpected_crash_fails() {
-    let story = with_unexpected_exit(good());
-    assert_eq!(verdict(&story), Verdict::Failed);
-    assert_eq!(story.violated_rules(), [Rule::UnexpectedExit]);
+    let history = with_unexpected_exit(good());
+    assert_eq!(verdict(&history), Verdict::Failed);
+    assert_eq!(history.violated_rules(), [Rule::UnexpectedExit]);
     for cause in [ExitCause::Requested, ExitCause::Shutdown] {
         assert_eq!(verdict(&good().exited(cause, &[])), Verdict::Passed);
     }
@@ -51,16 +51,16 @@ fn unexpected_crash_fails() {
 
 #[test]
 fn unexpected_clean_exit_fails() {
-    let story = good().then(Event::Exited {
+    let history = good().then(Event::Exited {
         incarnation: packer(1),
         code: Some(0),
         signal: None,
         cause: ExitCause::Unexpected,
         in_flight: Vec::new(),
     });
-    let result = story.check();
+    let result = history.check();
     assert_eq!(result.verdict, Verdict::Failed);
-    assert_eq!(story.violated_rules(), [Rule::UnexpectedExit]);
+    assert_eq!(history.violated_rules(), [Rule::UnexpectedExit]);
     insta::assert_snapshot!(result.violations[0].text, @"packer-1#1 unexpectedly exited with code 0");
 }
 
@@ -84,12 +84,12 @@ fn one_sided_label_fails() {
         (CountSource::Observed, CountSource::Reported),
         (CountSource::Reported, CountSource::Observed),
     ] {
-        let story = good()
+        let history = good()
             .counted("put aside", Some("limit"), CountSource::Observed, 1)
             .counted("put aside", Some("limit"), CountSource::Reported, 1)
             .counted("put aside", Some("late"), source, 1);
         assert_eq!(
-            verdict(&story),
+            verdict(&history),
             Verdict::Failed,
             "{source:?} without {other:?}"
         );
@@ -98,19 +98,19 @@ fn one_sided_label_fails() {
 
 #[test]
 fn compares_only_latest_snapshot() {
-    let story = good()
+    let history = good()
         .counted("tries", None, CountSource::Observed, 1)
         .counted("tries", None, CountSource::Reported, 2)
         .idle()
         .counted("tries", None, CountSource::Observed, 2)
         .counted("tries", None, CountSource::Reported, 2);
-    assert_eq!(verdict(&story), Verdict::Passed);
+    assert_eq!(verdict(&history), Verdict::Passed);
 }
 
 #[test]
 fn total_with_one_source_passes() {
-    let story = good().counted("left", None, CountSource::Reported, 3);
-    assert_eq!(verdict(&story), Verdict::Passed);
+    let history = good().counted("left", None, CountSource::Reported, 3);
+    assert_eq!(verdict(&history), Verdict::Passed);
 }
 
 #[test]
@@ -127,8 +127,8 @@ fn unconfirmed_fault_is_inconclusive() {
 
 #[test]
 fn fault_needs_all_expected_confirmations() {
-    let story = good().armed(1, 3).confirmed(1).confirmed(1);
-    let result = story.check();
+    let history = good().armed(1, 3).confirmed(1).confirmed(1);
+    let result = history.check();
     assert_eq!(result.verdict, Verdict::Inconclusive);
     assert_eq!(
         kinds(&result.inconclusive),
@@ -136,18 +136,18 @@ fn fault_needs_all_expected_confirmations() {
     );
     let fault = &result.faults[&FaultId(1)];
     assert_eq!((fault.confirmed, fault.expected), (2, 3));
-    assert_eq!(verdict(&story.confirmed(1)), Verdict::Passed);
+    assert_eq!(verdict(&history.confirmed(1)), Verdict::Passed);
 }
 
 #[test]
 fn one_unconfirmed_hit_is_inconclusive() {
-    let story = with_unconfirmed_fault(good())
+    let history = with_unconfirmed_fault(good())
         .confirmed(1)
         .then(Event::Unconfirmed {
             fault: FaultId(1),
             reason: "the process had already exited".to_owned(),
         });
-    let result = story.check();
+    let result = history.check();
     assert_eq!(result.verdict, Verdict::Inconclusive);
     assert_eq!(
         kinds(&result.inconclusive),
@@ -158,9 +158,9 @@ fn one_unconfirmed_hit_is_inconclusive() {
 
 #[test]
 fn trigger_without_confirmation_is_inconclusive() {
-    let story = with_unconfirmed_fault(good()).triggered(1).confirmed(1);
-    assert_eq!(verdict(&story), Verdict::Passed);
-    assert_eq!(verdict(&story.triggered(1)), Verdict::Inconclusive);
+    let history = with_unconfirmed_fault(good()).triggered(1).confirmed(1);
+    assert_eq!(verdict(&history), Verdict::Passed);
+    assert_eq!(verdict(&history.triggered(1)), Verdict::Inconclusive);
 }
 
 #[test]
@@ -182,17 +182,17 @@ fn expected_crash_needs_its_message_in_flight() {
 
 #[test]
 fn history_without_calls_is_inconclusive() {
-    let story = submitted(Story::new().declared("M1", None)).idle();
-    let result = story.check();
+    let history = submitted(HistoryBuilder::new().declared("M1", None)).idle();
+    let result = history.check();
     assert_eq!(result.verdict, Verdict::Inconclusive);
     assert_eq!(kinds(&result.inconclusive), [FindingKind::NoCallsObserved]);
-    let called = story.called(&packer(1), "ReceiveMessage orders");
+    let called = history.called(&packer(1), "ReceiveMessage orders");
     assert_eq!(verdict(&called), Verdict::Passed);
 }
 
 #[test]
 fn unsubmitted_message_is_inconclusive() {
-    let unsubmitted = Story::new()
+    let unsubmitted = HistoryBuilder::new()
         .declared("M1", None)
         .called(&packer(1), "ReceiveMessage orders");
     assert_eq!(
@@ -206,8 +206,8 @@ fn unsubmitted_message_is_inconclusive() {
     assert_eq!(verdict(&one), Verdict::Inconclusive);
 }
 
-fn submitted(story: Story) -> Story {
-    story.then(Event::Submitting {
+fn submitted(history: HistoryBuilder) -> HistoryBuilder {
+    history.then(Event::Submitting {
         message: "M1".into(),
         probe: false,
     })

@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 
 use super::{CommandError, ExploreArguments};
 use crate::accepted::{Accepted, read_json, write_json};
-use crate::explore::gate::PointKind;
+use crate::explore::gate::TestCategory;
 use crate::explore::{FaultKind, Request, read_outcomes};
 
 const FILE: &str = "options.json";
 
 #[derive(Clone, Debug, PartialEq, Eq, Args, Serialize, Deserialize)]
-pub(super) struct Scope {
+pub(super) struct ScopeArguments {
     /// Faults to inject, separated by commas: kill, terminate, lost-request, lost-reply, rejected,
     /// duplicated, redelivered, delayed, paused, or all
     #[arg(
@@ -67,7 +67,7 @@ enum Frequency {
     Every,
 }
 
-impl Scope {
+impl ScopeArguments {
     pub(super) fn save(&self, run: &Path) -> Result<(), CommandError> {
         write_json(&run.join(FILE), self).map_err(CommandError::harness_error)
     }
@@ -79,11 +79,11 @@ impl Scope {
     /// Returns the accepted results for the faults and processes that these options select.
     pub(super) fn select(
         &self,
-        all: &Accepted<PointKind>,
-    ) -> Result<Accepted<PointKind>, CommandError> {
+        accepted: &Accepted<TestCategory>,
+    ) -> Result<Accepted<TestCategory>, CommandError> {
         let kinds = fault_kinds(self)?;
         let processes: Vec<RoleName> = self.process.iter().map(|it| it.as_str().into()).collect();
-        let mut selected = all.clone();
+        let mut selected = accepted.clone();
         selected
             .results
             .retain(|_, entry| entry.kind.is_selected(&kinds, &processes));
@@ -96,14 +96,14 @@ impl Scope {
         let earlier = Self::read(run)?;
         let no_args = Self::augment_args(Command::new("explore")).get_matches_from(["explore"]);
         let defaults = Self::from_arg_matches(&no_args).expect("each option has a default");
-        let equals = |other: &Self| {
+        let matches_options = |other: &Self| {
             *other
                 == Self {
                     until: other.until.clone(),
                     ..self.clone()
                 }
         };
-        if !equals(&defaults) && !equals(&earlier) {
+        if !matches_options(&defaults) && !matches_options(&earlier) {
             return Err(CommandError::invalid(miette::miette!(
                 help = "remove the other options; `--resume` reuses the original ones",
                 "cannot resume: the options differ from those in {}",
@@ -118,7 +118,7 @@ impl Scope {
 /// Validates the options and builds the request.
 pub(super) fn build_request(
     arguments: &ExploreArguments,
-    scope: &Scope,
+    scope: &ScopeArguments,
     manifest: &Manifest,
     run: &RunInfo,
 ) -> Result<Request, CommandError> {
@@ -170,7 +170,7 @@ pub(super) fn build_request(
     })
 }
 
-fn fault_kinds(scope: &Scope) -> Result<Vec<FaultKind>, CommandError> {
+fn fault_kinds(scope: &ScopeArguments) -> Result<Vec<FaultKind>, CommandError> {
     let mut fault_kinds = Vec::new();
     for name in &scope.fault {
         if name == "all" {
@@ -187,7 +187,7 @@ fn fault_kinds(scope: &Scope) -> Result<Vec<FaultKind>, CommandError> {
     Ok(fault_kinds)
 }
 
-fn processes(scope: &Scope, manifest: &Manifest) -> Result<Vec<RoleName>, CommandError> {
+fn processes(scope: &ScopeArguments, manifest: &Manifest) -> Result<Vec<RoleName>, CommandError> {
     let mut processes = Vec::new();
     for process in &scope.process {
         let role = RoleName::new(process.as_str());

@@ -26,43 +26,43 @@ pub(super) struct Call {
 
 /// Returns a process's calls in order: all calls for the target message, and one of each kind of
 /// call that belongs to no message.
-pub(super) fn calls_of(
+pub(super) fn process_calls(
     role: &RoleName,
     survey: &[SurveyedCall],
     target: &MessageName,
 ) -> Vec<Call> {
-    let own = survey.iter().filter(|site| site.incarnation.role == *role);
-    let sites: Vec<&SurveyedCall> = own.collect();
-    let target_calls = processing_calls(&sites, target);
+    let own = survey.iter().filter(|surveyed| surveyed.incarnation.role == *role);
+    let surveyed_calls: Vec<&SurveyedCall> = own.collect();
+    let target_calls = processing_calls(&surveyed_calls, target);
     let mut idle: BTreeSet<&NormalizedCall> = BTreeSet::new();
     let mut calls = Vec::new();
-    for (index, site) in sites.iter().enumerate() {
+    for (index, surveyed) in surveyed_calls.iter().enumerate() {
         let is_processing = target_calls.contains(&index);
-        let messages = site.messages();
+        let messages = surveyed.messages();
         let is_for_other_message = !messages.is_empty() && !messages.contains(target);
         if is_for_other_message {
             continue;
         }
-        let is_known = sites.iter().enumerate().any(|(other, another)| {
-            target_calls.contains(&other) && another.normalized == site.normalized
+        let is_known = surveyed_calls.iter().enumerate().any(|(other, another)| {
+            target_calls.contains(&other) && another.normalized == surveyed.normalized
         });
-        if !is_processing && (is_known || !idle.insert(&site.normalized)) {
+        if !is_processing && (is_known || !idle.insert(&surveyed.normalized)) {
             continue;
         }
-        let name = shortest_pattern(&site.normalized, &sites);
-        let is_repeated = sites
+        let name = shortest_pattern(&surveyed.normalized, &surveyed_calls);
+        let is_repeated = surveyed_calls
             .iter()
-            .filter(|other| other.normalized == site.normalized)
+            .filter(|other| other.normalized == surveyed.normalized)
             .count()
             > 1;
         let crash_point =
-            |side: Side| crash_point(role, side, &name, index, &sites, target, &target_calls);
+            |side: Side| crash_point(role, side, &name, index, &surveyed_calls, target, &target_calls);
         calls.push(Call {
-            id: site.call,
-            incarnation: site.incarnation.clone(),
+            id: surveyed.call,
+            incarnation: surveyed.incarnation.clone(),
             before: crash_point(Side::Before),
-            after: site.after.as_ref().and_then(|_| crash_point(Side::After)),
-            durable: site.durable,
+            after: surveyed.after.as_ref().and_then(|_| crash_point(Side::After)),
+            durable: surveyed.durable,
             is_processing,
             is_repeated,
         });
@@ -73,43 +73,43 @@ pub(super) fn calls_of(
 /// Returns the indexes of the calls that process the target message: the calls that contain its ID,
 /// and any calls without an ID that the same incarnation makes in between. Timers are excluded,
 /// because they would make the plan differ between runs.
-fn processing_calls(sites: &[&SurveyedCall], target: &MessageName) -> BTreeSet<usize> {
+fn processing_calls(surveyed_calls: &[&SurveyedCall], target: &MessageName) -> BTreeSet<usize> {
     let mut spans: BTreeMap<&Incarnation, (usize, usize)> = BTreeMap::new();
-    for (index, site) in sites.iter().enumerate() {
-        if site.messages().contains(target) {
-            let span = spans.entry(&site.incarnation).or_insert((index, index));
+    for (index, surveyed) in surveyed_calls.iter().enumerate() {
+        if surveyed.messages().contains(target) {
+            let span = spans.entry(&surveyed.incarnation).or_insert((index, index));
             span.1 = index;
         }
     }
-    let within = |index: usize| {
-        let (site, messages) = (sites[index], sites[index].messages());
-        let span = spans.get(&site.incarnation);
+    let is_processing = |index: usize| {
+        let (surveyed, messages) = (surveyed_calls[index], surveyed_calls[index].messages());
+        let span = spans.get(&surveyed.incarnation);
         let between = span.is_some_and(|(first, last)| (*first..=*last).contains(&index));
         messages.contains(target) || (between && messages.is_empty())
     };
     let idle =
-        (0..sites.len()).filter(|index| !within(*index) && sites[*index].messages().is_empty());
-    let timers: BTreeSet<&NormalizedCall> = idle
-        .map(|index| sites[index])
-        .filter(|site| site.durable)
-        .map(|site| &site.normalized)
+        (0..surveyed_calls.len()).filter(|index| !is_processing(*index) && surveyed_calls[*index].messages().is_empty());
+    let background_calls: BTreeSet<&NormalizedCall> = idle
+        .map(|index| surveyed_calls[index])
+        .filter(|surveyed| surveyed.durable)
+        .map(|surveyed| &surveyed.normalized)
         .collect();
-    let is_timer = |site: &SurveyedCall| !site.has_id && timers.contains(&site.normalized);
-    (0..sites.len())
-        .filter(|index| within(*index) && !is_timer(sites[*index]))
+    let is_background_call = |surveyed: &SurveyedCall| !surveyed.has_id && background_calls.contains(&surveyed.normalized);
+    (0..surveyed_calls.len())
+        .filter(|index| is_processing(*index) && !is_background_call(surveyed_calls[*index]))
         .collect()
 }
 
 /// Returns the shortest pattern that matches this call and no other call of the process.
-fn shortest_pattern(normalized: &NormalizedCall, sites: &[&SurveyedCall]) -> String {
+fn shortest_pattern(normalized: &NormalizedCall, surveyed_calls: &[&SurveyedCall]) -> String {
     let names = normalized.names();
     let full_name = names.last().cloned().unwrap_or_default();
     let is_unique = |name: &String| {
-        CallPattern::parse(name).is_ok_and(|wanted| {
-            wanted.matches(normalized)
-                && sites
+        CallPattern::parse(name).is_ok_and(|pattern| {
+            pattern.matches(normalized)
+                && surveyed_calls
                     .iter()
-                    .all(|site| site.normalized == *normalized || !wanted.matches(&site.normalized))
+                    .all(|surveyed| surveyed.normalized == *normalized || !pattern.matches(&surveyed.normalized))
         })
     };
     names.into_iter().find(is_unique).unwrap_or(full_name)
@@ -121,32 +121,32 @@ fn crash_point(
     side: Side,
     name: &str,
     index: usize,
-    sites: &[&SurveyedCall],
+    surveyed_calls: &[&SurveyedCall],
     target: &MessageName,
-    handled: &BTreeSet<usize>,
+    target_calls: &BTreeSet<usize>,
 ) -> Option<CrashPoint> {
-    let wanted = CallPattern::parse(name).ok()?;
-    if !wanted.matches(&sites[index].normalized) {
+    let pattern = CallPattern::parse(name).ok()?;
+    if !pattern.matches(&surveyed_calls[index].normalized) {
         return None;
     }
-    let same = || {
-        let named = sites
+    let matching = || {
+        let candidates = surveyed_calls
             .iter()
             .enumerate()
-            .filter(|(_, other)| wanted.matches(&other.normalized));
-        named.filter_map(|(at, other)| match side {
-            Side::Before => Some((at, &other.before)),
-            Side::After => Some((at, other.after.as_ref()?)),
+            .filter(|(_, other)| pattern.matches(&other.normalized));
+        candidates.filter_map(|(other_index, other)| match side {
+            Side::Before => Some((other_index, &other.before)),
+            Side::After => Some((other_index, other.after.as_ref()?)),
         })
     };
     // If some matching calls contain no message ID, the fault cannot be limited to one message.
-    let anonymous = same().any(|(_, messages)| messages.is_empty());
+    let anonymous = matching().any(|(_, messages)| messages.is_empty());
     let counted =
-        same().filter(|(at, messages)| *at <= index && (anonymous || messages.contains(target)));
+        matching().filter(|(other_index, messages)| *other_index <= index && (anonymous || messages.contains(target)));
     let mut nth = u32::try_from(counted.count()).ok()?;
     let message = (!anonymous).then(|| target.clone());
     // The number of polls varies between runs, so only the first poll is a reliable target.
-    if anonymous && is_poll(name, sites, handled) {
+    if anonymous && is_poll(name, surveyed_calls, target_calls) {
         nth = nth.min(1);
     }
     (nth > 0).then(|| CrashPoint {
@@ -159,17 +159,17 @@ fn crash_point(
 }
 
 /// Returns whether matching calls are also made while no message is being processed.
-fn is_poll(name: &str, sites: &[&SurveyedCall], handled: &BTreeSet<usize>) -> bool {
-    let Ok(wanted) = CallPattern::parse(name) else {
+fn is_poll(name: &str, surveyed_calls: &[&SurveyedCall], target_calls: &BTreeSet<usize>) -> bool {
+    let Ok(pattern) = CallPattern::parse(name) else {
         return false;
     };
-    let idle = |(index, site): (usize, &&SurveyedCall)| {
-        !handled.contains(&index) && wanted.matches(&site.normalized)
+    let idle = |(index, surveyed): (usize, &&SurveyedCall)| {
+        !target_calls.contains(&index) && pattern.matches(&surveyed.normalized)
     };
-    sites.iter().enumerate().any(idle)
+    surveyed_calls.iter().enumerate().any(idle)
 }
 
-pub(super) fn unmerged(calls: &[Call]) -> Vec<CrashPointGroup> {
+pub(super) fn unmerged_groups(calls: &[Call]) -> Vec<CrashPointGroup> {
     let crash_points = calls
         .iter()
         .flat_map(|call| call.before.iter().chain(&call.after));
@@ -198,7 +198,7 @@ pub(super) fn for_nonfatal_faults(calls: &[Call]) -> Vec<CrashPointGroup> {
 }
 
 /// Returns the crash points at which the message is in flight: after its receive, up to its delete.
-pub(super) fn in_flight(calls: &[Call], queue: &QueueCalls) -> Vec<CrashPointGroup> {
+pub(super) fn in_flight_groups(calls: &[Call], queue: &QueueCalls) -> Vec<CrashPointGroup> {
     let mut groups = Vec::new();
     let mut is_in_flight = false;
     for call in calls.iter().filter(|call| call.is_processing) {
@@ -223,7 +223,7 @@ fn single_group(crash_point: CrashPoint) -> CrashPointGroup {
 }
 
 /// Groups the crash points that have no commit between them.
-pub(super) fn merged(calls: &[Call]) -> Vec<CrashPointGroup> {
+pub(super) fn merged_groups(calls: &[Call]) -> Vec<CrashPointGroup> {
     let mut groups = Vec::new();
     let mut open: BTreeMap<&Incarnation, Vec<CrashPoint>> = BTreeMap::new();
     for call in calls.iter().filter(|call| call.is_processing) {
@@ -238,9 +238,9 @@ pub(super) fn merged(calls: &[Call]) -> Vec<CrashPointGroup> {
     // Each poll or timer of an idle process is one group.
     for call in calls.iter().filter(|call| !call.is_processing) {
         let both = call.before.iter().chain(&call.after).cloned().collect();
-        groups.extend(to_group(both).map(|class| CrashPointGroup {
+        groups.extend(to_group(both).map(|idle_group| CrashPointGroup {
             is_idle: true,
-            ..class
+            ..idle_group
         }));
     }
     groups
@@ -251,10 +251,10 @@ fn to_group(mut group: Vec<CrashPoint>) -> Option<CrashPointGroup> {
     if group.is_empty() {
         return None;
     }
-    let named = group
+    let with_message = group
         .iter()
         .position(|crash_point| crash_point.message.is_some());
-    let crash_point = group.remove(named.unwrap_or(0));
+    let crash_point = group.remove(with_message.unwrap_or(0));
     Some(CrashPointGroup {
         merged: group,
         ..single_group(crash_point)

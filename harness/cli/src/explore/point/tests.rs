@@ -6,7 +6,7 @@ use rehearsal_core::ids::{CallId, Incarnation};
 use rehearsal_core::normalized::{NormalizedCall, Signature};
 use rehearsal_engine::rehearsal::SurveyedCall;
 
-fn site(normalized: &str, messages: &[&str], durable: bool) -> SurveyedCall {
+fn surveyed_call(normalized: &str, messages: &[&str], durable: bool) -> SurveyedCall {
     let messages: Vec<MessageName> = messages.iter().copied().map(Into::into).collect();
     SurveyedCall {
         call: CallId(1),
@@ -27,10 +27,10 @@ fn site(normalized: &str, messages: &[&str], durable: bool) -> SurveyedCall {
 }
 
 fn locations(
-    sites: &[SurveyedCall],
+    surveyed_calls: &[SurveyedCall],
     groups: impl Fn(&[Call]) -> Vec<CrashPointGroup>,
 ) -> Vec<(String, usize)> {
-    let calls = calls_of(&"worker".into(), sites, &"M1".into());
+    let calls = process_calls(&"worker".into(), surveyed_calls, &"M1".into());
     groups(&calls)
         .into_iter()
         .map(|group| (group.crash_point.location(), group.merged.len()))
@@ -40,19 +40,19 @@ fn locations(
 /// Returns the calls of a worker that polls, reads, inserts, updates and polls again.
 fn processing_of_m1() -> Vec<SurveyedCall> {
     vec![
-        site("select next", &[], false),
-        site("select a from t", &["M1"], false),
-        site("insert into t (a) values (?)", &["M1"], true),
-        site("begin", &[], false),
-        site("update t set a = ?", &["M1"], true),
-        site("select next", &[], false),
+        surveyed_call("select next", &[], false),
+        surveyed_call("select a from t", &["M1"], false),
+        surveyed_call("insert into t (a) values (?)", &["M1"], true),
+        surveyed_call("begin", &[], false),
+        surveyed_call("update t set a = ?", &["M1"], true),
+        surveyed_call("select next", &[], false),
     ]
 }
 
 #[test]
 fn merges_crash_points_without_commit_between() {
     assert_eq!(
-        locations(&processing_of_m1(), merged),
+        locations(&processing_of_m1(), merged_groups),
         [
             ("before \"select a from t\" of M1".to_owned(), 2),
             ("after \"insert into t\" of M1".to_owned(), 3),
@@ -76,12 +76,12 @@ fn nonfatal_faults_target_every_call_and_second_poll() {
 #[test]
 fn numbers_repeated_calls_per_message() {
     let twice = [
-        site("update t set a = ?", &["M1"], true),
-        site("update t set a = ?", &["M2"], true),
-        site("update t set a = ?", &["M1"], true),
+        surveyed_call("update t set a = ?", &["M1"], true),
+        surveyed_call("update t set a = ?", &["M2"], true),
+        surveyed_call("update t set a = ?", &["M1"], true),
     ];
     assert_eq!(
-        locations(&twice, merged),
+        locations(&twice, merged_groups),
         [
             ("before \"update t\" of M1".to_owned(), 0),
             ("after \"update t\" of M1".to_owned(), 1),
@@ -92,11 +92,11 @@ fn numbers_repeated_calls_per_message() {
 
 #[test]
 fn uses_shortest_unique_pattern() {
-    let alike = [
-        site("update t set a = ?", &["M1"], true),
-        site("update t set b = ?", &["M1"], true),
+    let similar = [
+        surveyed_call("update t set a = ?", &["M1"], true),
+        surveyed_call("update t set b = ?", &["M1"], true),
     ];
-    let names: Vec<String> = locations(&alike, unmerged)
+    let names: Vec<String> = locations(&similar, unmerged_groups)
         .into_iter()
         .map(|(name, _)| name)
         .collect();
@@ -109,29 +109,29 @@ fn uses_shortest_unique_pattern() {
 #[test]
 fn redelivery_targets_durable_calls_while_in_flight() {
     let queue_call = |action: &str| {
-        let mut site = site("", &["M1"], true);
-        site.normalized = NormalizedCall {
+        let mut surveyed_call = surveyed_call("", &["M1"], true);
+        surveyed_call.normalized = NormalizedCall {
             dependency: "queue".into(),
             signature: Signature::Action {
                 action: action.to_owned(),
                 queue: Some("jobs".to_owned()),
             },
         };
-        site
+        surveyed_call
     };
-    let mut sites = [
+    let mut surveyed_calls = [
         queue_call("ReceiveMessage"),
-        site("select a from t", &["M1"], false),
-        site("insert into t (a) values (?)", &["M1"], true),
+        surveyed_call("select a from t", &["M1"], false),
+        surveyed_call("insert into t (a) values (?)", &["M1"], true),
         queue_call("DeleteMessage"),
-        site("insert into log (a) values (?)", &["M1"], true),
+        surveyed_call("insert into log (a) values (?)", &["M1"], true),
     ];
-    (sites[0].call, sites[3].call) = (CallId(2), CallId(3));
+    (surveyed_calls[0].call, surveyed_calls[3].call) = (CallId(2), CallId(3));
     let mut queue = QueueCalls::default();
     queue.receives.insert(CallId(2));
     queue.deletes.insert(CallId(3));
     assert_eq!(
-        locations(&sites, |calls| in_flight(calls, &queue)),
+        locations(&surveyed_calls, |calls| in_flight_groups(calls, &queue)),
         [
             ("before \"insert into t\" of M1".to_owned(), 0),
             ("before \"DeleteMessage\" of M1".to_owned(), 0),
@@ -143,11 +143,11 @@ fn redelivery_targets_durable_calls_while_in_flight() {
 fn heartbeat_does_not_change_crash_points() {
     let heartbeat = |in_flight| SurveyedCall {
         has_id: false,
-        ..site("update alive set at = ?", in_flight, true)
+        ..surveyed_call("update alive set at = ?", in_flight, true)
     };
-    let mut sites = processing_of_m1();
-    sites.push(heartbeat(&[]));
-    let expected = locations(&sites, merged);
-    sites.insert(3, heartbeat(&["M1"]));
-    assert_eq!(locations(&sites, merged), expected);
+    let mut surveyed_calls = processing_of_m1();
+    surveyed_calls.push(heartbeat(&[]));
+    let expected = locations(&surveyed_calls, merged_groups);
+    surveyed_calls.insert(3, heartbeat(&["M1"]));
+    assert_eq!(locations(&surveyed_calls, merged_groups), expected);
 }

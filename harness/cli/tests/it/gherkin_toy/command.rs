@@ -105,7 +105,7 @@ impl Sandbox {
             .iter()
             .map(|argument| argument.replace("DIR", directory).into());
         let (out, err) = (SharedBuffer::default(), SharedBuffer::default());
-        let mut terminal = Console {
+        let mut console = Console {
             out: Box::new(out.clone()),
             err: Box::new(err.clone()),
             out_is_terminal: false,
@@ -118,7 +118,7 @@ impl Sandbox {
             ci: self.ci.clone(),
         };
         let argv = std::iter::once("rehearse".into()).chain(argv);
-        let exit = cli::main(&ToyApplication::default(), argv, &mut terminal);
+        let exit = cli::main(&ToyApplication::default(), argv, &mut console);
         let redact = |text: String| text.replace(directory, "DIR");
         CommandOutput {
             exit,

@@ -130,7 +130,7 @@ async fn records_durable_copy_rows() {
         assert_eq!(raw.tags_until(b'Z').await, "GCZ");
         let durable = durable(&fixture.recorder);
         assert_eq!(durable[0].row_count, Some(2));
-        let copied = durable[0].copied.clone().unwrap();
+        let copied = durable[0].copied_rows.clone().unwrap();
         let text = |text: &str| Bind::Text(text.to_owned());
         assert_eq!(
             copied.rows,

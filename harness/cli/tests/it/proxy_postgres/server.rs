@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tempfile::TempDir;
 
-use crate::needs::Need;
+use crate::needs::Requirement;
 
 /// The superuser. It authenticates with SCRAM.
 pub const USER: &str = "owner";
@@ -34,7 +34,7 @@ pub fn server() -> Option<Arc<Server>> {
         return Some(server);
     }
     let Some(bin) = find() else {
-        Need::Postgres.report_missing("no server in PATH or /usr/lib/postgresql/*/bin");
+        Requirement::Postgres.report_missing("no server in PATH or /usr/lib/postgresql/*/bin");
         return None;
     };
     let server = Arc::new(Server::start(bin));

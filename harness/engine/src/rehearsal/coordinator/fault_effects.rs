@@ -19,7 +19,7 @@ use rehearsal_checker::history::{Event, Tally};
 use rehearsal_checker::model::Delivery;
 use rehearsal_core::ids::{CallId, FaultId, MessageName, RoleName};
 use rehearsal_core::message_filter::MessageFilter;
-use rehearsal_proxy::call::{RefusedEntry, Repeater};
+use rehearsal_proxy::call::{RefusedEntry, Replayer};
 use rehearsal_proxy::intercept::{Call, CloseMode, Reply, RequestAction};
 
 use super::child_kill::ChildKiller;
@@ -74,17 +74,17 @@ impl FaultEffects {
         pending.add(grouped.holds.iter().map(|(fault, _)| *fault));
         pending.add(grouped.dispositions.iter().map(|entry| entry.fault));
         pending.add(grouped.child_kills.iter().copied());
-        let mut killer = self
+        let mut kill_fault = self
             .signals
             .signal_all(call, grouped.signals, grouped.pending_kills)
             .await;
-        if killer.is_none() {
+        if kill_fault.is_none() {
             for fault in &grouped.child_kills {
                 pending.remove(*fault);
             }
-            killer = self.children.kill_child(call, grouped.child_kills).await;
+            kill_fault = self.children.kill_child(call, grouped.child_kills).await;
         }
-        if let Some(killer) = killer {
+        if let Some(kill_fault) = kill_fault {
             for entry in grouped.dispositions {
                 // The kill loses the request or its reply too, so these faults count as confirmed.
                 if matches!(entry.effect, Effect::LoseRequest | Effect::LoseReply) {
@@ -98,7 +98,7 @@ impl FaultEffects {
                     );
                 }
             }
-            return Some(Disposition::killed(killer));
+            return Some(Disposition::killed(kill_fault));
         }
         self.delay(call, &grouped.delays, &mut pending).await;
         self.wait_at_stage(call, &grouped.holds, triggered_at, &mut pending)
@@ -225,7 +225,7 @@ impl FaultEffects {
         let injected = match (effect, decision) {
             // The harness makes this call itself, whatever happens to the original call.
             (Effect::Replay(delay), _)
-                if call.request.inner().repeater() == Some(Repeater::Engine) =>
+                if call.request.inner().replayer() == Some(Replayer::Engine) =>
             {
                 if let Some(injector) = self.shared.injector() {
                     tokio::spawn(injector.replay(Arc::new(call.clone()), *delay));

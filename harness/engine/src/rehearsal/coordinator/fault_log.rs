@@ -60,7 +60,7 @@ impl FaultLog {
     pub(super) fn confirm(&self, fault: FaultId, evidence: String) {
         // Hold the lock while appending, because two calls can confirm one outage at once.
         let state = self.shared.state();
-        let progress = state.journal.fault_progress(fault);
+        let progress = state.journal.fault_counts(fault);
         if progress.confirmed < progress.triggered {
             tracing::debug!(%fault, "fault confirmed");
             self.shared
@@ -162,7 +162,7 @@ impl FaultLog {
     }
 
     /// Returns whether a fault targets a submission. Messages must then be submitted one at a time.
-    pub(crate) fn waits_for_submissions(&self) -> bool {
+    pub(crate) fn has_submission_fault(&self) -> bool {
         let mut state = self.shared.state();
         let mut faults = state.faults.waiting_for_hits();
         faults.any(|armed| armed.fault.scope.point == Point::Submission)

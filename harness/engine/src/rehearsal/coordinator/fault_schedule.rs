@@ -16,7 +16,7 @@ use rehearsal_checker::history::Event;
 use rehearsal_core::call::Side;
 use rehearsal_core::ids::{DependencyName, FaultId, Incarnation, MessageName, RoleName, StageName};
 use rehearsal_core::message_filter::MessageFilter;
-use rehearsal_manifest::Binding;
+use rehearsal_manifest::StageTrigger;
 
 use super::fault_log::FaultLog;
 use super::outages::Outages;
@@ -84,7 +84,7 @@ impl FaultSchedule {
             Point::Stage { stage, .. } => &self.shared.manifest().stages[stage],
             _ => return fault.effect.side(),
         };
-        let is_checkpoint = matches!(stage.binding, Binding::Checkpoint(_));
+        let is_checkpoint = matches!(stage.trigger, StageTrigger::Checkpoint(_));
         match fault.effect {
             // The received messages are known only from the reply, so the fault acts on the reply.
             Effect::Delay(_) | Effect::Redeliver if stage.is_at_receive(Side::After) => {
@@ -167,7 +167,7 @@ impl FaultSchedule {
         }
     }
 
-    fn unfinished(&self, predicate: impl Fn(&Fault) -> bool) -> Vec<FaultId> {
+    fn unended_faults(&self, predicate: impl Fn(&Fault) -> bool) -> Vec<FaultId> {
         let state = self.shared.state();
         let all = state.faults.all();
         all.filter(|armed| !armed.has_ended() && predicate(&armed.fault))
@@ -176,7 +176,7 @@ impl FaultSchedule {
     }
 
     pub(crate) fn deactivate_all(&self, predicate: impl Fn(&Fault) -> bool) {
-        for id in self.unfinished(predicate) {
+        for id in self.unended_faults(predicate) {
             self.deactivate(id);
         }
     }
@@ -188,7 +188,7 @@ impl FaultSchedule {
 
     /// Ends the outages of one dependency, or of all if `None`. Returns the number of outages.
     pub(crate) async fn end_outages(&self, dependency: Option<&DependencyName>) -> usize {
-        let ids = self.unfinished(|fault| {
+        let ids = self.unended_faults(|fault| {
             let target = fault.outage().map(|calls| &calls.dependency);
             target.is_some() && dependency.is_none_or(|name| target == Some(name))
         });
@@ -259,7 +259,7 @@ impl FaultSchedule {
     /// Starts the timers of all faults. Call this when the system is ready.
     pub(crate) fn start_timers(&self) {
         self.shared.state().faults.start_timers();
-        for id in self.unfinished(|_| true) {
+        for id in self.unended_faults(|_| true) {
             self.start_timer(id);
         }
     }

@@ -47,7 +47,7 @@ impl MessageTracker {
         self.shared
             .state()
             .correlator
-            .known()
+            .known_ids()
             .clone()
             .into_iter()
             .collect()
@@ -55,7 +55,7 @@ impl MessageTracker {
 
     /// Returns all known IDs with their messages.
     pub(crate) fn known_ids(&self) -> BTreeMap<String, MessageName> {
-        self.shared.state().correlator.known().clone()
+        self.shared.state().correlator.known_ids().clone()
     }
 
     /// Records that the harness is about to put a new message on a queue.
@@ -136,7 +136,7 @@ impl MessageTracker {
             message: message.clone(),
             reason: reason.to_owned(),
         });
-        state.correlator.adopt_queue_messages();
+        state.correlator.correlate_unanswered_queue_messages();
         self.resolve(&mut state);
         drop(state);
         self.shared.history().wake_watchers();
@@ -268,12 +268,12 @@ impl MessageTracker {
         let Some(job) = request.submitted_job(manifest, &call.dependency, reply) else {
             return;
         };
-        if let Some(message) = self.submitted_by(call) {
+        if let Some(message) = self.submitted_message(call) {
             self.learn_alias(&job, &message);
         }
     }
 
-    pub(super) fn submitted_by(&self, call: &Call) -> Option<MessageName> {
+    pub(super) fn submitted_message(&self, call: &Call) -> Option<MessageName> {
         let request = call.request.inner();
         let state = self.shared.state();
         // Skip small numbers, because a `Content-Length` may equal the ID of another job.
@@ -344,13 +344,13 @@ impl MessageTracker {
     /// Defers a record until its IDs are known, and returns the record's number.
     pub(super) fn defer(
         &self,
-        open: PendingCorrelation,
+        pending: PendingCorrelation,
         messages: &BTreeSet<MessageName>,
         entries: impl IntoIterator<Item = u64>,
         kind: RecordKind,
     ) -> u64 {
         let mut state = self.shared.state();
-        let number = state.correlator.defer(open, messages, entries, kind);
+        let number = state.correlator.defer(pending, messages, entries, kind);
         self.resolve(&mut state);
         number
     }

@@ -271,7 +271,7 @@ impl Coordinator {
                 return RequestAction::Respond(unknown_stage(&reason));
             }
         }
-        if let Some(disposition) = self.hold(call, Side::Before, matched).await {
+        if let Some(disposition) = self.hold_and_apply_faults(call, Side::Before, matched).await {
             let decision = disposition.injection.decision;
             let description = inject::describe(&decision);
             let handling = match decision {
@@ -311,7 +311,7 @@ impl Coordinator {
             self.0.stages.record_hits(call, matched.hits).await;
             return ReplyAction::Disconnect(CloseMode::Close);
         }
-        let disposition = self.hold(call, Side::After, matched).await;
+        let disposition = self.hold_and_apply_faults(call, Side::After, matched).await;
         let fault = disposition.as_ref().map(|disposition| disposition.fault);
         let mut decision = disposition.map_or(ReplyAction::Deliver, |it| {
             inject::for_reply(it.injection.decision)
@@ -337,7 +337,7 @@ impl Coordinator {
                 );
             }
             ReplyAction::Deliver => match self.0.effects.with_rejected_entries(call, reply) {
-                Some(whole) => return ReplyAction::Replace(whole),
+                Some(merged) => return ReplyAction::Replace(merged),
                 None => decision = self.0.outage_filter.filter_reply(call).await,
             },
         }
@@ -352,7 +352,7 @@ impl Coordinator {
 
     /// Records the stage hits of a call and applies the faults that it triggers. The call counts as
     /// held until this returns or the caller exits.
-    async fn hold(&self, call: &Call, side: Side, matched: Matched) -> Option<Disposition> {
+    async fn hold_and_apply_faults(&self, call: &Call, side: Side, matched: Matched) -> Option<Disposition> {
         if matched.hits.is_empty() && matched.targets.is_empty() {
             return None;
         }
@@ -391,14 +391,14 @@ impl Interceptor for Coordinator {
     fn on_accept(
         &self,
         connection: ConnectionId,
-        ends: (SocketAddr, SocketAddr),
+        endpoints: (SocketAddr, SocketAddr),
         gate: &Arc<Gate>,
     ) {
         self.0
             .shared
             .state()
             .connections
-            .open(connection, ends, Arc::clone(gate));
+            .open(connection, endpoints, Arc::clone(gate));
     }
 
     fn on_upstream_connect(&self, dependency: &DependencyName, local: SocketAddr) {
@@ -524,8 +524,8 @@ impl Interceptor for Coordinator {
     fn on_queue_effects(&self, call: &Call, effects: &[QueueEffect]) {
         let mut orphans = Vec::new();
         for effect in effects {
-            let proven = call.confirm_effect(self.0.shared.manifest(), effect);
-            orphans.extend(self.0.queue_events.apply_queue_effect(call, proven, true));
+            let confirmed = call.confirm_effect(self.0.shared.manifest(), effect);
+            orphans.extend(self.0.queue_events.apply_queue_effect(call, confirmed, true));
         }
         self.0.redelivery.requeue(orphans);
         self.0.shared.history().wake_watchers();

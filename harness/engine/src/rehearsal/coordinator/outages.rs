@@ -115,7 +115,7 @@ impl Outages {
             outages
                 .filter(|(armed, _)| {
                     armed.refuses_connections()
-                        && state.journal.fault_progress(armed.id).pending > 0
+                        && state.journal.fault_counts(armed.id).pending > 0
                 })
                 .map(|(armed, calls)| (armed.id, calls.clone()))
                 .collect()

@@ -182,7 +182,7 @@ impl PendingWorkTracker {
     fn add_timers_not_ticked(&self, state: &State, reasons: &mut Vec<Reason>) {
         let last = state.activity.last_effect();
         for (index, background) in self.shared.manifest().background.iter().enumerate() {
-            let Some(call) = &background.tick else {
+            let Some(call) = &background.call else {
                 continue;
             };
             let live = state.lifecycles.incarnations();
@@ -292,7 +292,7 @@ impl PendingWorkTracker {
     }
 
     /// Returns the queues that need a consumer and have neither a declared nor an observed one.
-    pub(crate) fn without_consumer(&self) -> Vec<QueueRef> {
+    pub(crate) fn queues_without_consumer(&self) -> Vec<QueueRef> {
         self.shared.state().consumers.without_consumer()
     }
 
@@ -304,7 +304,7 @@ impl PendingWorkTracker {
         for ambiguity in ambiguities {
             state.journal.record_ambiguous_once(&ambiguity);
         }
-        inferred.extend(state.terminal_stages.uncertain().cloned());
+        inferred.extend(state.terminal_stages.warnings().cloned());
         inferred
     }
 }

@@ -218,7 +218,7 @@ impl ProcessTracker {
         self.shared
             .state()
             .journal
-            .read(|model| model.stop().map(str::to_owned))
+            .read(|model| model.stop_reason().map(str::to_owned))
     }
 }
 

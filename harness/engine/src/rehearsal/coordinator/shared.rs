@@ -88,7 +88,7 @@ impl State {
     /// Returns the faults that trigger on each hit, with their progress.
     pub(super) fn per_hit_faults(&self) -> impl Iterator<Item = (&ArmedFault, FaultCounts)> {
         let faults = self.faults.per_hit();
-        faults.map(|armed| (armed, self.journal.fault_progress(armed.id)))
+        faults.map(|armed| (armed, self.journal.fault_counts(armed.id)))
     }
 
     /// Returns the required faults that were never triggered.

@@ -156,9 +156,9 @@ impl StageRecorder {
                 deferred: None,
             });
         }
-        if let Some(open) = pending {
-            let more = self.reserve_entries(call, stage, incarnation, subject, &open);
-            let first = open.guessed.then(|| entries.first().copied()).flatten();
+        if let Some(unresolved) = pending {
+            let more = self.reserve_entries(call, stage, incarnation, subject, &unresolved);
+            let first = unresolved.guessed.then(|| entries.first().copied()).flatten();
             let hit_messages = recorded.iter().filter_map(|it| it.message.clone());
             let hit_messages: BTreeSet<MessageName> = hit_messages.collect();
             let kind = RecordKind::StageHit {
@@ -169,7 +169,7 @@ impl StageRecorder {
                 reported: hit_messages.first().cloned().or(presumed),
             };
             let entries = first.into_iter().chain(more);
-            let number = self.messages.defer(open, &hit_messages, entries, kind);
+            let number = self.messages.defer(unresolved, &hit_messages, entries, kind);
             for it in &mut recorded {
                 it.deferred = Some(number);
             }
@@ -213,7 +213,7 @@ impl StageRecorder {
         stage: &StageName,
         incarnation: &Incarnation,
         subject: &Subject,
-        open: &PendingCorrelation,
+        unresolved: &PendingCorrelation,
     ) -> Vec<u64> {
         let deferred = |_| {
             self.shared.history().append(Event::UnattributedStage {
@@ -223,7 +223,7 @@ impl StageRecorder {
                 captured: subject.captured.clone().into(),
             })
         };
-        (0..open.max_extra).map(deferred).collect()
+        (0..unresolved.max_extra).map(deferred).collect()
     }
 }
 

@@ -10,7 +10,7 @@ use rehearsal_core::call::Side;
 use rehearsal_core::ids::{Caller, FaultId, MessageName, RoleName, StageName};
 use rehearsal_core::message_filter::MessageFilter;
 use rehearsal_core::normalized::NormalizedCall;
-use rehearsal_manifest::{Binding, Stage};
+use rehearsal_manifest::{StageTrigger, Stage};
 use rehearsal_proxy::call::Subject;
 use rehearsal_proxy::intercept::{Call, Reply};
 
@@ -57,7 +57,7 @@ impl Triggers {
         let awaited = Awaited::new(&mut self.shared.state(), &call.caller, side);
         let is_awaited = |stage: &StageName| awaited.any_stage || awaited.stages.contains(stage);
         let is_bound_here =
-            |stage: &Stage| matches!(&stage.binding, Binding::Call { side: at, .. } if *at == side);
+            |stage: &Stage| matches!(&stage.trigger, StageTrigger::Call { side: at, .. } if *at == side);
         let is_relevant =
             |name: &StageName, stage: &Stage| is_bound_here(stage) || is_awaited(name);
         let mut hits = stage::hits(manifest, call, reply, queues, is_relevant);
@@ -141,7 +141,7 @@ impl Triggers {
             }
             Target::Submission => {
                 let attribution = HitAttribution {
-                    message: self.messages.submitted_by(call),
+                    message: self.messages.submitted_message(call),
                     presumed: None,
                     deferred: None,
                 };

@@ -34,12 +34,12 @@ impl CoOccurrences {
     pub(super) fn presume<'a>(
         &self,
         ids: impl IntoIterator<Item = &'a String>,
-        among: &BTreeSet<MessageName>,
+        candidates: &BTreeSet<MessageName>,
     ) -> Option<MessageName> {
         let neighbors = ids.into_iter().filter_map(|id| self.0.get(id));
         let sole: BTreeSet<&MessageName> = neighbors
             .flatten()
-            .filter(|message| among.contains(*message))
+            .filter(|message| candidates.contains(*message))
             .collect();
         match sole.len() {
             1 => sole.first().map(|message| (*message).clone()),

@@ -167,7 +167,7 @@ impl Correlator {
         self.aliases.messages_of_subject(subject)
     }
 
-    pub(crate) fn known(&self) -> &KnownIds {
+    pub(crate) fn known_ids(&self) -> &KnownIds {
         self.aliases.known()
     }
 
@@ -377,7 +377,7 @@ impl Correlator {
     }
 
     /// Assigns these IDs to a message whose submission got no reply, if they co-occurred with it.
-    fn adopt(&mut self, ids: &[IdCandidate]) -> Option<MessageName> {
+    fn correlate_unanswered(&mut self, ids: &[IdCandidate]) -> Option<MessageName> {
         let co_occurrences = &self.co_occurrences;
         let message = self
             .journal
@@ -397,14 +397,14 @@ impl Correlator {
     }
 
     /// Applies [`Self::adopt`] to every uncorrelated queue message.
-    pub(crate) fn adopt_queue_messages(&mut self) {
+    pub(crate) fn correlate_unanswered_queue_messages(&mut self) {
         let records = self.deferred.pending();
         let ids: Vec<Vec<IdCandidate>> = records
             .filter(|deferred| matches!(deferred.kind, RecordKind::QueueMessage { .. }))
             .map(|deferred| deferred.ids.clone())
             .collect();
         for ids in ids {
-            self.adopt(&ids);
+            self.correlate_unanswered(&ids);
         }
     }
 
@@ -417,7 +417,7 @@ impl Correlator {
         item: &serde_json::Value,
     ) -> Option<MessageName> {
         let message = self.aliases.messages(ids).into_iter().next();
-        let message = message.or_else(|| self.adopt(ids));
+        let message = message.or_else(|| self.correlate_unanswered(ids));
         if message.is_none() && call.caller.incarnation().is_some() {
             self.unattributed.record(
                 (call.dependency.clone(), kind),

@@ -361,7 +361,7 @@ impl<'a> Diagnosis<'a> {
     fn queue_in_manifest(&self, dependency: &DependencyName, queue: &str) -> String {
         let mut names = self.queues.iter();
         names
-            .find(|((of, _), name)| of == dependency && *name == queue)
+            .find(|((owner, _), name)| owner == dependency && *name == queue)
             .map_or_else(|| queue.to_owned(), |((_, name), _)| name.clone())
     }
 }

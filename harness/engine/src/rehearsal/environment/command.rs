@@ -46,7 +46,7 @@ pub(super) async fn run_command(
         .expect("a command has a program");
     let overrides = rendered.environment.iter();
     environment.extend(overrides.map(|(name, value)| (name.into(), value.into())));
-    let start = ProcessSpec {
+    let spec = ProcessSpec {
         name: section.to_owned(),
         program: PathBuf::from(program),
         arguments: arguments.iter().map(OsString::from).collect(),
@@ -58,7 +58,7 @@ pub(super) async fn run_command(
         namespace: false,
     };
     let child =
-        Child::start(start, registry)
+        Child::start(spec, registry)
             .await
             .map_err(|source| EnvironmentError::Command {
                 section,

@@ -18,7 +18,7 @@ use super::dependencies::Dependencies;
 use super::plan::Plan;
 use crate::encryption::Encryption;
 use crate::servers::Servers;
-use crate::servers::{Tenant, placeholders};
+use crate::servers::{ProvisionRequest, placeholders};
 use rehearsal_checker::history::Entry;
 use rehearsal_checker::history::Event;
 use rehearsal_checker::history::History;
@@ -26,7 +26,7 @@ use rehearsal_core::ids::DependencyName;
 use rehearsal_core::ids::{RunId, StageName};
 use rehearsal_core::private_dir::create_output_dir;
 use rehearsal_core::redact::redactor;
-use rehearsal_manifest::Binding;
+use rehearsal_manifest::StageTrigger;
 use rehearsal_manifest::{Manifest, Provide};
 use rehearsal_process as deployment;
 use rehearsal_process::container::Engine;
@@ -203,7 +203,7 @@ impl Environment {
             let relay = relay.map_err(ProvideError::TlsSetup)?;
             let at = relay.as_ref().map_or(template.address(), Proxy::address);
             values
-                .extend(encryption.values(name, placeholders(name, at, template.placeholders(at))));
+                .extend(encryption.adjust_placeholders(name, placeholders(name, at, template.placeholders(at))));
             relays.extend(relay);
         }
         for command in &self.manifest.prepare {
@@ -270,7 +270,7 @@ impl Environment {
         settings: BTreeMap<String, String>,
         stubs: BTreeMap<DependencyName, Arc<Stub>>,
     ) -> Result<Dependencies, EnvironmentError> {
-        let tenant = Tenant {
+        let provision_request = ProvisionRequest {
             number: self.rehearsals.fetch_add(1, Ordering::Relaxed) + 1,
             dedicated: plan.dedicated_servers().clone(),
             settings,
@@ -279,12 +279,12 @@ impl Environment {
         let context = &self.servers.context;
         let mut dependencies = Dependencies {
             provided: BTreeMap::new(),
-            stubs: tenant.stubs.values().cloned().collect(),
-            settings: tenant.settings.clone(),
+            stubs: provision_request.stubs.values().cloned().collect(),
+            settings: provision_request.settings.clone(),
             manifest: Arc::clone(&context.manifest),
             encryption: Arc::clone(&self.servers.encryption),
         };
-        if let Err(error) = self.provision_each(&tenant, &mut dependencies).await {
+        if let Err(error) = self.provision_each(&provision_request, &mut dependencies).await {
             dependencies.release().await;
             return Err(error);
         }
@@ -293,11 +293,11 @@ impl Environment {
 
     async fn provision_each(
         &self,
-        tenant: &Tenant,
+        provision_request: &ProvisionRequest,
         dependencies: &mut Dependencies,
     ) -> Result<(), EnvironmentError> {
         for name in self.manifest().dependencies.keys() {
-            let server = self.servers.server_for(name, tenant).await?;
+            let server = self.servers.server_for(name, provision_request).await?;
             let provided = dependencies.provided.entry(name.clone()).or_insert(server);
             // Prepare a dedicated server through a template too. Otherwise the `prepare` commands
             // would look like clients that bypassed the proxies.
@@ -305,10 +305,10 @@ impl Environment {
                 && let Some(template) = self.servers.template(name, &*provided.server)
             {
                 template.create().await?;
-                let log = format!("prepare-{}.log", tenant.number);
+                let log = format!("prepare-{}.log", provision_request.number);
                 self.prepare(Some(&*template), &log).await?;
             }
-            self.servers.lease(name, tenant, provided).await?;
+            self.servers.lease(name, provision_request, provided).await?;
         }
         Ok(())
     }
@@ -344,9 +344,9 @@ impl Environment {
         let stages = self.manifest.stages.iter();
         stages
             .filter(|(name, _)| !reached.contains(*name))
-            .map(|(name, stage)| match &stage.binding {
-                Binding::Call { pattern, .. } => format!("`{name}` ({})", pattern.describe()),
-                Binding::Checkpoint(checkpoint) => format!("`{name}` (checkpoint `{checkpoint}`)"),
+            .map(|(name, stage)| match &stage.trigger {
+                StageTrigger::Call { pattern, .. } => format!("`{name}` ({})", pattern.describe()),
+                StageTrigger::Checkpoint(checkpoint) => format!("`{name}` (checkpoint `{checkpoint}`)"),
             })
             .collect()
     }

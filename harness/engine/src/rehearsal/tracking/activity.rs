@@ -173,7 +173,7 @@ impl Activity {
             return;
         };
         for (index, background) in self.manifest.background.iter().enumerate() {
-            let ticks = background.tick.as_ref().is_some_and(|tick| {
+            let ticks = background.call.as_ref().is_some_and(|tick| {
                 tick.dependency == call.dependency
                     && call.matches(&tick.pattern, &self.manifest, &self.queues)
             });
@@ -204,7 +204,7 @@ impl Activity {
         let consumed: Vec<&String> = process
             .consumes
             .iter()
-            .filter(|(of, _)| *of == call.dependency)
+            .filter(|(owner, _)| *owner == call.dependency)
             .map(|(_, queue)| queue)
             .collect();
         if consumed.is_empty() {

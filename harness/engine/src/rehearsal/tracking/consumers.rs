@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rehearsal_core::ids::{DependencyName, RoleName};
 use rehearsal_manifest::protocol::ReceiveMode;
-use rehearsal_manifest::{Binding, Manifest, Pattern};
+use rehearsal_manifest::{StageTrigger, Manifest, Pattern};
 
 use super::QueueNames;
 
@@ -37,8 +37,8 @@ impl Consumers {
         server_name: &str,
     ) {
         let mut queues = self.queues.iter();
-        let of_manifest = queues.find(|((owner, _), name)| owner == dependency && *name == server_name);
-        if let Some(((_, queue), _)) = of_manifest {
+        let declared_queue = queues.find(|((owner, _), name)| owner == dependency && *name == server_name);
+        if let Some(((_, queue), _)) = declared_queue {
             let poller = (role.clone(), dependency.clone(), queue.clone());
             self.pollers.insert(poller);
         }
@@ -66,7 +66,7 @@ impl Consumers {
     fn is_polled_by_timer(&self, role: &RoleName, dependency: &DependencyName) -> bool {
         let mut timers = self.manifest.background.iter();
         timers.any(|timer| {
-            let tick = timer.tick.as_ref();
+            let tick = timer.call.as_ref();
             timer.role == *role
                 && tick
                     .is_some_and(|tick| tick.dependency == *dependency && tick.pattern.is_receive())
@@ -175,8 +175,8 @@ impl Consumers {
         let manifest = &self.manifest;
         let terminal_stages = manifest.terminal.values().map(|terminal| &terminal.stage);
         let bound: BTreeSet<&DependencyName> = terminal_stages
-            .filter_map(|stage| match &manifest.stages.get(stage)?.binding {
-                Binding::Call {
+            .filter_map(|stage| match &manifest.stages.get(stage)?.trigger {
+                StageTrigger::Call {
                     dependency,
                     pattern: Pattern::Statement(_) | Pattern::Transaction(_),
                     ..

@@ -104,7 +104,7 @@ impl Journal {
         messages
     }
 
-    pub(crate) fn fault_progress(&self, fault: FaultId) -> FaultCounts {
+    pub(crate) fn fault_counts(&self, fault: FaultId) -> FaultCounts {
         self.model.read(|model| model.fault_counts(fault))
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use rehearsal_core::ids::{MessageName, StageName};
 use rehearsal_core::sql::{Found, Sql};
-use rehearsal_manifest::{Binding, Manifest, Pattern, Stage};
+use rehearsal_manifest::{StageTrigger, Manifest, Pattern, Stage};
 use rehearsal_proxy::call::{DurableStatement, Effect, Subject};
 use rehearsal_proxy::intercept::{Call, Reply};
 
@@ -23,7 +23,7 @@ pub(crate) struct TerminalStages {
     /// The latest idempotent terminal write of each message, per subscriber.
     last_writes: BTreeMap<(MessageName, Option<usize>), (StageName, Arc<str>)>,
     /// Warnings about terminal stages that only a row count confirms.
-    uncertain: BTreeSet<String>,
+    warnings: BTreeSet<String>,
 }
 
 impl TerminalStages {
@@ -33,7 +33,7 @@ impl TerminalStages {
             journal,
             finished: BTreeSet::new(),
             last_writes: BTreeMap::new(),
-            uncertain: BTreeSet::new(),
+            warnings: BTreeSet::new(),
         }
     }
 
@@ -48,8 +48,8 @@ impl TerminalStages {
         }
     }
 
-    pub(crate) fn uncertain(&self) -> impl Iterator<Item = &String> {
-        self.uncertain.iter()
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = &String> {
+        self.warnings.iter()
     }
 
     /// Returns the messages for which a hit counts. Records an ambiguous observation if a terminal
@@ -92,7 +92,7 @@ impl TerminalStages {
                 }
                 // If the message has already finished, assume that this insert hit a conflict. If
                 // that is wrong, the reported total reveals the duplicate row.
-                self.not_yet_at(&candidates, |terminal| terminal == stage)
+                self.not_yet_reached(&candidates, |terminal| terminal == stage)
             }
             Effect::Rows(rows) => self.exclude_conflicts(stage, *rows, candidates),
         };
@@ -136,7 +136,7 @@ impl TerminalStages {
         }
         let subscriber_of = |terminal: &StageName| self.manifest.subscriber_for_stage(terminal);
         let own = subscriber_of(stage);
-        let unfinished = self.not_yet_at(&candidates, |terminal| subscriber_of(terminal) == own);
+        let unfinished = self.not_yet_reached(&candidates, |terminal| subscriber_of(terminal) == own);
         if !fits(unfinished.len()) {
             self.journal.record_ambiguous_once(&format!(
                 "cannot tell which messages reached the stage `{stage}`: a statement lists {} \
@@ -155,7 +155,7 @@ impl TerminalStages {
     }
 
     /// Returns the messages that have not reached a stage that matches `predicate`.
-    fn not_yet_at(
+    fn not_yet_reached(
         &self,
         candidates: &[Option<MessageName>],
         predicate: impl Fn(&StageName) -> bool,
@@ -214,7 +214,7 @@ impl TerminalStages {
             if manifest.is_reported(terminal) {
                 if let Some(statement) = conditional {
                     let uncertain = count_only_message(terminal, statement.sql());
-                    self.uncertain.insert(uncertain);
+                    self.warnings.insert(uncertain);
                 }
                 continue;
             }
@@ -247,7 +247,7 @@ impl TerminalStages {
                             .range((terminal.clone(), MessageName::from(""))..)
                             .next();
                         first
-                            .filter(|(of, _)| of == terminal)
+                            .filter(|(hit_stage, _)| hit_stage == terminal)
                             .map(|(_, it)| it.clone())
                     } else {
                         let mut messages = messages.into_iter();
@@ -286,8 +286,8 @@ fn is_conditional_insert(stage: &Stage, statement: &dyn DurableStatement) -> boo
 
 /// Returns the SQL text that identifies the statements of a stage.
 fn text_of(stage: &Stage) -> Option<&Sql> {
-    match &stage.binding {
-        Binding::Call {
+    match &stage.trigger {
+        StageTrigger::Call {
             pattern: Pattern::Statement(text) | Pattern::Transaction(text),
             ..
         } => Some(text),

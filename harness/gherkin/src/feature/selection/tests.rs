@@ -9,7 +9,7 @@ fn selected(arrange: impl Fn(&mut Selection, &str)) -> Result<Vec<String>, Selec
     let file = directory.path().join("a.feature");
     fs::write(&file, FEATURE).unwrap();
     let mut selection = Selection {
-        selectors: vec![Selector::Path(directory.path().to_owned())],
+        paths: vec![PathFilter::Path(directory.path().to_owned())],
         ..Selection::default()
     };
     arrange(&mut selection, file.to_str().unwrap());
@@ -22,7 +22,7 @@ fn selected(arrange: impl Fn(&mut Selection, &str)) -> Result<Vec<String>, Selec
 
 fn line(line: usize) -> Vec<String> {
     selected(|selection, file| {
-        selection.selectors = vec![format!("{file}:{line}").parse().unwrap()];
+        selection.paths = vec![format!("{file}:{line}").parse().unwrap()];
     })
     .unwrap()
 }
@@ -37,7 +37,7 @@ fn line_selects_innermost_element() {
     assert_eq!(line(12), ["two (n: 2)"]);
     assert_eq!(line(15), ["three"]);
     let missing = selected(|selection, file| {
-        selection.selectors = vec![format!("{file}:99").parse().unwrap()];
+        selection.paths = vec![format!("{file}:99").parse().unwrap()];
     });
     assert!(matches!(missing, Err(SelectionError::NoScenario { .. })));
 }
@@ -68,7 +68,7 @@ fn filters_by_tag_name_and_shard() {
 fn deduplicates_scenarios() {
     let twice = selected(|selection, file| {
         selection
-            .selectors
+            .paths
             .push(format!("{file}:4").parse().unwrap());
     });
     assert_eq!(twice.unwrap().len(), 4);
@@ -76,14 +76,14 @@ fn deduplicates_scenarios() {
 
 #[test]
 fn rejects_invalid_selectors() {
-    assert!("a.feature:0".parse::<Selector>().is_err());
-    let line = Selector::Line("a.feature".into(), 3);
-    assert_eq!("./a.feature:3:14".parse::<Selector>().unwrap(), line);
-    assert!("a.feature:x".parse::<Selector>().is_err());
+    assert!("a.feature:0".parse::<PathFilter>().is_err());
+    let line = PathFilter::Line("a.feature".into(), 3);
+    assert_eq!("./a.feature:3:14".parse::<PathFilter>().unwrap(), line);
+    assert!("a.feature:x".parse::<PathFilter>().is_err());
     assert!("@a @b".parse::<TagExpression>().is_err());
     assert!("0/3".parse::<Shard>().is_err());
     assert!("4/3".parse::<Shard>().is_err());
     assert!("random".parse::<Order>().is_err());
-    let missing = selected(|selection, _| selection.selectors.push("none".parse().unwrap()));
+    let missing = selected(|selection, _| selection.paths.push("none".parse().unwrap()));
     assert!(matches!(missing, Err(SelectionError::Missing { .. })));
 }

@@ -77,7 +77,7 @@ impl Html {
         let timelines = timelines(result, &directories);
         let scenarios = result.scenarios.iter().zip(&directories).enumerate();
         let scenarios = scenarios.map(|(index, ((info, outcome), scenario_dir))| PageScenario {
-            location: info.selector(),
+            location: info.location(),
             rerun: self.rerun.for_scenario(info),
             show: scenario_dir
                 .as_ref()

@@ -9,7 +9,7 @@ pub struct Painter {
 }
 
 impl Painter {
-    fn with(self, code: &str, text: &str) -> String {
+    fn paint(self, code: &str, text: &str) -> String {
         if self.color {
             format!("\x1b[{code}m{text}\x1b[0m")
         } else {
@@ -18,20 +18,20 @@ impl Painter {
     }
 
     pub fn dim(self, text: &str) -> String {
-        self.with("2", text)
+        self.paint("2", text)
     }
 
     pub fn bold(self, text: &str) -> String {
-        self.with("1", text)
+        self.paint("1", text)
     }
 
     pub(super) fn warning(self, text: &str) -> String {
-        self.with("33", text)
+        self.paint("33", text)
     }
 
     /// Applies the color of a failure.
     pub fn failure(self, text: &str) -> String {
-        self.with("31", text)
+        self.paint("31", text)
     }
 
     /// Applies the color of a verdict.
@@ -42,7 +42,7 @@ impl Painter {
             Exit::Inconclusive | Exit::Interrupted => "33",
             Exit::HarnessError | Exit::Invalid => "35",
         };
-        self.with(code, text)
+        self.paint(code, text)
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) struct Live {
     painter: Painter,
     timings: Timings,
     jobs: usize,
-    expected: Vec<Option<Duration>>,
+    expected_durations: Vec<Option<Duration>>,
     ended: Vec<bool>,
     not_passed: Vec<String>,
 }
@@ -76,14 +76,14 @@ impl Live {
             painter,
             timings: Timings::default(),
             jobs: 1,
-            expected: Vec::new(),
+            expected_durations: Vec::new(),
             ended: Vec::new(),
             not_passed: Vec::new(),
         }
     }
 
-    pub(super) fn begin(&mut self, scenarios: &[Arc<ScenarioInfo>], jobs: usize, timings: Timings) {
-        self.expected = scenarios
+    pub(super) fn on_run_started(&mut self, scenarios: &[Arc<ScenarioInfo>], jobs: usize, timings: Timings) {
+        self.expected_durations = scenarios
             .iter()
             .map(|scenario| timings.get(scenario))
             .collect();
@@ -152,7 +152,7 @@ impl Live {
             *ended = true;
         }
         if verdict != Exit::Passed {
-            self.not_passed.push(info.selector());
+            self.not_passed.push(info.location());
         }
         self.overall.inc(1);
         // Use the freed line for a running scenario that did not fit before.
@@ -223,7 +223,7 @@ impl Live {
     fn time_left(&self) -> Option<String> {
         let mean = self.timings.mean()?;
         let mut left = Duration::ZERO;
-        for (number, expected) in self.expected.iter().enumerate() {
+        for (number, expected) in self.expected_durations.iter().enumerate() {
             if self.ended.get(number) == Some(&true) {
                 continue;
             }
@@ -250,7 +250,7 @@ impl Live {
     }
 
     /// Removes the display.
-    pub(super) fn end(&mut self) {
+    pub(super) fn clear(&mut self) {
         for status in self.running.values() {
             if let Some(bar) = &status.bar {
                 self.bars.remove(bar);
@@ -352,7 +352,7 @@ mod tests {
             let infos: Vec<_> = (0..count).map(info).collect();
             let write = |text: &str| buffer.clone().write_all(text.as_bytes()).unwrap();
             write("the run\r\n");
-            live.begin(&infos, count, Timings::default());
+            live.on_run_started(&infos, count, Timings::default());
             for (number, info) in infos.iter().enumerate() {
                 live.on_scenario_started(ScenarioId(number), info);
             }
@@ -365,7 +365,7 @@ mod tests {
                 live.ended(ScenarioId(number), info, Exit::Failed);
                 live.suspend(|| write(&format!("ended {number}\r\n")));
             }
-            live.end();
+            live.clear();
             let output = visible(&buffer.0.lock().unwrap());
             let mut output = output.iter().map(|line| line.trim_end());
             assert_eq!(output.next(), Some("the run"));
@@ -385,7 +385,7 @@ mod tests {
         let screen = Screen::new(buffer.clone(), || Some(200));
         let mut live = Live::new(screen, Painter { color: false });
         let infos: Vec<_> = (0..14).map(info).collect();
-        live.begin(&infos, 14, Timings::default());
+        live.on_run_started(&infos, 14, Timings::default());
         for (number, info) in infos.iter().enumerate() {
             live.on_scenario_started(ScenarioId(number), info);
         }
@@ -409,7 +409,7 @@ mod tests {
         );
         live.suspend(|| buffer.clone().write_all(b"a line that stays\r\n"))
             .unwrap();
-        live.end();
+        live.clear();
         let output = String::from_utf8(buffer.0.lock().unwrap().clone()).unwrap();
         let widest = output
             .split(['\r', '\n'])

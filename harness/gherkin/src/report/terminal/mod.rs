@@ -83,7 +83,7 @@ impl<W: Write + Send + 'static> Terminal<W> {
         let jobs = jobs.min(self.scenarios.len());
         if let Some(live) = &mut self.live {
             let reports = run.directory.parent().unwrap_or(Path::new("."));
-            live.begin(&self.scenarios, jobs, Timings::load(reports));
+            live.on_run_started(&self.scenarios, jobs, Timings::load(reports));
         }
         if self.options.quiet {
             return Ok(());
@@ -178,7 +178,7 @@ impl<W: Write + Send + 'static> Terminal<W> {
             }
             RunEvent::RunEnded { result } => {
                 if let Some(mut live) = self.live.take() {
-                    live.end();
+                    live.clear();
                 }
                 self.print(&results::format_run(result, self.painter))
             }

@@ -23,7 +23,7 @@ pub fn format_scenario(
         painter.bold(&scenario.name),
         painter.dim(&format!(
             "{}  {}",
-            scenario.selector(),
+            scenario.location(),
             format_seconds(outcome.duration)
         )),
     )];
@@ -95,7 +95,7 @@ pub(super) fn deduplicate_errors(
                 evidence.help = None;
             }
             None => {
-                reported.insert(key, scenario.selector());
+                reported.insert(key, scenario.location());
             }
         }
     }
@@ -139,7 +139,7 @@ pub(super) fn format_run(result: &RunResult, painter: Painter) -> String {
     if let Some(flakiness) = table::flakiness(result) {
         lines.extend([flakiness, String::new()]);
     }
-    let all = [
+    let verdicts = [
         Exit::Passed,
         Exit::Failed,
         Exit::Inconclusive,
@@ -147,7 +147,7 @@ pub(super) fn format_run(result: &RunResult, painter: Painter) -> String {
         Exit::Invalid,
         Exit::Interrupted,
     ];
-    let mut counts: Vec<String> = all
+    let mut counts: Vec<String> = verdicts
         .into_iter()
         .map(|exit| (exit, result.count(exit)))
         .filter(|(_, count)| *count > 0)

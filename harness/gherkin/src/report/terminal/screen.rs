@@ -58,7 +58,7 @@ impl<W: Write + Send> Screen<W> {
         (self.width)().unwrap_or(80).max(2)
     }
 
-    fn put(&self, text: &str) -> io::Result<()> {
+    fn write_raw(&self, text: &str) -> io::Result<()> {
         let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
         writer.write_all(text.as_bytes())
     }
@@ -96,11 +96,11 @@ impl<W: Write + Send> TermLike for Screen<W> {
             extra_lines.sum::<usize>()
         });
         match n + wrapped {
-            0 => self.put("\r"),
-            up => self.put(&format!("\x1b[{up}A\r")),
+            0 => self.write_raw("\r"),
+            up => self.write_raw(&format!("\x1b[{up}A\r")),
         }?;
         if wrapped > 0 {
-            self.put("\x1b[J")
+            self.write_raw("\x1b[J")
         } else {
             Ok(())
         }
@@ -110,7 +110,7 @@ impl<W: Write + Send> TermLike for Screen<W> {
         if n == 0 {
             Ok(())
         } else {
-            self.put(&format!("\x1b[{n}B"))
+            self.write_raw(&format!("\x1b[{n}B"))
         }
     }
 
@@ -118,7 +118,7 @@ impl<W: Write + Send> TermLike for Screen<W> {
         if n == 0 {
             Ok(())
         } else {
-            self.put(&format!("\x1b[{n}C"))
+            self.write_raw(&format!("\x1b[{n}C"))
         }
     }
 
@@ -126,18 +126,18 @@ impl<W: Write + Send> TermLike for Screen<W> {
         if n == 0 {
             Ok(())
         } else {
-            self.put(&format!("\x1b[{n}D"))
+            self.write_raw(&format!("\x1b[{n}D"))
         }
     }
 
     fn write_line(&self, text: &str) -> io::Result<()> {
-        self.put(&format!("{text}\x1b[K\r\n"))
+        self.write_raw(&format!("{text}\x1b[K\r\n"))
     }
 
     /// Writes a line. Trailing padding is replaced with an erase-to-end-of-line sequence.
     fn write_str(&self, text: &str) -> io::Result<()> {
         if text == "\r" {
-            return self.put(text);
+            return self.write_raw(text);
         }
         let is_blank = text.bytes().all(|byte| byte == b' ');
         let (is_padding, line_break) = self.with_frame(|frame| {
@@ -154,14 +154,14 @@ impl<W: Write + Send> TermLike for Screen<W> {
             (is_padding, needs_line_break)
         });
         match (is_padding, line_break) {
-            (true, _) => self.put("\x1b[K"),
-            (false, true) => self.put(&format!("\r\n{text}")),
-            (false, false) => self.put(text),
+            (true, _) => self.write_raw("\x1b[K"),
+            (false, true) => self.write_raw(&format!("\r\n{text}")),
+            (false, false) => self.write_raw(text),
         }
     }
 
     fn clear_line(&self) -> io::Result<()> {
-        self.put("\r\x1b[2K")
+        self.write_raw("\r\x1b[2K")
     }
 
     fn flush(&self) -> io::Result<()> {

@@ -29,7 +29,7 @@ pub(super) fn flakiness(result: &RunResult) -> Option<String> {
     let mut repeated: IndexMap<String, Repeated<'_>> = IndexMap::new();
     for (scenario, outcome) in &result.scenarios {
         scenario.repetition?;
-        let entry = repeated.entry(scenario.selector()).or_default();
+        let entry = repeated.entry(scenario.location()).or_default();
         entry.name = strip_repetition(&scenario.name);
         if outcome.ran {
             *entry.verdicts.entry(outcome.verdict).or_default() += 1;
@@ -103,7 +103,7 @@ pub(super) fn not_passed(result: &RunResult) -> String {
             Exit::Passed => continue,
             verdict => verdict.to_string(),
         };
-        table.add_row([state, scenario.name.clone(), scenario.selector()]);
+        table.add_row([state, scenario.name.clone(), scenario.location()]);
     }
     table.trim_fmt()
 }

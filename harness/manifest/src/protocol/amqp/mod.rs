@@ -7,10 +7,10 @@ pub mod method;
 pub use self::config::{AmqpConfig, AmqpQueue};
 use self::method::{ACK, PUBLISH};
 use crate::Noun;
-use crate::protocol::config::SERVER_PROVISIONS;
+use crate::protocol::config::SERVER_PROVIDE_VALUES;
 use crate::protocol::{
-    CallPatternError, Capability, Grammar, Protocol, ProtocolMutation, QueueOperation, ReceiveMode,
-    Unsupported, Wording,
+    CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolMutation, QueueOperation, ReceiveMode,
+    Unsupported, ProtocolTerms,
 };
 use rehearsal_core::normalized::{Signature, SignaturePattern};
 
@@ -35,25 +35,25 @@ impl Protocol for Amqp {
         &["rabbitmq"]
     }
 
-    fn wording(&self) -> Wording {
-        Wording {
+    fn terms(&self) -> ProtocolTerms {
+        ProtocolTerms {
             title: "AMQP",
             call: "an AMQP method",
             aliases: &["rabbitmq", "rabbit", "amqp"],
             transient_error: "CONNECTION_FORCED",
             outage_error: "CONNECTION_FORCED",
-            deletion: Some(ACK),
+            acknowledgment: Some(ACK),
         }
     }
 
-    fn grammar(&self) -> Grammar {
-        Grammar {
-            provisions: SERVER_PROVISIONS,
+    fn syntax(&self) -> ManifestSyntax {
+        ManifestSyntax {
+            provide_values: SERVER_PROVIDE_VALUES,
             port: Some(PORT),
             default_ports: &[("amqp", PORT), ("amqps", TLS_PORT)],
             action: Noun::Method,
             placeholders: &["user", "password", "vhost"],
-            ..Grammar::new(&["amqp", "amqps"], "amqp://user:password@127.0.0.1:5672")
+            ..ManifestSyntax::new(&["amqp", "amqps"], "amqp://user:password@127.0.0.1:5672")
         }
     }
 

@@ -5,7 +5,7 @@ mod config;
 pub(crate) use self::config::is_write_by_default;
 pub use self::config::{HttpConfig, ReplyBody, Route, RouteReply};
 use crate::SelectorTarget;
-use crate::protocol::{CallPatternError, Capability, Grammar, Protocol, ProtocolMutation, Wording};
+use crate::protocol::{CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolMutation, ProtocolTerms};
 use rehearsal_core::normalized::{Signature, SignaturePattern, path};
 
 pub const HTTP: &dyn Protocol = &Http;
@@ -29,8 +29,8 @@ impl Protocol for Http {
         ]
     }
 
-    fn wording(&self) -> Wording {
-        Wording {
+    fn terms(&self) -> ProtocolTerms {
+        ProtocolTerms {
             title: "HTTP",
             call: "a request",
             aliases: &[
@@ -38,16 +38,16 @@ impl Protocol for Http {
             ],
             transient_error: "503",
             outage_error: "503",
-            deletion: None,
+            acknowledgment: None,
         }
     }
 
-    fn grammar(&self) -> Grammar {
-        Grammar {
-            provisions: &["stub", "process", "container", "external"],
+    fn syntax(&self) -> ManifestSyntax {
+        ManifestSyntax {
+            provide_values: &["stub", "process", "container", "external"],
             patterns: &["request"],
             selector_target: Some(SelectorTarget::Request),
-            ..Grammar::new(&["http", "https"], "http://127.0.0.1:8080")
+            ..ManifestSyntax::new(&["http", "https"], "http://127.0.0.1:8080")
         }
     }
 

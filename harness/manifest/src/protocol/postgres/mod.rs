@@ -3,10 +3,10 @@
 mod config;
 
 pub use self::config::{PgConfig, TableQueue};
-use crate::protocol::config::SERVER_PROVISIONS;
+use crate::protocol::config::SERVER_PROVIDE_VALUES;
 use crate::protocol::{
-    CallPatternError, Capability, Grammar, Protocol, ProtocolMutation, ReceiveMode, Unsupported,
-    Wording,
+    CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolMutation, ReceiveMode, Unsupported,
+    ProtocolTerms,
 };
 use rehearsal_core::normalized::{Signature, SignaturePattern};
 
@@ -23,27 +23,27 @@ impl Protocol for Postgres {
         &["postgres", "postgis", "timescaledb", "pgvector"]
     }
 
-    fn wording(&self) -> Wording {
-        Wording {
+    fn terms(&self) -> ProtocolTerms {
+        ProtocolTerms {
             title: "PostgreSQL",
             call: "a statement",
             aliases: &["database", "db", "postgres", "postgresql"],
             transient_error: "40001",
             outage_error: "53300",
-            deletion: None,
+            acknowledgment: None,
         }
     }
 
-    fn grammar(&self) -> Grammar {
-        Grammar {
-            provisions: SERVER_PROVISIONS,
+    fn syntax(&self) -> ManifestSyntax {
+        ManifestSyntax {
+            provide_values: SERVER_PROVIDE_VALUES,
             port: Some(5432),
             default_ports: &[("postgres", 5432), ("postgresql", 5432)],
             has_image: true,
             patterns: &["statement", "transaction", "row"],
             selector_target: None,
             placeholders: &["user", "password", "name"],
-            ..Grammar::new(
+            ..ManifestSyntax::new(
                 &["postgres", "postgresql"],
                 "postgres://user:password@127.0.0.1:5432/name",
             )

@@ -237,7 +237,7 @@ pub const RECEIVES: &[&str] = &[
 ];
 
 /// Additional command names, used to recognize a call pattern in a step as a Redis command.
-const NAMES: &[&str] = &[
+const OTHER_COMMANDS: &[&str] = &[
     "APPEND",
     "BITFIELD",
     "BITOP",
@@ -314,14 +314,14 @@ const NAMES: &[&str] = &[
 
 /// Returns whether `name` is a known Redis command.
 pub fn is_known(name: &str) -> bool {
-    [NAMES, RECEIVES, READS, ZERO_MEANS_UNCHANGED]
+    [OTHER_COMMANDS, RECEIVES, READS, ZERO_MEANS_UNCHANGED]
         .iter()
         .any(|names| names.contains(&name))
 }
 
 /// Returns the names of all known commands, sorted.
 pub fn known() -> Vec<&'static str> {
-    let mut names: Vec<&str> = [NAMES, RECEIVES, READS, ZERO_MEANS_UNCHANGED].concat();
+    let mut names: Vec<&str> = [OTHER_COMMANDS, RECEIVES, READS, ZERO_MEANS_UNCHANGED].concat();
     names.sort_unstable();
     names.dedup();
     names

@@ -11,9 +11,9 @@ pub use self::config::RedisConfig;
 
 pub use self::queue::{KeyKind, RedisQueue};
 use crate::SelectorTarget;
-use crate::protocol::config::SERVER_PROVISIONS;
+use crate::protocol::config::SERVER_PROVIDE_VALUES;
 use crate::protocol::{
-    CallPatternError, Grammar, Protocol, ProtocolMutation, ReceiveMode, Wording,
+    CallPatternError, ManifestSyntax, Protocol, ProtocolMutation, ReceiveMode, ProtocolTerms,
 };
 pub use crate::values::key_pattern::KeyPattern;
 use rehearsal_core::normalized::{Signature, SignaturePattern};
@@ -31,25 +31,25 @@ impl Protocol for Redis {
         &["redis", "valkey"]
     }
 
-    fn wording(&self) -> Wording {
-        Wording {
+    fn terms(&self) -> ProtocolTerms {
+        ProtocolTerms {
             title: "Redis",
             call: "a Redis command",
             aliases: &["redis", "cache"],
             transient_error: "LOADING",
             outage_error: "LOADING",
-            deletion: Some("XACK"),
+            acknowledgment: Some("XACK"),
         }
     }
 
-    fn grammar(&self) -> Grammar {
-        Grammar {
-            provisions: SERVER_PROVISIONS,
+    fn syntax(&self) -> ManifestSyntax {
+        ManifestSyntax {
+            provide_values: SERVER_PROVIDE_VALUES,
             port: Some(6379),
             default_ports: &[("redis", 6379), ("rediss", 6379)],
             patterns: &["command"],
             selector_target: Some(SelectorTarget::Command),
-            ..Grammar::new(&["redis", "rediss"], "redis://127.0.0.1:6379")
+            ..ManifestSyntax::new(&["redis", "rediss"], "redis://127.0.0.1:6379")
         }
     }
 

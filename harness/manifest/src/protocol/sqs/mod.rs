@@ -3,10 +3,10 @@
 mod config;
 
 pub use self::config::{FIFO_QUEUE, FIFO_SUFFIX, QUEUE_ATTRIBUTES, Queue, SqsConfig};
-use crate::protocol::config::SERVER_PROVISIONS;
+use crate::protocol::config::SERVER_PROVIDE_VALUES;
 use crate::protocol::{
-    CallPatternError, Capability, Grammar, Protocol, ProtocolMutation, QueueOperation, ReceiveMode,
-    Wording,
+    CallPatternError, Capability, ManifestSyntax, Protocol, ProtocolMutation, QueueOperation, ReceiveMode,
+    ProtocolTerms,
 };
 use rehearsal_core::normalized::{Signature, SignaturePattern};
 
@@ -23,24 +23,24 @@ impl Protocol for Sqs {
         &["localstack", "elasticmq", "goaws", "moto"]
     }
 
-    fn wording(&self) -> Wording {
-        Wording {
+    fn terms(&self) -> ProtocolTerms {
+        ProtocolTerms {
             title: "SQS",
             call: "an SQS action",
             aliases: &[],
             transient_error: "ServiceUnavailable",
             outage_error: "InternalFailure",
-            deletion: Some("DeleteMessage"),
+            acknowledgment: Some("DeleteMessage"),
         }
     }
 
-    fn grammar(&self) -> Grammar {
-        Grammar {
-            provisions: SERVER_PROVISIONS,
+    fn syntax(&self) -> ManifestSyntax {
+        ManifestSyntax {
+            provide_values: SERVER_PROVIDE_VALUES,
             port: Some(9324),
             has_image: true,
             queue_placeholders: &["url", "name"],
-            ..Grammar::new(&["http", "https"], "http://127.0.0.1:8080")
+            ..ManifestSyntax::new(&["http", "https"], "http://127.0.0.1:8080")
         }
     }
 

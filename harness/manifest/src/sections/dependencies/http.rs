@@ -138,13 +138,13 @@ fn read_route<'n>(
     let replies = read_replies(cx, &table, node.span, stub);
     let (method, path) = on?;
     let (job, group, key_header, replies) = (job?, group?, key_header?, replies?);
-    let named = path
+    let has_id_in_path = path
         .split('/')
         .any(|part| matches!(part, "{message}" | "{job}"));
     let with_message = replies
         .iter()
         .find(|(reply, _)| matches!(reply.body, ReplyBody::Message));
-    if let (Some((_, span)), false, true) = (with_message, named, job.is_none()) {
+    if let (Some((_, span)), false, true) = (with_message, has_id_in_path, job.is_none()) {
         cx.report(*span, ManifestErrorKind::ReplyWithoutMessage);
         return None;
     }

@@ -85,14 +85,14 @@ pub(crate) fn read_container_keys<'n>(
 ) -> Option<Provide> {
     let image = match table.get(DependencyKeys::IMAGE) {
         // The harness cannot build an image for this protocol.
-        None if !protocol.grammar().has_image => {
+        None if !protocol.syntax().has_image => {
             table.require(cx, DependencyKeys::IMAGE).map(|_| None)
         }
         None => Some(None),
         Some(node) => text(cx, node, &table.key_path(DependencyKeys::IMAGE))
             .map(|image| Some(image.to_owned())),
     };
-    let default_port = protocol.grammar().port;
+    let default_port = protocol.syntax().port;
     let port = match (table.get(DependencyKeys::PORT), default_port) {
         (None, Some(default_port)) => Some(default_port),
         (None, None) => table.require(cx, DependencyKeys::PORT).and(None),
@@ -366,7 +366,7 @@ fn read_provide<'n>(
     (provide, span): (&'static str, Span),
     allow_external: bool,
 ) -> Option<Provide> {
-    if !protocol.grammar().provisions.contains(&provide) {
+    if !protocol.syntax().provide_values.contains(&provide) {
         cx.report(
             span,
             ManifestErrorKind::UnsupportedProvide { provide, protocol },
@@ -427,7 +427,7 @@ fn read_url<'n>(
     allow_external: bool,
 ) -> Option<String> {
     let (written, span) = table.require_text(cx, DependencyKeys::URL)?;
-    let schemes = protocol.grammar().schemes;
+    let schemes = protocol.syntax().schemes;
     let url = reqwest::Url::parse(written)
         .ok()
         .filter(|url| schemes.contains(&url.scheme()));

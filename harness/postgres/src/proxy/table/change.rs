@@ -28,7 +28,7 @@ pub(super) fn is_changed(
             RowState::InFlight => {
                 !current.in_flight || is_claimed_again(queue, tracked, current, actor)
             }
-            RowState::Locked(on, _) => *on == actor.connection,
+            RowState::Locked(connection, _) => *connection == actor.connection,
         },
         _ => true,
     }
@@ -73,7 +73,7 @@ fn is_claimed_again(
         && (queue.claim.is_some()
             || (!actor.evidence.only_reads()
                 && actor.evidence.returned_row(queue, &tracked.row_id)
-                && !actor.evidence.names_row(queue, &tracked.row_id)))
+                && !actor.evidence.mentions_row(queue, &tracked.row_id)))
 }
 
 /// Applies a change to the tracked rows and returns its effects. If a new row was already claimed

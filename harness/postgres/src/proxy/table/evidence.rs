@@ -146,7 +146,7 @@ impl Evidence {
     }
 
     /// Returns whether a statement that mentions the queue contains this row's ID.
-    pub(super) fn names_row(&self, queue: &TableQueue, row: &str) -> bool {
+    pub(super) fn mentions_row(&self, queue: &TableQueue, row: &str) -> bool {
         self.for_queue(queue)
             .is_some_and(|it| it.values.contains(row))
     }

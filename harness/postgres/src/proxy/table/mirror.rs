@@ -80,10 +80,10 @@ impl Mirror {
             }
             // A locked row needs no forced read, because the scan returns it once its transaction
             // ends.
-            let is_taken = tracked
+            let is_locked = tracked
                 .is_some_and(|tracked| matches!(tracked.state, RowState::Locked(..)))
                 && current.is_some_and(|current| current.holder.is_some());
-            if !is_taken {
+            if !is_locked {
                 self.force_read(id);
             }
             true
@@ -101,8 +101,8 @@ impl Mirror {
 
     /// Replaces the rows of a bucket.
     pub(super) fn replace(&mut self, index: i32, mut scanned: ScannedBucket) {
-        let before = self.buckets.remove(&index).map(|bucket| bucket.ids);
-        for id in before.into_iter().flatten() {
+        let old_ids = self.buckets.remove(&index).map(|bucket| bucket.ids);
+        for id in old_ids.into_iter().flatten() {
             if !scanned.rows.contains_key(&id) {
                 self.rows.remove(&id);
                 self.held.remove(&id);

@@ -17,7 +17,7 @@ pub(super) struct Mention {
     pub(super) queue: String,
     pub(super) row: String,
     pub(super) call: Arc<Call>,
-    pub(super) by_consumer: bool,
+    pub(super) is_from_consumer: bool,
     /// The other calls that were in flight at the time.
     pub(super) concurrent: Arc<HashSet<CallId>>,
 }
@@ -42,7 +42,7 @@ impl ShortLivedRows {
         let indexes = self.indexes.entry(second.key()).or_default();
         let found = indexes.iter().copied().find(|at| {
             let first = &self.mentions[*at];
-            first.by_consumer != second.by_consumer && first.concurrent.contains(&second.call.id)
+            first.is_from_consumer != second.is_from_consumer && first.concurrent.contains(&second.call.id)
         });
         let Some(at) = found else {
             indexes.insert(self.mentions.len());
@@ -59,7 +59,7 @@ impl ShortLivedRows {
         let Mention {
             queue, row, call, ..
         } = second;
-        if first.by_consumer {
+        if first.is_from_consumer {
             // The consumer's reply was already delivered, so its stage hits were missed.
             let command = format!("a pop that finished before the insert of row {row}");
             return vec![(
@@ -77,10 +77,10 @@ impl ShortLivedRows {
 
     /// Drops the mentions that can no longer be paired with a call in flight.
     pub(super) fn prune(&mut self, in_flight: &HashSet<CallId>) {
-        let before = self.mentions.len();
+        let old_len = self.mentions.len();
         self.mentions
             .retain(|it| !it.concurrent.is_disjoint(in_flight));
-        if self.mentions.len() < before || self.mentions.is_empty() {
+        if self.mentions.len() < old_len || self.mentions.is_empty() {
             self.indexes = HashMap::new();
             for (at, mention) in self.mentions.iter().enumerate() {
                 self.indexes.entry(mention.key()).or_default().insert(at);
@@ -96,7 +96,7 @@ mod tests {
     use rehearsal_core::ids::{Caller, ConnectionId};
     use rehearsal_proxy::intercept::Request;
 
-    fn mention(id: u64, by_consumer: bool, concurrent: u64) -> Mention {
+    fn mention(id: u64, is_from_consumer: bool, concurrent: u64) -> Mention {
         let request = PgRequest {
             statements: Vec::new(),
             transaction: crate::proxy::Statements::default(),
@@ -114,7 +114,7 @@ mod tests {
             queue: "jobs".to_owned(),
             row: "7".to_owned(),
             call: Arc::new(call),
-            by_consumer,
+            is_from_consumer,
             concurrent: Arc::new(HashSet::from([CallId(concurrent)])),
         }
     }

@@ -74,7 +74,7 @@ impl TrackedRow {
     }
 
     pub(super) fn is_locked_by(&self, connection: ConnectionId) -> bool {
-        matches!(self.state, RowState::Locked(on, _) if on == connection)
+        matches!(self.state, RowState::Locked(holder, _) if holder == connection)
     }
 }
 

@@ -65,7 +65,7 @@ impl WatcherState {
 #[derive(Debug, Default)]
 struct UnattributedChange {
     /// The calls that were in flight when the change was first seen, and still are.
-    suspects: HashSet<CallId>,
+    candidate_calls: HashSet<CallId>,
     /// The callers whose calls have finished and may also have made the change.
     others: Vec<Caller>,
 }
@@ -244,8 +244,8 @@ impl TableWatcher {
                     && matches!(tracked.state, RowState::Waiting)
                     && evidence.returned_row(queue, id)
                 {
-                    let at = RowState::Locked(call.connection, Arc::clone(call));
-                    effects.push(tracked.deliver(name, &call.caller, at));
+                    let locked_state = RowState::Locked(call.connection, Arc::clone(call));
+                    effects.push(tracked.deliver(name, &call.caller, locked_state));
                     locked.push(id.clone());
                 }
             }
@@ -287,43 +287,43 @@ impl TableWatcher {
                 let key = (name.clone(), id.clone());
                 let identified = find_by_evidence(&possible, queue, id, rows.tracked.get(id), row);
                 let mut others: Vec<Caller> = Vec::new();
-                let culprit = if let Some(at) = identified {
+                let attributed = if let Some(at) = identified {
                     possible.swap_remove(at)
                 } else {
                     let unattributed = state.unattributed.entry(key.clone());
                     let unattributed = unattributed.or_insert_with(|| UnattributedChange {
-                        suspects: in_flight.iter().copied().collect(),
+                        candidate_calls: in_flight.iter().copied().collect(),
                         others: Vec::new(),
                     });
                     unattributed
-                        .suspects
-                        .retain(|suspect| in_flight.contains(suspect));
+                        .candidate_calls
+                        .retain(|call_id| in_flight.contains(call_id));
                     let callers = possible.iter().map(|(call, _)| call.caller.clone());
                     unattributed.others.extend(callers);
-                    if !unattributed.suspects.is_empty() {
+                    if !unattributed.candidate_calls.is_empty() {
                         continue;
                     }
                     others = std::mem::take(&mut unattributed.others);
                     possible.swap_remove(0)
                 };
                 state.unattributed.remove(&key);
-                let alone = in_flight.is_empty() && possible.is_empty();
-                let may_claim = alone || self.may_claim((name, queue), culprit);
+                let is_only_candidate = in_flight.is_empty() && possible.is_empty();
+                let may_claim = is_only_candidate || self.may_claim((name, queue), attributed);
                 let mut effects = change::apply(
                     (name, queue),
                     rows,
                     (id, row),
-                    &actor(culprit.0, culprit.1),
+                    &actor(attributed.0, attributed.1),
                     may_claim,
                 );
                 // The change cannot be attributed, and the candidates have different callers.
-                if others.iter().any(|other| *other != culprit.0.caller) {
+                if others.iter().any(|other| *other != attributed.0.caller) {
                     effects.push(QueueEffect::Unobservable {
                         queue: name.clone(),
-                        command: format!("one of several concurrent calls ({})", culprit.0.id),
+                        command: format!("one of several concurrent calls ({})", attributed.0.id),
                     });
                 }
-                changes.push((Arc::clone(culprit.0), effects));
+                changes.push((Arc::clone(attributed.0), effects));
             }
         }
         for candidate in candidates {
@@ -343,8 +343,8 @@ impl TableWatcher {
         let mut changes = Vec::new();
         // With a `where` filter, it is unknown whether such a row belonged to the queue.
         for (name, queue) in self.queues.iter().filter(|(_, it)| it.filter.is_none()) {
-            let by_consumer = self.may_claim((name, queue), actor);
-            for row in actor.1.returned_ids(queue, by_consumer) {
+            let is_from_consumer = self.may_claim((name, queue), actor);
+            for row in actor.1.returned_ids(queue, is_from_consumer) {
                 let mut queues = state.queues.values();
                 if queues
                     .any(|(rows, mirror)| mirror.get(row).is_some() || rows.has_ever_tracked(row))
@@ -355,7 +355,7 @@ impl TableWatcher {
                     queue: name.clone(),
                     row: row.to_owned(),
                     call: Arc::clone(actor.0),
-                    by_consumer,
+                    is_from_consumer,
                     concurrent: Arc::clone(in_flight),
                 };
                 let (rows, _) = state.queues.entry(name.clone()).or_default();
@@ -576,15 +576,15 @@ fn find_by_evidence(
     row: Option<&Row>,
 ) -> Option<usize> {
     let owner = tracked.and_then(|tracked| tracked.owner.as_ref());
-    let leaves = row.is_none_or(|row| !row.in_flight);
+    let is_no_longer_in_flight = row.is_none_or(|row| !row.in_flight);
     let named = possible.iter().position(|(_, evidence)| {
-        evidence.returned_row(queue, id) || evidence.names_row(queue, id)
+        evidence.returned_row(queue, id) || evidence.mentions_row(queue, id)
     });
     named.or_else(|| {
         let by_owner = possible
             .iter()
             .position(|(call, _)| Some(&call.caller) == owner);
-        by_owner.filter(|_| leaves)
+        by_owner.filter(|_| is_no_longer_in_flight)
     })
 }
 
@@ -619,20 +619,20 @@ fn parse_scan(
 ) -> Result<(HashMap<i32, ScannedBucket>, Vec<String>), sqlx::Error> {
     let mut buckets: HashMap<i32, ScannedBucket> = HashMap::new();
     let mut others = Vec::new();
-    for line in result_rows {
-        let bucket = buckets.entry(line.try_get("part")?).or_default();
-        let Some(mark) = line.try_get::<Option<Vec<u8>>, _>("mark")? else {
+    for result_row in result_rows {
+        let bucket = buckets.entry(result_row.try_get("part")?).or_default();
+        let Some(mark) = result_row.try_get::<Option<Vec<u8>>, _>("mark")? else {
             continue;
         };
         bucket.fingerprints.push(mark);
-        let id: String = line.try_get("id")?;
-        if line.try_get::<bool, _>("own")? {
+        let id: String = result_row.try_get("id")?;
+        if result_row.try_get::<bool, _>("own")? {
             let row = Row {
-                in_flight: line.try_get("in_flight")?,
-                claim: line.try_get("claim")?,
-                version: line.try_get("version")?,
-                text: line.try_get("text")?,
-                holder: line.try_get("holder")?,
+                in_flight: result_row.try_get("in_flight")?,
+                claim: result_row.try_get("claim")?,
+                version: result_row.try_get("version")?,
+                text: result_row.try_get("text")?,
+                holder: result_row.try_get("holder")?,
             };
             bucket.rows.insert(id, row);
         } else {

@@ -77,7 +77,7 @@ impl ArrayReader<'_> {
         }
         let (element, rest) = self.0.split_at_checked(usize::try_from(length).ok()?)?;
         self.0 = rest;
-        if oid::TEXTS.contains(&oid) {
+        if oid::TEXT_TYPES.contains(&oid) {
             push_quoted(std::str::from_utf8(element).ok()?, text);
         } else {
             push_quoted(&from_binary(oid, element)?, text);

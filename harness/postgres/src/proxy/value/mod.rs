@@ -37,11 +37,11 @@ pub(in crate::proxy) mod oid {
     pub(in crate::proxy) const UUID: u32 = 2950;
     pub(in crate::proxy) const JSONB: u32 = 3802;
     /// The types whose binary format is the same as their text format.
-    pub(super) const TEXTS: [u32; 8] = [CHAR, NAME, TEXT, JSON, XML, UNKNOWN, BPCHAR, VARCHAR];
+    pub(super) const TEXT_TYPES: [u32; 8] = [CHAR, NAME, TEXT, JSON, XML, UNKNOWN, BPCHAR, VARCHAR];
     /// The first OID of user-defined types.
     pub(in crate::proxy) const FIRST_USER_DEFINED: u32 = 16_384;
     /// The array types of the types above.
-    pub(in crate::proxy) const ARRAYS: [u32; 22] = [
+    pub(in crate::proxy) const ARRAY_TYPES: [u32; 22] = [
         143, 199, 1000, 1001, 1002, 1003, 1005, 1007, 1009, 1014, 1015, 1016, 1021, 1022, 1028,
         1115, 1182, 1183, 1185, 1231, 2951, 3807,
     ];
@@ -119,8 +119,8 @@ fn fixed<const N: usize>(bytes: &[u8]) -> Option<[u8; N]> {
 }
 
 /// Decodes an enum label, which is sent as text in both formats.
-fn label(bytes: &[u8]) -> Option<String> {
-    utf8(bytes).filter(|label| !label.contains(char::is_control))
+fn decode_enum_label(bytes: &[u8]) -> Option<String> {
+    utf8(bytes).filter(|decode_enum_label| !decode_enum_label.contains(char::is_control))
 }
 
 fn from_binary(oid: u32, bytes: &[u8]) -> Option<String> {
@@ -133,7 +133,7 @@ fn from_binary(oid: u32, bytes: &[u8]) -> Option<String> {
         oid::FLOAT4 => number::float4(f32::from_be_bytes(fixed(bytes)?)),
         oid::FLOAT8 => number::float8(f64::from_be_bytes(fixed(bytes)?)),
         oid::NUMERIC => number::numeric(bytes)?,
-        _ if oid::TEXTS.contains(&oid) => utf8(bytes)?,
+        _ if oid::TEXT_TYPES.contains(&oid) => utf8(bytes)?,
         oid::JSONB => match bytes {
             [1, json @ ..] => utf8(json)?,
             _ => return None,
@@ -144,8 +144,8 @@ fn from_binary(oid: u32, bytes: &[u8]) -> Option<String> {
         oid::TIME => time::time_of_day(i64::from_be_bytes(fixed(bytes)?))?,
         oid::TIMESTAMP => time::timestamp(i64::from_be_bytes(fixed(bytes)?), ""),
         oid::TIMESTAMPTZ => time::timestamp(i64::from_be_bytes(fixed(bytes)?), "+00"),
-        _ if oid::ARRAYS.contains(&oid) => array::text(bytes)?,
-        oid::FIRST_USER_DEFINED.. => label(bytes)?,
+        _ if oid::ARRAY_TYPES.contains(&oid) => array::text(bytes)?,
+        oid::FIRST_USER_DEFINED.. => decode_enum_label(bytes)?,
         _ => return None,
     })
 }
@@ -235,7 +235,7 @@ mod tests {
     proptest! {
         #[test]
         fn arbitrary_bytes_do_not_panic(
-            oid in prop_oneof![0_u32..4000, prop::sample::select(oid::ARRAYS.to_vec())],
+            oid in prop_oneof![0_u32..4000, prop::sample::select(oid::ARRAY_TYPES.to_vec())],
             bytes in prop::collection::vec(any::<u8>(), 0..40),
             binary: bool,
         ) {

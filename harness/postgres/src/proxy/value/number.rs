@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 /// Formats a `float4` as the server does.
 pub(super) fn float4(value: f32) -> String {
-    shortest(
+    format_shortest(
         value.is_nan(),
         value.is_infinite(),
         value < 0.0,
@@ -15,7 +15,7 @@ pub(super) fn float4(value: f32) -> String {
 
 /// Formats a `float8` as the server does.
 pub(super) fn float8(value: f64) -> String {
-    shortest(
+    format_shortest(
         value.is_nan(),
         value.is_infinite(),
         value < 0.0,
@@ -26,7 +26,7 @@ pub(super) fn float8(value: f64) -> String {
 
 /// Formats a float with the shortest digits that round-trip. Like the server, it uses scientific
 /// notation for exponents below -4 or at least `max_exponent`.
-fn shortest(nan: bool, infinite: bool, negative: bool, scientific: &str, largest: i32) -> String {
+fn format_shortest(nan: bool, infinite: bool, negative: bool, scientific: &str, max_exponent: i32) -> String {
     if nan {
         return "NaN".to_owned();
     }
@@ -37,7 +37,7 @@ fn shortest(nan: bool, infinite: bool, negative: bool, scientific: &str, largest
         return scientific.to_owned();
     };
     let exponent: i32 = exponent.parse().unwrap_or(0);
-    if exponent < -4 || exponent >= largest {
+    if exponent < -4 || exponent >= max_exponent {
         let sign = if exponent < 0 { '-' } else { '+' };
         return format!("{mantissa}e{sign}{:02}", exponent.unsigned_abs());
     }

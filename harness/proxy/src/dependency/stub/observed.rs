@@ -118,17 +118,17 @@ mod tests {
         let handled = service.observe(&charge, 201).unwrap();
         assert!(handled.is_unmatched && !handled.is_write);
         assert!(service.observe(&charge, 500).is_none());
-        let undescribed = ObservedService::new(Vec::new(), Arc::new(NoContents), false);
-        assert!(undescribed.observe(&charge, 201).unwrap().is_unmatched);
+        let without_routes = ObservedService::new(Vec::new(), Arc::new(NoContents), false);
+        assert!(without_routes.observe(&charge, 201).unwrap().is_unmatched);
     }
 
     #[test]
     fn ignores_internal_service_without_routes() {
         let charge = request("POST", "/charges", "k");
-        let own = ObservedService::new(Vec::new(), Arc::new(NoContents), true);
-        assert!(own.observe(&charge, 201).is_none());
-        let described = ObservedService::new(vec![route(None)], Arc::new(NoContents), true);
-        assert!(described.observe(&charge, 201).unwrap().is_unmatched);
+        let internal = ObservedService::new(Vec::new(), Arc::new(NoContents), true);
+        assert!(internal.observe(&charge, 201).is_none());
+        let with_routes = ObservedService::new(vec![route(None)], Arc::new(NoContents), true);
+        assert!(with_routes.observe(&charge, 201).unwrap().is_unmatched);
     }
 
     #[test]

@@ -27,17 +27,17 @@ pub struct StubRoute {
 #[derive(Debug, thiserror::Error)]
 pub enum RouteError {
     /// A placeholder has no value.
-    #[error("`{on}`: {source}")]
+    #[error("`{request_line}`: {source}")]
     Placeholder {
         /// The route's method and path.
-        on: String,
+        request_line: String,
         source: UnknownPlaceholder,
     },
     /// The idempotency key header resolves to an invalid name.
-    #[error("`{on}`: invalid idempotency key header `{header_name}`: expected an HTTP header name")]
+    #[error("`{request_line}`: invalid idempotency key header `{header_name}`: expected an HTTP header name")]
     KeyHeader {
         /// The route's method and path.
-        on: String,
+        request_line: String,
         /// The header name after substituting the settings.
         header_name: String,
     },
@@ -49,11 +49,11 @@ impl StubRoute {
     /// # Errors
     /// Fails if a value is missing or invalid.
     pub fn new(route: Route, settings: &Lookup<'_>) -> Result<Self, RouteError> {
-        let on = || route.request_line();
+        let request_line = || route.request_line();
         let header_name = match &route.key_header {
             Some(header) => match header.render(settings) {
                 Ok(header_name) => header_name,
-                Err(source) => return Err(RouteError::Placeholder { on: on(), source }),
+                Err(source) => return Err(RouteError::Placeholder { request_line: request_line(), source }),
             },
             None => String::new(),
         };
@@ -63,7 +63,7 @@ impl StubRoute {
                 Ok(name) => Some(name),
                 Err(_) => {
                     return Err(RouteError::KeyHeader {
-                        on: on(),
+                        request_line: request_line(),
                         header_name,
                     });
                 }
@@ -118,16 +118,16 @@ pub(super) struct Routes {
 
 impl Routes {
     pub(super) fn new(mut routes: Vec<StubRoute>, contents: Arc<dyn ContentSource>) -> Self {
-        let families: Vec<String> = routes
+        let store_paths: Vec<String> = routes
             .iter()
             .filter(|it| it.route.store)
             .map(|it| it.route.path.clone())
             .collect();
         for stub_route in &mut routes {
             let path = &stub_route.route.path;
-            let is_stored = families
+            let is_stored = store_paths
                 .iter()
-                .any(|family| store::share_keys(family, path));
+                .any(|store_path| store::share_keys(store_path, path));
             stub_route.route.store |= is_stored;
         }
         Self {

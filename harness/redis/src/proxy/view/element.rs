@@ -48,7 +48,7 @@ pub(super) enum Location {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum OrphanAction {
     /// Do nothing, because the system can recover the element itself.
-    Stays,
+    Leave,
     /// The element is lost. The call with this ID popped it.
     Lost(CallId),
     /// Run this command to make the element visible, as a timeout eventually would.

@@ -158,7 +158,7 @@ impl QueueView {
 
     /// Decides what to do with an element whose owner is gone.
     pub(crate) fn handle_orphan(&self, receipt: &str) -> OrphanAction {
-        self.state().orphan(receipt)
+        self.state().handle_orphan(receipt)
     }
 
     /// Finishes the elements that a caller popped but never stored in a processing key. They count
@@ -254,9 +254,9 @@ impl QueueView {
         call: CallId,
         text: &Bytes,
     ) -> Option<Vec<QueueEffect>> {
-        let is_match = |one: &OvertakenMove| one.call == call && one.text == *text;
-        let identity = state.overtaken.iter().position(is_match)?;
-        Some(match state.overtaken.remove(identity).effect {
+        let is_match = |overtaken: &OvertakenMove| overtaken.call == call && overtaken.text == *text;
+        let position = state.overtaken.iter().position(is_match)?;
+        Some(match state.overtaken.remove(position).effect {
             MoveEffect::Returned => Vec::new(),
             MoveEffect::Forwarded(item) => vec![QueueEffect::Sent(item)],
             MoveEffect::Delivered(item, receipt) => vec![
@@ -428,10 +428,10 @@ impl QueueView {
         let written = difference(after, before, Member::clone);
         let is_processing = |member: &&Member| !self.queues_processing_at(&member.key).is_empty();
         let kept: Vec<&Member> = new.iter().copied().filter(is_processing).collect();
-        let gone = difference(before, after, identity);
-        let gone_names = TextIndex::from_texts(gone.iter().map(|gone| &gone.name));
-        let matches_no_removed = |text: &Bytes| gone_names.first(text).is_none();
-        let stray = kept
+        let removed = difference(before, after, identity);
+        let removed_names = TextIndex::from_texts(removed.iter().map(|removed| &removed.name));
+        let matches_no_removed = |text: &Bytes| removed_names.first(text).is_none();
+        let has_unmatched_value = kept
             .iter()
             .any(|kept| matches_no_removed(&kept.name) && matches_no_removed(&kept.value));
         let kept_texts =
@@ -441,16 +441,16 @@ impl QueueView {
         let queued = new.iter().filter(|to| self.queue_at(&to.key).is_some());
         let queued: HashSet<&[u8]> = queued.map(|to| &to.name[..]).collect();
         let mut steps = Executions::new();
-        for member in gone {
+        for member in removed {
             let Member { key, name, .. } = member;
-            let taking = |args: &[&[u8]]| (Command::new(args), RespValue::Text(name.clone()));
-            let removing = |member: &Member| (removal(member), RespValue::Integer(1));
+            let take_step = |args: &[&[u8]]| (Command::new(args), RespValue::Text(name.clone()));
+            let remove_step = |member: &Member| (removal(member), RespValue::Integer(1));
             let is_in_reply = reply_texts.first(name).is_some();
             let is_move = queued.contains(&name[..]);
             let from = self.queue_at(key).filter(|queue| is_popped(queue));
             match (from, stored_as(name)) {
                 // Together with its push, this removal is a move to a queue.
-                _ if is_move => steps.push(removing(member)),
+                _ if is_move => steps.push(remove_step(member)),
                 (Some(from), Some(to)) => {
                     // The element may have passed through another queue on the way.
                     let source_queues = self.queues_processing_at(&to.key);
@@ -460,28 +460,28 @@ impl QueueView {
                         source_queues[0]
                     };
                     if last != from {
-                        steps.push(taking(&[b"LMOVE", key, last.key().as_bytes()]));
+                        steps.push(take_step(&[b"LMOVE", key, last.key().as_bytes()]));
                     }
-                    steps.push(taking(&[b"LPOP", last.key().as_bytes()]));
+                    steps.push(take_step(&[b"LPOP", last.key().as_bytes()]));
                 }
                 // The script took over the element from another worker.
                 (None, Some(to))
                     if is_processing(&member)
                         && (is_in_reply || !self.is_owned_by(caller, member)) =>
                 {
-                    steps.push(taking(&[b"LMOVE", key, &to.key]));
+                    steps.push(take_step(&[b"LMOVE", key, &to.key]));
                     if to.name != *name {
-                        steps.push(removing(&Member {
+                        steps.push(remove_step(&Member {
                             name: name.clone(),
                             ..(*to).clone()
                         }));
                     }
                 }
-                (Some(_), None) if stray => return None,
+                (Some(_), None) if has_unmatched_value => return None,
                 (Some(from), None) if is_in_reply || from.processing.is_empty() => {
-                    steps.push(taking(&[b"LPOP", key]));
+                    steps.push(take_step(&[b"LPOP", key]));
                 }
-                _ => steps.push(removing(member)),
+                _ => steps.push(remove_step(member)),
             }
         }
         steps.extend(
@@ -502,7 +502,7 @@ impl QueueView {
         reply: &RedisReply,
     ) -> Vec<QueueEffect> {
         let mut effects = Vec::new();
-        let done: Vec<(&Command, &RespValue)> = request.effective(reply).collect();
+        let done: Vec<(&Command, &RespValue)> = request.effective_commands(reply).collect();
         for (command, result) in &done {
             for (queue, text) in self.pushed(command) {
                 effects.extend(state.confirm_push(queue, &text, origin));
@@ -515,8 +515,8 @@ impl QueueView {
             effects.extend(self.untracked_effect(command));
         }
         for (command, result) in &done {
-            for (key, handle) in removals(command) {
-                self.track_removal(state, origin, (&key, &handle), result, &mut effects);
+            for (key, member_name) in removals(command) {
+                self.track_removal(state, origin, (&key, &member_name), result, &mut effects);
             }
             for (key, member) in state.remove_score_range(command) {
                 let once = RespValue::Integer(1);
@@ -553,9 +553,9 @@ impl QueueView {
                     processing.any(|pattern| pattern.matches(&text).is_some())
                 })
         });
-        let everything = matches!(name, "FLUSHALL" | "FLUSHDB" | "SWAPDB");
+        let affects_all_keys = matches!(name, "FLUSHALL" | "FLUSHDB" | "SWAPDB");
         let queue = touched.map(|(queue, _)| queue);
-        let queue = queue.or_else(|| self.queues.keys().next().filter(|_| everything))?;
+        let queue = queue.or_else(|| self.queues.keys().next().filter(|_| affects_all_keys))?;
         Some(QueueEffect::Unobservable {
             queue: queue.clone(),
             command: name.to_owned(),
@@ -575,7 +575,7 @@ impl QueueView {
             return;
         }
         let to = move_endpoints(command).map(|(_, to)| to);
-        for Element { key, text, .. } in command.received(result) {
+        for Element { key, text, .. } in command.received_elements(result) {
             if let Some(overtaken) = Self::take_overtaken(state, origin.1, &text) {
                 effects.extend(overtaken);
                 continue;
@@ -590,7 +590,7 @@ impl QueueView {
                     None => {
                         let kept = to.clone().filter(|to| {
                             let at = self.queues_processing_at(to);
-                            at.iter().any(|one| one.key() == queue.key())
+                            at.iter().any(|owner_queue| owner_queue.key() == queue.key())
                         });
                         state.pop(queue, &text, origin, kept)
                     }
@@ -671,7 +671,7 @@ impl QueueView {
         let queues: Vec<String> = self
             .queues_processing_at(&key)
             .iter()
-            .map(|one| one.name())
+            .map(|queue| queue.name())
             .collect();
         if queues.is_empty() {
             return;
@@ -705,11 +705,11 @@ impl QueueView {
             }
             _ => return,
         };
-        for (handle, content) in put {
-            let sought = queues
+        for (member_name, content) in put {
+            let search_terms = queues
                 .iter()
-                .flat_map(|queue| [(queue, &handle), (queue, &content)]);
-            let matches = sought.filter_map(|(queue, other)| {
+                .flat_map(|queue| [(queue, &member_name), (queue, &content)]);
+            let matches = search_terms.filter_map(|(queue, other)| {
                 let held = IndexKey::InFlight(caller.clone(), queue.clone());
                 state.elements.find_by_text(held, other)
             });
@@ -722,7 +722,7 @@ impl QueueView {
                         Location::Processing(locations) => locations,
                         _ => BTreeSet::new(),
                     };
-                locations.insert((key.clone(), handle));
+                locations.insert((key.clone(), member_name));
                 element.location = Location::Processing(locations);
             });
         }
@@ -733,7 +733,7 @@ impl QueueView {
         &self,
         state: &mut ViewState,
         origin: CallOrigin<'_>,
-        (key, handle): (&Bytes, &Bytes),
+        (key, member_name): (&Bytes, &Bytes),
         result: &RespValue,
         effects: &mut Vec<QueueEffect>,
     ) {
@@ -742,28 +742,28 @@ impl QueueView {
             _ => 1,
         };
         for _ in 0..times {
-            let Some(number) = state.processing(key, handle) else {
+            let Some(number) = state.processing(key, member_name) else {
                 break;
             };
-            state.leave_key(number, (key, Some(handle)), effects);
+            state.leave_key(number, (key, Some(member_name)), effects);
         }
         let Some(queue) = self.queue_at(key) else {
             return;
         };
         let name = queue.name();
-        let is_ours = |element: &TrackedElement| element.queue == name;
+        let is_in_queue = |element: &TrackedElement| element.queue == name;
         let claimed = state
             .elements
-            .find(&IndexKey::ClaimedWithText(handle.clone()), is_ours);
+            .find(&IndexKey::ClaimedWithText(member_name.clone()), is_in_queue);
         let waiting = state
             .elements
-            .first([IndexKey::Waiting(name, handle.clone())]);
+            .first([IndexKey::Waiting(name, member_name.clone())]);
         let Some(number) = waiting.into_iter().chain(claimed).min() else {
             return;
         };
         // In a sorted set without claims, removing a member is how a worker receives it.
         if matches!(&queue.kind, KeyKind::Sorted { claim: None, .. }) {
-            effects.extend(state.pop(queue, handle, origin, None));
+            effects.extend(state.pop(queue, member_name, origin, None));
             return;
         }
         state.finished(number, effects);
@@ -841,7 +841,7 @@ impl QueueView {
                     .and_then(|at| command.arguments.get(at + 1));
                 let consumer = consumer.cloned().unwrap_or_default();
                 let needs_ack = command.option("NOACK").is_none();
-                for element in command.received(result) {
+                for element in command.received_elements(result) {
                     let Some(entry) = &element.entry else {
                         continue;
                     };
@@ -865,7 +865,7 @@ impl QueueView {
             }
             "XACK" | "XDEL" => {
                 let Some(key) = key else { return };
-                state.settle_entries(&groups_at(&key), command, effects);
+                state.finish_entries(&groups_at(&key), command, effects);
             }
             _ => {}
         }
@@ -884,7 +884,7 @@ fn removals(command: &Command) -> Vec<(Bytes, Bytes)> {
     };
     let handles = command.arguments.iter().skip(from);
     handles
-        .map(|handle| (key.clone(), handle.clone()))
+        .map(|member_name| (key.clone(), member_name.clone()))
         .collect()
 }
 
@@ -986,8 +986,8 @@ impl ViewState {
         let held = [None, Some(caller.clone())]
             .map(|owner| IndexKey::InFlightWithText(owner, text.clone()));
         let taken = removed.match_push(&self.elements, &name, &text);
-        if let Some(back) = self.elements.first(held).into_iter().chain(taken).min() {
-            self.elements.update(back, |element| {
+        if let Some(existing) = self.elements.first(held).into_iter().chain(taken).min() {
+            self.elements.update(existing, |element| {
                 element.pushing = Some((call, Some(element.location.clone())));
                 element.location = Location::Waiting;
                 element.text = text;
@@ -1003,15 +1003,15 @@ impl ViewState {
     fn undo(&mut self, call: CallId) {
         self.clear_moves(call);
         for number in self.elements.matching(&IndexKey::PushedBy(call)).clone() {
-            let stays = self.elements.update(number, |element| {
-                let Some((_, Some(before))) = element.pushing.take() else {
+            let is_kept = self.elements.update(number, |element| {
+                let Some((_, Some(previous_location))) = element.pushing.take() else {
                     // If the element was already delivered, the push must have happened.
                     return element.deliveries > 0;
                 };
-                element.location = before;
+                element.location = previous_location;
                 true
             });
-            if !stays {
+            if !is_kept {
                 self.elements.remove(number);
             }
         }
@@ -1036,18 +1036,18 @@ impl ViewState {
         number
     }
 
-    fn orphan(&mut self, receipt: &str) -> OrphanAction {
+    fn handle_orphan(&mut self, receipt: &str) -> OrphanAction {
         let is_match =
             |element: &TrackedElement| element.deliveries > 0 && element.receipt() == receipt;
         let id = receipt
             .rsplit_once('~')
             .map(|(id, _)| IndexKey::Id(id.to_owned()));
         let Some(number) = id.and_then(|id| self.elements.find(&id, is_match)) else {
-            return OrphanAction::Stays;
+            return OrphanAction::Leave;
         };
         self.elements.update(number, |element| element.owner = None);
         match self.elements[number].location.clone() {
-            Location::Waiting | Location::Processing(_) => OrphanAction::Stays,
+            Location::Waiting | Location::Processing(_) => OrphanAction::Leave,
             Location::Popped(call, _) => {
                 self.elements.remove(number);
                 OrphanAction::Lost(call)
@@ -1146,9 +1146,9 @@ impl ViewState {
         let to = rank(max.0) - u64::from(max.1);
         let within = scores.ranked.range(from..).take_while(|(at, _)| *at <= to);
         let taken: Vec<(u64, Bytes)> = within.cloned().collect();
-        for one in &taken {
-            scores.ranked.remove(one);
-            scores.by_member.remove(&one.1);
+        for entry in &taken {
+            scores.ranked.remove(entry);
+            scores.by_member.remove(&entry.1);
         }
         let members = taken.into_iter();
         members.map(|(_, member)| (key.clone(), member)).collect()
@@ -1184,20 +1184,20 @@ impl ViewState {
     }
 
     /// Finishes stream entries. `XACK` only affects entries that were read, and `XDEL` affects any.
-    fn settle_entries(
+    fn finish_entries(
         &mut self,
         queues: &[&RedisQueue],
         command: &Command,
         effects: &mut Vec<QueueEffect>,
     ) {
-        let settles = |element: &TrackedElement| {
+        let can_finish = |element: &TrackedElement| {
             command.name == "XDEL" || matches!(element.location, Location::Read { .. })
         };
         for entry in command.parts().into_iter().filter_map(|part| part.entry) {
             self.add_to_all_groups(queues, &entry);
             for queue in queues {
                 let index_key = IndexKey::Entry(queue.name(), entry.clone());
-                if let Some(number) = self.elements.find(&index_key, settles) {
+                if let Some(number) = self.elements.find(&index_key, can_finish) {
                     self.finished(number, effects);
                 }
             }
@@ -1286,9 +1286,9 @@ impl ViewState {
     }
 
     /// Returns the element that a processing key holds under this name.
-    fn processing(&self, key: &Bytes, handle: &Bytes) -> Option<u64> {
+    fn processing(&self, key: &Bytes, member_name: &Bytes) -> Option<u64> {
         self.elements
-            .first([IndexKey::ProcessingWithName(key.clone(), handle.clone())])
+            .first([IndexKey::ProcessingWithName(key.clone(), member_name.clone())])
     }
 
     /// Removes one member name of an element from a processing key, or all of its names if none is
@@ -1296,17 +1296,17 @@ impl ViewState {
     fn leave_key(
         &mut self,
         number: u64,
-        (key, handle): (&Bytes, Option<&Bytes>),
+        (key, member_name): (&Bytes, Option<&Bytes>),
         effects: &mut Vec<QueueEffect>,
     ) {
-        let is_nowhere = self.elements.update(number, |element| {
+        let is_in_no_key = self.elements.update(number, |element| {
             let Location::Processing(locations) = &mut element.location else {
                 return false;
             };
-            locations.retain(|(at, name)| at != key || handle.is_some_and(|handle| handle != name));
+            locations.retain(|(at, name)| at != key || member_name.is_some_and(|member_name| member_name != name));
             locations.is_empty()
         });
-        if is_nowhere {
+        if is_in_no_key {
             self.finished(number, effects);
         }
     }
@@ -1321,8 +1321,8 @@ impl ViewState {
     }
 }
 
-fn processing_at(key: &Bytes, handle: &Bytes) -> Location {
-    Location::Processing(BTreeSet::from([(key.clone(), handle.clone())]))
+fn processing_at(key: &Bytes, member_name: &Bytes) -> Location {
+    Location::Processing(BTreeSet::from([(key.clone(), member_name.clone())]))
 }
 
 /// The idle time in milliseconds that makes an entry look long abandoned.

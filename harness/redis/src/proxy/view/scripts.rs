@@ -21,20 +21,20 @@ pub(super) fn is_popped(queue: &RedisQueue) -> bool {
 
 /// Returns the members of `these` that are not in `others`. Duplicates are counted separately.
 pub(super) fn difference<'m, K: Eq + Hash>(
-    these: &'m [Member],
+    members: &'m [Member],
     others: &[Member],
-    by: impl Fn(&Member) -> K,
+    key_fn: impl Fn(&Member) -> K,
 ) -> Vec<&'m Member> {
     let mut counts: HashMap<K, isize> = HashMap::new();
     for other in others {
-        *counts.entry(by(other)).or_default() += 1;
+        *counts.entry(key_fn(other)).or_default() += 1;
     }
     let is_extra = |member: &&Member| {
-        let count = counts.entry(by(member)).or_default();
+        let count = counts.entry(key_fn(member)).or_default();
         *count -= 1;
         *count < 0
     };
-    these.iter().filter(is_extra).collect()
+    members.iter().filter(is_extra).collect()
 }
 
 pub(super) fn addition(member: &Member) -> Command {

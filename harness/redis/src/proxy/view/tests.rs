@@ -148,7 +148,7 @@ fn processing_list_holds_element_until_removed() {
     let moved = fixture.run(&first, "BLMOVE jobs doing:1 RIGHT LEFT 0", text("a"));
     assert_eq!(moved, ["jobs delivered jobs-1~1"]);
     // The worker crashes. Its successor returns the element and receives it again.
-    assert_eq!(fixture.view.handle_orphan("jobs-1~1"), OrphanAction::Stays);
+    assert_eq!(fixture.view.handle_orphan("jobs-1~1"), OrphanAction::Leave);
     let back = fixture.run(&second, "LMOVE doing:1 jobs RIGHT LEFT", text("a"));
     assert_eq!(back, ["jobs-1~1 released"]);
     assert_eq!(

@@ -90,13 +90,13 @@ mod tests {
     use proptest::prelude::*;
     use proptest::sample::select;
 
-    use super::super::{Audience, Origin, Rewriter};
+    use super::super::{Recipient, Origin, Rewriter};
     use super::*;
     use crate::proxy::QueueNames;
 
     fn to_server<T>(act: impl FnOnce(Rewriter<'_>) -> T) -> T {
         act(Rewriter {
-            audience: Audience::Server,
+            recipient: Recipient::Server,
             origin: &Origin("http://127.0.0.1:9".to_owned()),
             names: &QueueNames::with_prefix("run-1"),
         })

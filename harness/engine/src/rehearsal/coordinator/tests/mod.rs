@@ -367,7 +367,7 @@ fn statement(sql: &str, binds: &[&str]) -> Statement {
             .map(|bind| Bind::Text((*bind).to_owned()))
             .collect(),
         row_count: Some(1),
-        copied: None,
+        copied_rows: None,
         returned: None,
     }
 }

@@ -276,7 +276,7 @@ async fn partial_refusal_is_confirmed_with_open_listener() {
         )
         .await;
     let calls = CallFilter {
-        only: Some("POST /parcels".to_owned()),
+        call_pattern: Some("POST /parcels".to_owned()),
         ..CallFilter::to("carrier")
     };
     coordinator

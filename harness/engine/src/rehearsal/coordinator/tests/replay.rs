@@ -63,7 +63,7 @@ async fn replayed_history_matches_live_model() {
     let is_in_flight = |model: Model| {
         let owner = first.to_string();
         model
-            .unfinished()
+            .describe_unfinished()
             .iter()
             .any(|line| line.contains("M1") && line.contains(&owner))
     };
