@@ -486,7 +486,7 @@ impl Event {
 
     /// Replaces IDs and names with shared copies from `pool`, to save memory. This applies only to
     /// events that stay in memory, so `pool` never holds unused strings.
-    pub(super) fn intern_strings(&mut self, known: &mut FxHashSet<Text>) {
+    pub(super) fn intern_strings(&mut self, pool: &mut FxHashSet<Text>) {
         let texts = match self {
             Self::Sent {
                 queue, message_id, ..
@@ -514,10 +514,10 @@ impl Event {
             _ => return,
         };
         for text in texts.into_iter().flatten() {
-            if let Some(earlier) = known.get(text.as_str()) {
+            if let Some(earlier) = pool.get(text.as_str()) {
                 text.clone_from(earlier);
             } else {
-                known.insert(text.clone());
+                pool.insert(text.clone());
             }
         }
     }

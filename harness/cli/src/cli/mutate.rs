@@ -12,11 +12,11 @@ use clap::{Args, ValueEnum};
 use rehearsal::internal::suite::Suite;
 use rehearsal_gherkin::report::terminal::results::plural;
 use rehearsal_gherkin::{
-    Exit, Plan, Project as _, RunOptions, Scenario, Selection, SelectionError, Selector, Shard,
+    Exit, Plan, Project as _, RunOptions, Scenario, Selection, SelectionError, PathFilter, Shard,
 };
 
 use super::options::{
-    DEFAULT_FILE, Gate, GateArguments, SystemArguments, accepted_file, report_regressions,
+    DEFAULT_FILE, AcceptedFiles, AcceptArguments, SystemArguments, accepted_file, report_regressions,
 };
 use super::{Application, CommandError, Console, FEATURES, ManifestArgument};
 use crate::accepted::write_file;
@@ -93,7 +93,7 @@ pub(super) struct MutateArguments {
     #[arg(long, value_name = "K/N")]
     shard: Option<Shard>,
     #[command(flatten)]
-    gate: GateArguments,
+    gate: AcceptArguments,
     /// Skip mutants that were already caught (requires --accept)
     ///
     /// A mutant is tested again if the manifest or the scenario that caught it has changed.
@@ -119,7 +119,7 @@ pub(super) struct MutateArguments {
 
 impl MutateArguments {
     /// Returns whether all scenarios are selected.
-    fn is_whole_suite(&self) -> bool {
+    fn is_full_suite(&self) -> bool {
         let default_path = self.system.manifest.sibling(FEATURES);
         let is_default =
             |paths: &[String]| matches!(paths, [only] if Path::new(only) == default_path);
@@ -128,8 +128,8 @@ impl MutateArguments {
 }
 
 /// Applies `--check`, `--accept` and `--results-page` to the results.
-struct ResultsGate<'a> {
-    gate: Gate<MutantKind>,
+struct AcceptedResultsUpdater<'a> {
+    gate: AcceptedFiles<MutantKind>,
     manifest: &'a ManifestArgument,
     results_page: Option<&'a Path>,
 }
@@ -141,26 +141,26 @@ struct Coverage {
     complete_kinds: Vec<MutantKind>,
     /// The kinds whose mutants were all generated, and the names of those mutants. Includes mutants
     /// that were not tested.
-    known: Option<(Vec<MutantKind>, BTreeSet<String>)>,
+    generated: Option<(Vec<MutantKind>, BTreeSet<String>)>,
 }
 
-impl<'a> ResultsGate<'a> {
+impl<'a> AcceptedResultsUpdater<'a> {
     /// Validates the files before the run starts, so that a bad path does not waste a long run.
     fn new(
-        gate: &GateArguments,
+        gate: &AcceptArguments,
         manifest: &'a ManifestArgument,
         results_page: Option<&'a Path>,
         system: &str,
     ) -> Result<Self, CommandError> {
-        let results_gate = Self {
+        let updater = Self {
             gate: gate.open(manifest)?,
             manifest,
             results_page,
         };
-        if let (Some(list), Some(page)) = (results_gate.load_output()?, results_page) {
+        if let (Some(list), Some(page)) = (updater.load_output()?, results_page) {
             render_results_page(&list, system, page)?;
         }
-        Ok(results_gate)
+        Ok(updater)
     }
 
     /// Loads the results that `--accept` will update. They are empty if the file does not exist
@@ -174,7 +174,7 @@ impl<'a> ResultsGate<'a> {
             .then(|| AcceptedMutants::read(file))
             .transpose();
         let mut list = list.map_err(CommandError::invalid)?.unwrap_or_default();
-        gate::set_manifest(&mut list, &digest(self.manifest)?);
+        gate::set_manifest(&mut list, &manifest_digest(self.manifest)?);
         Ok(Some(list))
     }
 
@@ -184,11 +184,11 @@ impl<'a> ResultsGate<'a> {
         results: &Results,
         Coverage {
             complete_kinds,
-            known,
+            generated,
         }: &Coverage,
         console: &mut Console,
     ) -> Result<Exit, CommandError> {
-        let found = gate::found(results);
+        let found = gate::to_accepted(results);
         let exit = match &self.gate.accepted {
             Some(accepted) => {
                 let regressions =
@@ -199,7 +199,7 @@ impl<'a> ResultsGate<'a> {
         };
         if let (Some(mut list), Some(file)) = (self.load_output()?, &self.gate.output) {
             gate::update(&mut list, found, complete_kinds, results.duration);
-            if let Some((kinds, names)) = known {
+            if let Some((kinds, names)) = generated {
                 list.results
                     .retain(|name, entry| !kinds.contains(&entry.kind) || names.contains(name));
             }
@@ -214,7 +214,7 @@ impl<'a> ResultsGate<'a> {
     }
 }
 
-fn digest(manifest: &ManifestArgument) -> Result<String, CommandError> {
+fn manifest_digest(manifest: &ManifestArgument) -> Result<String, CommandError> {
     let path = manifest.path();
     let text = fs::read_to_string(&path).map_err(|error| {
         CommandError::invalid(miette::miette!("cannot read {}: {error}", path.display()))
@@ -236,10 +236,10 @@ fn report(results: &Results, run: &Path, console: &mut Console) -> Result<(), Co
 }
 
 fn parse_idle_timeout(text: &str) -> Result<Duration, String> {
-    let read = rehearsal_core::duration::parse(text)
+    let parsed = rehearsal_core::duration::parse(text)
         .ok()
         .filter(|duration| !duration.is_zero());
-    read.ok_or_else(|| "expected a positive duration with a unit, such as `15s`".to_owned())
+    parsed.ok_or_else(|| "expected a positive duration with a unit, such as `15s`".to_owned())
 }
 
 pub(super) fn mutate<A: Application>(
@@ -255,7 +255,7 @@ pub(super) fn mutate<A: Application>(
         .system
         .new_run(&suite.manifest().name, arguments.seed);
     let results_page = arguments.results_page.as_deref();
-    let results_gate = ResultsGate::new(&arguments.gate, manifest, results_page, &info.system)?;
+    let updater = AcceptedResultsUpdater::new(&arguments.gate, manifest, results_page, &info.system)?;
     let mut scenarios = selection(arguments)?
         .select()
         .map_err(CommandError::invalid)?;
@@ -268,12 +268,12 @@ pub(super) fn mutate<A: Application>(
         let list = accepted_file::<MutantKind>(list, manifest);
         return check_current(arguments, &suite, &scenarios, &list, console);
     }
-    let build_request = build_request(arguments, results_gate.load_output()?);
+    let request = build_request(arguments, updater.load_output()?);
     console.print(&format!(
         "mutation testing {}: {}, {} in parallel, seed {}\n",
         suite.manifest().name,
         plural(scenarios.len(), "scenario"),
-        build_request.jobs,
+        request.jobs,
         info.seed,
     ));
     let interrupt = console.interrupt.clone();
@@ -282,7 +282,7 @@ pub(super) fn mutate<A: Application>(
         &suite,
         &scenarios,
         &info,
-        &build_request,
+        &request,
         &interrupt,
         &mut on_progress,
     );
@@ -291,7 +291,7 @@ pub(super) fn mutate<A: Application>(
         system: suite.manifest().name.clone(),
         passing: mutation_run.passing.0,
         scenarios: mutation_run.passing.1,
-        unused: if arguments.is_whole_suite() {
+        unused: if arguments.is_full_suite() {
             unused(suite.manifest(), &scenarios, &library)
         } else {
             Vec::new()
@@ -306,7 +306,7 @@ pub(super) fn mutate<A: Application>(
         mutation_run
             .all_keys
             .iter()
-            .chain(&build_request.names)
+            .chain(&request.names)
             .cloned(),
     );
     let shard = ShardFile::new(Command::Mutate, &info.system, arguments.shard, work);
@@ -316,40 +316,40 @@ pub(super) fn mutate<A: Application>(
     if mutation_run.interrupted {
         return Ok(Exit::Interrupted);
     }
-    let is_whole_suite = arguments.is_whole_suite();
+    let is_full_suite = arguments.is_full_suite();
     let is_partial = arguments.shard.is_some() || !arguments.mutant.is_empty() || arguments.stale;
     let coverage = Coverage {
-        complete_kinds: if is_whole_suite && !is_partial {
-            build_request.kinds.clone()
+        complete_kinds: if is_full_suite && !is_partial {
+            request.kinds.clone()
         } else {
             Vec::new()
         },
-        known: is_whole_suite.then_some((build_request.kinds, mutation_run.all_keys)),
+        generated: is_full_suite.then_some((request.kinds, mutation_run.all_keys)),
     };
-    results_gate.apply(&results, &coverage, console)
+    updater.apply(&results, &coverage, console)
 }
 
 /// Combines the results of all shards and prints the report.
 pub(super) fn merge(
     runs: &[&Path],
     system: &SystemArguments,
-    gate: &GateArguments,
+    gate: &AcceptArguments,
     results_page: Option<&Path>,
     console: &mut Console,
 ) -> Result<Exit, CommandError> {
     let results = Results::merge(runs).map_err(CommandError::invalid)?;
-    let results_gate = ResultsGate::new(gate, &system.manifest, results_page, &results.system)?;
+    let updater = AcceptedResultsUpdater::new(gate, &system.manifest, results_page, &results.system)?;
     let directory = system
         .reports()
         .join(rehearsal_gherkin::new_run_id().as_str());
     report(&results, &directory, console)?;
     let has_results = |kind: &MutantKind| results.mutants.iter().any(|one| one.kind == *kind);
     let complete_kinds = MutantKind::ALL.into_iter().filter(has_results).collect();
-    results_gate.apply(
+    updater.apply(
         &results,
         &Coverage {
             complete_kinds,
-            known: None,
+            generated: None,
         },
         console,
     )
@@ -378,7 +378,7 @@ fn selection(arguments: &MutateArguments) -> Result<Selection, CommandError> {
         &arguments.paths
     };
     Ok(Selection {
-        selectors: all::<Selector>(paths)?,
+        paths: all::<PathFilter>(paths)?,
         tags: all(&arguments.tags)?,
         ..Selection::default()
     })
@@ -415,7 +415,7 @@ fn describe_progress(progress: &Progress<'_>) -> String {
             format!(
                 "{}  skipping {} because it does not pass without mutations: {}\n",
                 outcome.verdict,
-                scenario.selector(),
+                scenario.location(),
                 cause.unwrap_or("it did not run"),
             )
         }
@@ -435,7 +435,7 @@ fn describe_progress(progress: &Progress<'_>) -> String {
             "[{done:>4}/{total}] {mark:<15} {}: {}  {}\n",
             mutant.kind,
             mutant.name,
-            scenario.selector()
+            scenario.location()
         ),
     }
 }
@@ -486,7 +486,7 @@ fn check_current(
     }
     let known = static_mutants(suite, scenarios).map_err(|error| to_command_error(&error))?;
     let mut stale = gate::stale(&list, &known, scenarios);
-    if gate::set_manifest(&mut list, &digest(&arguments.system.manifest)?) {
+    if gate::set_manifest(&mut list, &manifest_digest(&arguments.system.manifest)?) {
         stale.push("all results: the manifest has changed".to_owned());
     }
     if let Some(page) = page {

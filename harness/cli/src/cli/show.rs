@@ -13,7 +13,7 @@ use rehearsal_checker::timeline;
 use rehearsal_checker::timeline::{Highlight, Importance, Line};
 use rehearsal_core::ids::MessageName;
 use rehearsal_core::redact::printable;
-use rehearsal_gherkin::report::Recorded;
+use rehearsal_gherkin::report::RecordedResults;
 use rehearsal_gherkin::report::terminal::color::Painter;
 use rehearsal_gherkin::{Exit, ScenarioOutcome};
 use rehearsal_manifest::{Manifest, nearest};
@@ -62,7 +62,7 @@ pub(super) fn show(arguments: &ShowArguments, console: &mut Console) -> Result<E
 
 enum Source {
     History(PathBuf),
-    Run(Recorded),
+    Run(RecordedResults),
 }
 
 /// Finds the history file in a scenario's directory.
@@ -80,7 +80,7 @@ fn open_source(path: &Path) -> Result<Source, CommandError> {
     if let Some(history) = find_history(path) {
         return Ok(Source::History(history));
     }
-    Recorded::read(path)
+    RecordedResults::read(path)
         .map(Source::Run)
         .map_err(CommandError::invalid)
 }
@@ -88,7 +88,7 @@ fn open_source(path: &Path) -> Result<Source, CommandError> {
 /// Renders the failures of a run. If only one scenario failed, shows its full timeline. Otherwise,
 /// shows an excerpt from each failed scenario.
 fn render_run(
-    recorded: &Recorded,
+    recorded: &RecordedResults,
     arguments: &ShowArguments,
     console: &mut Console,
 ) -> Result<String, CommandError> {
@@ -135,7 +135,7 @@ fn render_timeline(
         .map_err(|error| CommandError::invalid(miette::miette!("{error}")))?;
     let lines = timeline::lines(&entries);
     let cited = cited(path, &entries, &arguments.manifest.path());
-    let chosen = choose(&lines, &cited, arguments)?;
+    let chosen = select_lines(&lines, &cited, arguments)?;
     let paint = Painter {
         color: console.use_color_on_out(),
     };
@@ -150,9 +150,9 @@ fn render_timeline(
         let count = format!("{} of {} entries", chosen.len(), lines.len());
         text += &printable(&format!("{scenario} ({location}), run {run}, {count}\n"));
     }
-    let painted = |mark, line: &str| {
+    let painted = |highlight, line: &str| {
         let line = printable(line);
-        match mark {
+        match highlight {
             Highlight::Cited => paint.bold(&paint.failure(&line)),
             Highlight::Critical => paint.failure(&line),
             Highlight::Step => paint.bold(&line),
@@ -176,7 +176,7 @@ fn render_timeline(
 
 /// Selects the lines to show. Lines in `cited` explain the failure, so they are shown even if they
 /// are minor details.
-fn choose<'l>(
+fn select_lines<'l>(
     lines: &'l [Line],
     cited: &BTreeSet<u64>,
     arguments: &ShowArguments,
@@ -231,13 +231,13 @@ fn choose<'l>(
             .around
             .is_none_or(|seq| line.seq.abs_diff(seq) <= CONTEXT_ENTRIES);
         // A message or process filter leaves few lines, so there is room to show individual calls.
-        let min_weight = match (&arguments.message, &arguments.process) {
+        let min_importance = match (&arguments.message, &arguments.process) {
             (None, None) => Importance::Notable,
             _ => Importance::Normal,
         };
         let is_relevant = arguments.all
             || arguments.around.is_some()
-            || line.importance >= min_weight
+            || line.importance >= min_importance
             || cited.contains(&line.seq);
         matches_message && matches_process && around && is_relevant
     };
@@ -289,7 +289,7 @@ fn cited(path: &Path, entries: &[Entry], manifest: &Path) -> BTreeSet<u64> {
 
 fn cited_by_run(history: &Path) -> Option<BTreeSet<u64>> {
     let dir = history.parent()?;
-    let recorded = Recorded::read(dir.parent()?).ok()?;
+    let recorded = RecordedResults::read(dir.parent()?).ok()?;
     let is_in_dir = |outcome: &ScenarioOutcome| {
         let written = outcome.history.as_ref();
         written.and_then(|path| path.parent()?.file_name()) == dir.file_name()

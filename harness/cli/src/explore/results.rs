@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::counterexample::{Expected, Rerun};
 use super::mark::Mark;
-use super::point::{Plan, Point};
+use super::point::{Plan, TestCase};
 use crate::accepted::{FileError, read_json, write_file, write_redacted_json};
 use crate::shards::{Command, ShardFile};
 
@@ -27,7 +27,7 @@ const POINTS: &str = "points.jsonl";
 /// The result of one test.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Outcome {
-    pub point: Point,
+    pub point: TestCase,
     /// The number of submitted messages. Zero if the test did not run.
     #[serde(default)]
     pub messages: u32,
@@ -64,7 +64,7 @@ impl Outcome {
 
     /// Creates the outcome for a pair of faults that is skipped, because the fault `part` already
     /// causes a failure alone.
-    pub(super) fn skipped(point: &Point, part: &Point) -> Self {
+    pub(super) fn skipped(point: &TestCase, part: &TestCase) -> Self {
         Self {
             mark: Mark::Unreached,
             reasons: vec![format!("skipped: {} already fails on its own", part.key())],
@@ -73,7 +73,7 @@ impl Outcome {
     }
 
     /// Creates the outcome of a test that hit a harness error.
-    pub(super) fn error(point: &Point, reason: &str, attempts: u32, duration: Duration) -> Self {
+    pub(super) fn error(point: &TestCase, reason: &str, attempts: u32, duration: Duration) -> Self {
         Self {
             point: point.clone(),
             messages: 0,
@@ -107,7 +107,7 @@ impl Journal {
         // Shards must agree on this list. Leave out the fault pairs, which each shard samples
         // separately, and sort the rest, because the order can vary.
         let single = plan.points.iter().filter(|point| point.then.is_none());
-        let keys: BTreeSet<String> = single.map(Point::key).collect();
+        let keys: BTreeSet<String> = single.map(TestCase::key).collect();
         ShardFile::new(Command::Explore, system, shard, keys).write(directory)?;
         let path = directory.join(POINTS);
         let file = File::create(&path).map_err(|error| FileError::new("write", &path, error))?;

@@ -30,7 +30,7 @@ use super::coordinator::{CONSUMER_IDLE_AFTER, Coordinator, TIMER_IDLE_AFTER};
 use super::dependencies::Dependencies;
 use super::error::RehearsalError;
 use super::idle_report::IdleReport;
-use super::not_idle::{NotIdle, PendingWork, ProgressStatus, Reason};
+use super::not_idle::{NotIdle, IdleError, ProgressStatus, Reason};
 use super::observer::Observer;
 use super::plan::Plan;
 use super::process_error::ProcessError;
@@ -90,7 +90,7 @@ impl IdleWaiter {
         }
     }
 
-    pub(super) async fn wait(&self) -> Result<Result<(), PendingWork>, RehearsalError> {
+    pub(super) async fn wait(&self) -> Result<Result<(), IdleError>, RehearsalError> {
         let timeout = self.manifest.limits.idle;
         let started = Instant::now();
         // Extend the deadline while the system makes progress, up to the step timeout.
@@ -115,7 +115,7 @@ impl IdleWaiter {
                 return Err(ProcessError::Failed(error).into());
             }
             if let Some(stop) = self.observer.unexpected_stop() {
-                return Ok(Err(PendingWork::Stopped(stop)));
+                return Ok(Err(IdleError::Stopped(stop)));
             }
             let before = self.coordinator.history().last();
             let mut reasons = match self.reasons(&mut progress).await {
@@ -252,7 +252,7 @@ impl IdleWaiter {
                     let process = account
                         .deletions
                         .iter()
-                        .filter_map(|deletion| deletion.by.as_ref());
+                        .filter_map(|deletion| deletion.deleter.as_ref());
                     account.undeleted().is_empty() && process.into_iter().any(is_working)
                 };
                 subscriber.is_unsettled() && (!account.is_sent() || deleted())
@@ -271,8 +271,8 @@ impl IdleWaiter {
             return false;
         }
         let (observed, _) = self.observer.ledger(Ledger::remaining_queue_messages);
-        let fewer = |(left, dead): (i64, i64)| left + dead < observed;
-        observed > 0 && self.queues.count_messages().await.is_ok_and(fewer)
+        let has_fewer = |(left, dead): (i64, i64)| left + dead < observed;
+        observed > 0 && self.queues.count_messages().await.is_ok_and(has_fewer)
     }
 
     /// Returns a reason for each running timer that has a backlog. Skips timers that are blocked
@@ -388,7 +388,7 @@ impl IdleWaiter {
     /// queues that need a consumer and have none.
     async fn unsettled_queues(&self) -> Result<Vec<Reason>, RehearsalError> {
         let mut reasons = Vec::new();
-        for (dependency, queue) in self.coordinator.pending_work().without_consumer() {
+        for (dependency, queue) in self.coordinator.pending_work().queues_without_consumer() {
             let count = self.dependencies.counts(&dependency, &queue).await?.total();
             if count > 0 {
                 reasons.push(Reason::Unconsumed {
@@ -404,7 +404,7 @@ impl IdleWaiter {
                     continue;
                 }
                 let mut counts = self.dependencies.counts(name, queue).await?;
-                let waiting = self.dependencies.seen_waiting(name, queue);
+                let waiting = self.dependencies.observed_waiting(name, queue);
                 counts.visible = counts.visible.max(waiting);
                 if counts.total() > 0 {
                     reasons.push(Reason::Queue {

@@ -388,7 +388,7 @@ impl NotIdle {
 
 /// The reason why the system did not become idle.
 #[derive(Debug, thiserror::Error)]
-pub enum PendingWork {
+pub enum IdleError {
     /// The time limit expired.
     #[error(transparent)]
     NotIdle(#[from] Box<NotIdle>),

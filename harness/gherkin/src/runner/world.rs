@@ -38,7 +38,7 @@ pub trait World: Sized + 'static {
     }
 
     /// Runs the final checks after the last step. The result can only make the verdict worse.
-    fn settle(&mut self, outcome: &ScenarioOutcome) -> impl Future<Output = Vec<Evidence>> {
+    fn run_final_checks(&mut self, outcome: &ScenarioOutcome) -> impl Future<Output = Vec<Evidence>> {
         let _ = outcome;
         std::future::ready(Vec::new())
     }
@@ -108,7 +108,7 @@ pub struct ScenarioInfo {
 
 impl ScenarioInfo {
     /// Returns the location in command-line form, such as `features/a.feature:12`.
-    pub fn selector(&self) -> String {
+    pub fn location(&self) -> String {
         format!("{}:{}", self.path, self.line)
     }
 

@@ -110,7 +110,7 @@ impl Engine {
         name: &str,
         request: ContainerRequest<GenericImage>,
     ) -> Result<String, EngineError> {
-        ANCHOR.get_or_try_init(|| self.anchor()).await?;
+        KEEP_ALIVE_CONTAINER.get_or_try_init(|| self.pin_api_version()).await?;
         let container = self.run(action, name, request).await?;
         let id = container.id().to_owned();
         // Dropping the handle would remove the container, and would panic outside a runtime. The
@@ -143,11 +143,11 @@ impl Engine {
     ///
     /// This function therefore starts a throwaway container and negotiates the version during the
     /// start. Keeping the returned handle keeps the client alive.
-    async fn anchor(&self) -> Result<ContainerAsync<GenericImage>, EngineError> {
+    async fn pin_api_version(&self) -> Result<ContainerAsync<GenericImage>, EngineError> {
         let name = self.labels.name("anchor");
         let (repository, tag) = image::split(Image::Process.name());
         let request = GenericImage::new(repository, tag)
-            .with_labels(self.labels.for_part("anchor"))
+            .with_labels(self.labels.for_purpose("anchor"))
             .with_host_config_modifier(|host| {
                 negotiate_version();
                 host.network_mode = Some("none".to_owned());
@@ -171,7 +171,7 @@ impl Engine {
 }
 
 /// Keeps the `testcontainers` client alive.
-static ANCHOR: OnceCell<ContainerAsync<GenericImage>> = OnceCell::const_new();
+static KEEP_ALIVE_CONTAINER: OnceCell<ContainerAsync<GenericImage>> = OnceCell::const_new();
 
 /// Negotiates the API version. This uses another thread, because the caller is a synchronous
 /// callback inside an async task and cannot await.

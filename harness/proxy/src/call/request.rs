@@ -53,7 +53,7 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     }
 
     /// Returns whether the request matches `filter`, which limits an outage to certain calls.
-    fn matches_filter(&self, only: &str) -> bool;
+    fn matches_filter(&self, filter: &str) -> bool;
 
     /// Returns whether a read-only server would reject the request.
     fn needs_write_access(&self) -> bool {
@@ -124,11 +124,11 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
     }
 
     /// Returns the part of the harness that can send the request again later.
-    fn repeater(&self) -> Option<Repeater> {
+    fn replayer(&self) -> Option<Replayer> {
         None
     }
 
-    /// Sends the request directly to `address` and ignores the outcome. See [`Repeater::Engine`].
+    /// Sends the request directly to `address` and ignores the outcome. See [`Replayer::Engine`].
     fn resend(&self, _address: SocketAddr) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
@@ -167,7 +167,7 @@ pub trait ProtocolRequest: Correlate + Any + Debug + Send + Sync {
 
 /// The component that sends a request again for a replay fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Repeater {
+pub enum Replayer {
     /// The proxy replays the request on behalf of the process. The replay is recorded as a new
     /// call.
     Proxy,

@@ -119,7 +119,7 @@ pub trait Queues: Send + Sync {
 
     /// Immediately ends a queue message's delay or its deduplication window. Returns `false` if the
     /// message does not exist or has no such timer.
-    fn end_timer<'a>(
+    fn expire_timer<'a>(
         &'a self,
         _server_name: &'a str,
         _message_id: &'a str,
@@ -185,7 +185,7 @@ pub trait SqlDatabase: Send + Sync {
     fn tables(&self) -> BoxFuture<'_, Result<Vec<TableContents>, QueryFailure>>;
 
     /// Advances every sequence by at least `amount`. Each sequence ends up with a different offset.
-    fn advance_sequences(&self, by: i64) -> BoxFuture<'_, Result<(), QueryFailure>>;
+    fn advance_sequences(&self, amount: i64) -> BoxFuture<'_, Result<(), QueryFailure>>;
 }
 
 /// All rows of a table.

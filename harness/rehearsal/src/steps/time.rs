@@ -197,14 +197,14 @@ fn seconds(duration: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rehearsal_checker::check::story::Story;
+    use rehearsal_checker::check::story::HistoryBuilder;
 
     const SECOND: Duration = Duration::from_secs(1);
 
     /// Checks a sequence of events and returns the verdict. Each event is a time in seconds, a
     /// stage and a message.
     fn verdict(hits: &[(u64, &str, &str)], bound: Bound) -> &'static str {
-        let mut story = Story::new();
+        let mut story = HistoryBuilder::new();
         for (_, stage, message) in hits {
             story = story.reached(stage, message);
         }

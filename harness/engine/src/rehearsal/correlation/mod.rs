@@ -172,7 +172,7 @@ impl Correlator {
         self.aliases.messages_of_subject(subject)
     }
 
-    pub(crate) fn known(&self) -> &KnownIds {
+    pub(crate) fn known_ids(&self) -> &KnownIds {
         self.aliases.known()
     }
 
@@ -385,7 +385,7 @@ impl Correlator {
 
     /// Looks for a submission that got no reply and that appeared next to `ids`. If there is one,
     /// assigns `ids` to its message.
-    fn adopt(&mut self, ids: &[IdCandidate]) -> Option<MessageName> {
+    fn correlate_unanswered(&mut self, ids: &[IdCandidate]) -> Option<MessageName> {
         let co_occurrences = &self.co_occurrences;
         let message = self
             .journal
@@ -405,14 +405,14 @@ impl Correlator {
     }
 
     /// Applies [`Self::correlate_unanswered`] to every uncorrelated queue message.
-    pub(crate) fn adopt_queue_messages(&mut self) {
+    pub(crate) fn correlate_unanswered_queue_messages(&mut self) {
         let records = self.deferred.pending();
         let ids: Vec<Vec<IdCandidate>> = records
             .filter(|deferred| matches!(deferred.kind, RecordKind::QueueMessage { .. }))
             .map(|deferred| deferred.ids.clone())
             .collect();
         for ids in ids {
-            self.adopt(&ids);
+            self.correlate_unanswered(&ids);
         }
     }
 
@@ -425,7 +425,7 @@ impl Correlator {
         item: &serde_json::Value,
     ) -> Option<MessageName> {
         let message = self.aliases.messages(ids).into_iter().next();
-        let message = message.or_else(|| self.adopt(ids));
+        let message = message.or_else(|| self.correlate_unanswered(ids));
         if message.is_none() && call.caller.incarnation().is_some() {
             self.unattributed.record(
                 (call.dependency.clone(), kind),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use rehearsal_core::ids::{MessageName, StageName};
 use rehearsal_core::sql::{Found, Sql};
-use rehearsal_manifest::{Binding, Manifest, Pattern, Stage};
+use rehearsal_manifest::{StageTrigger, Manifest, Pattern, Stage};
 use rehearsal_proxy::call::{DurableStatement, Effect, Subject};
 use rehearsal_proxy::intercept::{Call, Reply};
 
@@ -26,7 +26,7 @@ pub(crate) struct TerminalStages {
     last_writes: BTreeMap<(MessageName, Option<usize>), (StageName, Arc<str>)>,
     /// Warnings about terminal stages for which the number of written rows is known, but not their
     /// messages.
-    uncertain: BTreeSet<String>,
+    warnings: BTreeSet<String>,
 }
 
 impl TerminalStages {
@@ -36,7 +36,7 @@ impl TerminalStages {
             journal,
             finished: BTreeSet::new(),
             last_writes: BTreeMap::new(),
-            uncertain: BTreeSet::new(),
+            warnings: BTreeSet::new(),
         }
     }
 
@@ -51,8 +51,8 @@ impl TerminalStages {
         }
     }
 
-    pub(crate) fn uncertain(&self) -> impl Iterator<Item = &String> {
-        self.uncertain.iter()
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = &String> {
+        self.warnings.iter()
     }
 
     /// Returns the `candidates` that really reached `stage`. Records an ambiguous observation if a
@@ -95,7 +95,7 @@ impl TerminalStages {
                 }
                 // If the message has already finished, assume that this insert hit a conflict. If
                 // that is wrong, the reported total reveals the duplicate row.
-                self.not_yet_at(&candidates, |terminal| terminal == stage)
+                self.not_yet_reached(&candidates, |terminal| terminal == stage)
             }
             Effect::Rows(rows) => self.exclude_conflicts(stage, *rows, candidates),
         };
@@ -141,7 +141,7 @@ impl TerminalStages {
         }
         let subscriber_of = |terminal: &StageName| self.manifest.subscriber_for_stage(terminal);
         let own = subscriber_of(stage);
-        let unfinished = self.not_yet_at(&candidates, |terminal| subscriber_of(terminal) == own);
+        let unfinished = self.not_yet_reached(&candidates, |terminal| subscriber_of(terminal) == own);
         if !fits(unfinished.len()) {
             self.journal.record_ambiguous_once(&format!(
                 "cannot tell which messages reached the stage `{stage}`: a statement lists {} \
@@ -160,7 +160,7 @@ impl TerminalStages {
     }
 
     /// Returns the candidates that have not yet reached any stage for which `predicate` is true.
-    fn not_yet_at(
+    fn not_yet_reached(
         &self,
         candidates: &[Option<MessageName>],
         predicate: impl Fn(&StageName) -> bool,
@@ -220,7 +220,7 @@ impl TerminalStages {
             if manifest.is_reported(terminal) {
                 if let Some(statement) = conditional {
                     let uncertain = count_only_message(terminal, statement.sql());
-                    self.uncertain.insert(uncertain);
+                    self.warnings.insert(uncertain);
                 }
                 continue;
             }
@@ -253,7 +253,7 @@ impl TerminalStages {
                             .range((terminal.clone(), MessageName::from(""))..)
                             .next();
                         first
-                            .filter(|(of, _)| of == terminal)
+                            .filter(|(hit_stage, _)| hit_stage == terminal)
                             .map(|(_, it)| it.clone())
                     } else {
                         let mut messages = messages.into_iter();
@@ -292,8 +292,8 @@ fn is_conditional_insert(stage: &Stage, statement: &dyn DurableStatement) -> boo
 
 /// Returns the SQL text that identifies the statements of a stage.
 fn text_of(stage: &Stage) -> Option<&Sql> {
-    match &stage.binding {
-        Binding::Call {
+    match &stage.trigger {
+        StageTrigger::Call {
             pattern: Pattern::Statement(text) | Pattern::Transaction(text),
             ..
         } => Some(text),

@@ -148,7 +148,7 @@ impl Evidence {
     }
 
     /// Returns whether any statement contains the ID `row` and mentions the queue.
-    pub(super) fn names_row(&self, queue: &TableQueue, row: &str) -> bool {
+    pub(super) fn mentions_row(&self, queue: &TableQueue, row: &str) -> bool {
         self.for_queue(queue)
             .is_some_and(|it| it.values.contains(row))
     }
